@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark fails loudly and has no users")]
 
 use std::hint::black_box;
+use std::io::Cursor;
 
 use cresset_crypto::Verifier;
 use cresset_crypto::envelope::{AudienceKey, Draft, encrypt_for_audience, open_for_audience};
@@ -19,7 +20,7 @@ use cresset_protocol::log::package::Package;
 use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::{self, ViewPayload};
+use cresset_protocol::object::view;
 use cresset_protocol::signing::SignatureVerifier;
 use cresset_protocol::suite::Suite;
 use cresset_token::{FileKeyStore, KeyName, KeyStore};
@@ -49,16 +50,17 @@ fn published(n: u64, audience: &AudienceKey) -> (Entry, Vec<u8>) {
     let payload = tree.full_view().to_bytes();
     let draft =
         Draft { consortium: &CONSORTIUM, log: &LOG, relay: Relay::Europe, opening: &opening, payload: &payload };
-    let envelope = encrypt_for_audience(&draft, audience).unwrap();
+    let mut body = Vec::new();
+    let header = encrypt_for_audience(&draft, audience, &mut body).unwrap();
     let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
     let leaf = Leaf {
         kind: LeafKind::Publish,
         flags,
         time: UnixSeconds(1),
         commitment: opening.commitment(&CONSORTIUM, &LOG, LeafKind::Publish, flags),
-        binding: Binding(envelope.header.digest().0),
+        binding: Binding(header.digest().0),
     };
-    (Entry { leaf, header: Some(envelope.header.to_wire()), opening: None }, envelope.body)
+    (Entry { leaf, header: Some(header.to_wire()), opening: None }, body)
 }
 
 fn receive(c: &mut Criterion) {
@@ -90,10 +92,9 @@ fn receive(c: &mut Criterion) {
             for (entry, body) in verified.entries.iter().zip(&bodies) {
                 let header = entry.header().unwrap();
                 header.check_body(body).unwrap();
-                let opened = open_for_audience(header, entry.leaf(), body, &audience).unwrap();
+                let opened = open_for_audience(header, entry.leaf(), Cursor::new(body), &audience).unwrap();
                 let share = PublishShare::from_bytes(&opened.opening.share).unwrap();
-                let payload = ViewPayload::from_bytes(&opened.payload).unwrap();
-                black_box(view::verify(&payload, &share).unwrap());
+                black_box(view::verify(&opened.payload.into_vec().unwrap(), &share).unwrap());
             }
         });
     });

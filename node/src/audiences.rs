@@ -209,10 +209,11 @@ fn grant_leaf(
         log: maker.log,
         relay: Relay::Members,
         opening: &record.opening,
-        payload: &[],
+        payload: b"",
     };
-    let envelope = encrypt_grant(&draft, &roster_terms(snapshot, period), &recipients, key)?;
-    Ok(maker.with_envelope(LeafKind::KeyGrant, record, &envelope.header, envelope.body))
+    let mut body = Vec::new();
+    let header = encrypt_grant(&draft, &roster_terms(snapshot, period), &recipients, key, &mut body)?;
+    Ok(maker.with_envelope(LeafKind::KeyGrant, record, &header, body))
 }
 
 /// Why there is no audience key.

@@ -584,12 +584,22 @@ pub(crate) enum MispCommand {
     Push(MispArguments),
     /// What became of its events, one by one where somebody may have to do something.
     Status(MispArguments),
+    /// Take back from the other hubs what an event said that was deleted on the server.
+    Withdraw(MispWithdrawArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct MispArguments {
     /// Its name in the configuration.
     pub(crate) name: String,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MispWithdrawArguments {
+    #[command(flatten)]
+    pub(crate) server: MispArguments,
+    /// UUID of the event.
+    pub(crate) event: String,
 }
 
 #[derive(Debug, Subcommand)]

@@ -275,9 +275,14 @@ impl Config {
             std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         let config = Self::parse(&text)
             .map_err(|source| ConfigError::Parse { path: path.to_owned(), source: Box::new(source) })?;
-        let links = config.misp.iter().map(|server| &server.name).chain(config.feed.iter().map(|feed| &feed.name));
-        let mut names = BTreeSet::new();
-        if let Some(name) = links.into_iter().find(|name| !names.insert(*name)) {
+        let servers = config.misp.iter().map(|server| (&server.name, &server.id));
+        let links: Vec<_> = servers.chain(config.feed.iter().map(|feed| (&feed.name, &feed.id))).collect();
+        let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
+        let is_taken = |(name, id): &(&String, &Option<String>)| {
+            // Two that remembered in one place would take each other's events for their own.
+            !names.insert(name.to_string()) | !ids.insert(id.as_ref().unwrap_or(name).clone())
+        };
+        if let Some((name, _)) = links.into_iter().find(is_taken) {
             return Err(ConfigError::SameName { path: path.to_owned(), name: name.clone() });
         }
         match &config.former_keys {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_crypto::RandomnessError;
-use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, EncryptedEnvelope, encrypt_direct};
+use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, encrypt_direct};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::Relay;
 use cresset_protocol::ids::{Binding, HeaderDigest, HubId, LogId, UnixSeconds};
@@ -215,13 +215,13 @@ fn leaf(
         opening: &record.opening,
         payload: &card.card,
     };
-    let EncryptedEnvelope { header, body } =
-        encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys))?;
+    let mut body = Vec::new();
+    let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
     let delivery =
         |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: maker.time };
     let deliveries = hubs.iter().map(delivery).collect();
     let leaf = maker.private(record, Binding(header.digest().0));
-    Ok((header.digest(), NewLeaf { envelope: Some(body), deliveries, ..leaf }))
+    Ok((header.digest(), NewLeaf { envelope: Some(body.into()), deliveries, ..leaf }))
 }
 
 /// What was sent. What cannot be read was not sent.

@@ -188,7 +188,8 @@ pub(crate) fn accept(parts: &Parts, from: HubId, delivery: Delivery) -> Result<D
     // A keeper of the sender's backups keeps what only the recovery key opens.
     let kept = (backup::may_be_one(&header) && backup::keepers_of(parts, &log).contains(&parts.me))
         .then(|| (header.digest(), backup::to_kept(&header, &delivery.envelope)));
-    match receive::take(parts, Received { log, index, leaf, header, body: delivery.envelope, way: Way::Delivered }) {
+    let body = delivery.envelope.into();
+    match receive::take(parts, Received { log, index, leaf, header, body, way: Way::Delivered }) {
         Ok(Fate::Known) => Ok(DeliveryAck::Known),
         Ok(Fate::NotForUs) => {
             let (digest, kept) = kept.ok_or(Refusal::NotAllowed)?;

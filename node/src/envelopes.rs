@@ -1,21 +1,22 @@
 //! Envelopes of other hubs: fetched in the order of their leaves, many at a time, and dealt with batch by batch.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 
 use cresset_protocol::envelope::{EnvelopeHeader, Relay};
-use cresset_protocol::ids::{HubId, LeafIndex, LogId};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
 use cresset_protocol::limits::{ENVELOPE_RANGE_BYTES_MAX, OBJECT_BYTES_MAX};
 use cresset_protocol::sync::engine::Commit;
 use cresset_protocol::sync::envelope_queue::{
     EnvelopeQueue, EnvelopeRequest, LeafPosition, QueueInput, Source, WantedEnvelope,
 };
-use cresset_provenance::StoreError;
+use cresset_provenance::{Bulk, StoreError};
 use tokio::sync::mpsc;
 
-use crate::network::{EnvelopeRange, NetworkHandle, RequestError};
+use crate::network::{EnvelopeRange, RequestError};
 use crate::parts::Parts;
-use crate::receive::{self, Intake, ReceiveError, Received, Way};
+use crate::receive::{self, Body, Intake, ReceiveError, Received, Way};
 use crate::serve::may_fetch;
 
 /// Largest envelope, stanzas and tags included.
@@ -39,7 +40,7 @@ pub(crate) struct Envelopes {
 /// What a request brought: the body of each envelope that it asked for, if it was given.
 pub(crate) struct Answer {
     request: EnvelopeRequest,
-    bodies: Vec<Option<Vec<u8>>>,
+    bodies: Vec<Option<Bulk>>,
 }
 
 /// Envelopes that were not what their headers say, for the count of refusals.
@@ -80,7 +81,7 @@ impl Envelopes {
             let found = commit.inline.binary_search_by_key(&index, |envelope| envelope.index).ok();
             match found.and_then(|at| commit.inline.get(at)) {
                 Some(envelope) => {
-                    let (leaf, header, body) = (*entry.leaf(), header.clone(), envelope.bytes.clone());
+                    let (leaf, header, body) = (*entry.leaf(), header.clone(), envelope.bytes.clone().into());
                     inline.push(Received { log: commit.log, index, leaf, header, body, way: Way::Inline });
                 }
                 None => {
@@ -107,7 +108,7 @@ impl Envelopes {
         outcome
     }
 
-    fn deal_with(&mut self, given: Vec<(LeafPosition, Vec<u8>)>) -> Result<Refused, StoreError> {
+    fn deal_with(&mut self, given: Vec<(LeafPosition, Bulk)>) -> Result<Refused, StoreError> {
         let parts = self.parts.clone();
         let leaves: Vec<LeafPosition> = given.iter().map(|(leaf, _)| *leaf).collect();
         let of_logs = leaves.chunk_by(|a, b| a.log == b.log).filter_map(|of_log| Some((of_log.first()?.log, of_log)));
@@ -120,6 +121,7 @@ impl Envelopes {
             let Some(entry) = entry else { continue };
             let wire = entry.header.as_deref().unwrap_or_default();
             if let Ok(header) = EnvelopeHeader::from_wire(wire, &parts.consortium, &log) {
+                let body = Body::Brought(body);
                 batch.push(Received { log, index, leaf: entry.leaf, header, body, way: Way::Fetched });
             }
         }
@@ -166,9 +168,9 @@ impl Envelopes {
 
     fn step(&mut self, input: QueueInput) {
         for request in self.queue.step(input) {
-            let (network, answers) = (self.parts.network.clone(), self.answers.clone());
+            let (parts, answers) = (self.parts.clone(), self.answers.clone());
             tokio::spawn(async move {
-                let bodies = fetch(&network, &request).await.unwrap_or_else(|error| {
+                let bodies = fetch(&parts, &request).await.unwrap_or_else(|error| {
                     tracing::debug!(hub = %request.peer, %error, "envelopes were not given");
                     Vec::new()
                 });
@@ -199,15 +201,38 @@ fn take(intake: &mut Intake<'_>, batch: Vec<Received>) -> BTreeSet<LeafPosition>
     refused
 }
 
-async fn fetch(network: &NetworkHandle, request: &EnvelopeRequest) -> Result<Vec<Option<Vec<u8>>>, RequestError> {
+/// Fetches an envelope as its origin's log names it; `None` if a hub gives another one.
+pub(crate) async fn fetch_envelope(
+    parts: &Parts,
+    hub: HubId,
+    header: &EnvelopeHeader,
+) -> Result<Option<Bulk>, RequestError> {
+    let layout = header.terms().layout();
+    let body = fetch_large(parts, hub, header.digest(), layout.body_bytes()).await?;
+    let mut digester = layout.digester();
+    let read = tokio::task::block_in_place(|| io::copy(&mut parts.store.read_bulk(&body), &mut digester));
+    read.map_err(RequestError::NotKept)?;
+    Ok(header.check_digested(digester).is_ok().then_some(body))
+}
+
+/// Fetches an envelope in ranges. More than a little of it never is in memory.
+async fn fetch_large(parts: &Parts, hub: HubId, digest: HeaderDigest, bytes: u64) -> Result<Bulk, RequestError> {
+    let not_kept = |error: StoreError| RequestError::NotKept(io::Error::other(error));
+    let mut body = parts.store.spool().map_err(not_kept)?;
+    let fetched = parts.network.fetch_envelope(hub, digest, bytes, &mut body).await;
+    // Dropping a part of it waits for the disk, too.
+    tokio::task::block_in_place(|| fetched.and_then(|_| body.finish().map_err(not_kept)))
+}
+
+async fn fetch(parts: &Parts, request: &EnvelopeRequest) -> Result<Vec<Option<Bulk>>, RequestError> {
     if let [large] = request.envelopes.as_slice()
         && large.bytes > ENVELOPE_RANGE_BYTES_MAX
     {
-        return Ok(vec![Some(network.fetch_envelope(request.peer, large.digest, large.bytes).await?)]);
+        return Ok(vec![Some(fetch_large(parts, request.peer, large.digest, large.bytes).await?)]);
     }
     let range =
         |envelope: &WantedEnvelope| EnvelopeRange { header: envelope.digest, offset: 0, length: envelope.bytes };
-    let answers = network.fetch_envelopes(request.peer, request.envelopes.iter().map(range).collect()).await?;
+    let answers = parts.network.fetch_envelopes(request.peer, request.envelopes.iter().map(range).collect()).await?;
     let whole = answers.into_iter().map(|answer| answer.ok().filter(|found| found.bytes.len() as u64 == found.total));
-    Ok(whole.map(|found| found.map(|found| found.bytes)).collect())
+    Ok(whole.map(|found| found.map(|found| found.bytes.into())).collect())
 }

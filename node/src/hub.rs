@@ -68,7 +68,7 @@ use crate::own_log::succession;
 use crate::parts::Parts;
 use crate::renewal::certificate;
 use crate::replicate::ReplicationStatus;
-use crate::stored_view::StoredView;
+use crate::stored_view;
 
 pub(crate) use inspect::STORE_WORKS;
 pub(crate) use search::VALUES_MAX;
@@ -160,12 +160,10 @@ impl Hub {
             }
         });
         let record = record.await.unwrap_or_else(|_| self.newest(&uuid, version))?;
-        let payload = self.parts.store.payload(&record.object)?.ok_or_else(|| HubError::not_found("the object"))?;
-        let view = StoredView::from_bytes(&payload).and_then(|stored| stored.verify());
-        let view = view.map_err(|error| HubError::integrity(format!("the stored object does not verify: {error}")))?;
+        let view = stored_view::open(&self.parts, &record.object)?.ok_or_else(|| HubError::not_found("the object"))?;
         let native = cresset_interop::rebuild(&view).map_err(|error| HubError::internal(error.to_string()))?;
         let native = serde_json::from_slice(&native).map_err(|error| HubError::internal(error.to_string()))?;
-        let units = view.units().iter().enumerate().map(|(position, unit)| label(position, unit)).collect();
+        let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
         Ok(ObjectAnswer {
             summary: self.summary(&record),
             units,
@@ -631,5 +629,5 @@ fn custody_name(custody: PqCustody) -> &'static str {
 
 fn label(position: usize, unit: &Unit) -> UnitLabel {
     let kind = cresset_policy::render::kind_name(unit.kind);
-    UnitLabel { position, label: format!("{kind} {}", unit.type_name), tlp: unit.marking.tlp.to_string() }
+    UnitLabel { position, label: format!("{kind} {}", unit.type_name).into(), tlp: unit.marking.tlp.to_string().into() }
 }

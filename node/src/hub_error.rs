@@ -5,6 +5,7 @@ use cresset_provenance::StoreError;
 use crate::audiences::AudienceError;
 use crate::exit_code::ExitCode;
 use crate::publish::PublishError;
+use crate::stored_view::StoredViewError;
 
 /// A refusal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -87,6 +88,15 @@ impl HubError {
 impl From<StoreError> for HubError {
     fn from(error: StoreError) -> Self {
         Self::from(&error)
+    }
+}
+
+impl From<StoredViewError> for HubError {
+    fn from(error: StoredViewError) -> Self {
+        match error {
+            StoredViewError::Store(error) => error.into(),
+            error => Self::integrity(format!("a stored object does not verify: {error}")),
+        }
     }
 }
 

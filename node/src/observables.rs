@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use cresset_interop::observable::of_unit;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::units::Units;
 
 pub(crate) use anew::{is_current, run as keep_current};
 pub(crate) use candidates::candidates;
@@ -21,10 +22,10 @@ const MANY: &str = "many:";
 const TITLE_CHARS_MAX: usize = 120;
 
 /// The keys of an object.
-pub(crate) fn of(units: &[Unit]) -> Vec<String> {
+pub(crate) fn of(units: &Units) -> Vec<String> {
     let mut keys = BTreeSet::new();
-    for observable in units.iter().flat_map(of_unit) {
-        keys.insert(observable.key());
+    for unit in units.iter() {
+        keys.extend(of_unit(&unit).into_iter().map(|observable| observable.key()));
         if keys.len() > KEYS_MAX {
             return vec![MANY.to_owned()];
         }
@@ -33,23 +34,25 @@ pub(crate) fn of(units: &[Unit]) -> Vec<String> {
 }
 
 /// The `info` of the container, without control characters. A title that mentions a victim is a unit of its own.
-pub(crate) fn title(units: &[Unit]) -> String {
-    let info = units
-        .iter()
-        .filter(|unit| unit.kind == UnitKind::Container || (unit.kind == UnitKind::Other && unit.type_name == "info"))
-        .flat_map(|unit| &unit.attributes)
-        .find(|attribute| ends_with(attribute, "info"));
-    info.and_then(text).unwrap_or_default().chars().filter(|c| !c.is_control()).take(TITLE_CHARS_MAX).collect()
+pub(crate) fn title(units: &Units) -> String {
+    let may_have_it =
+        |unit: &Unit| unit.kind == UnitKind::Container || (unit.kind == UnitKind::Other && unit.type_name == "info");
+    let info = units.iter().filter(|unit| may_have_it(unit)).find_map(|unit| {
+        let info = unit.attributes.iter().find(|attribute| ends_with(attribute, "info"))?;
+        Some(text(info).unwrap_or_default())
+    });
+    info.unwrap_or_default().chars().filter(|c| !c.is_control()).take(TITLE_CHARS_MAX).collect()
 }
 
 /// The organisation that made the object, without control characters; empty if it does not say.
-pub(crate) fn source(units: &[Unit]) -> String {
-    let container = units.iter().filter(|unit| unit.kind == UnitKind::Container).flat_map(|unit| &unit.attributes);
+pub(crate) fn source(units: &Units) -> String {
+    let container = units.iter().find(|unit| unit.kind == UnitKind::Container);
+    let fields = container.iter().flat_map(|unit| &unit.attributes);
     let is_name = |attribute: &&Attribute| {
         let [.., PathStep::Key(owner), PathStep::Key(name)] = attribute.path.as_slice() else { return false };
         owner == "Orgc" && name == "name"
     };
-    let name = container.into_iter().find(is_name).and_then(text).unwrap_or_default();
+    let name = fields.into_iter().find(is_name).and_then(text).unwrap_or_default();
     name.trim().chars().filter(|c| !c.is_control()).take(TITLE_CHARS_MAX).collect()
 }
 

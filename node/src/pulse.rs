@@ -186,13 +186,13 @@ impl Pulse {
             // The auditor builds the slot again; each owner gets its own statements, with paths.
             let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
             let backup = backup::next(&self.parts, &record.opening)?;
-            let header = &backup.envelope.header;
+            let header = &backup.header;
             let (next_try, body) = (self.parts.now(), header.to_wire());
             let delivery = |to: &HubId| Delivery { to: *to, index: None, body: body.clone(), attempts: 0, next_try };
             let leaf = self.maker().private(record, Binding(header.digest().0));
             self.append(NewLeaf {
                 statements: queued.into_iter().map(|(number, _)| number).collect(),
-                envelope: Some(backup.envelope.body.clone()),
+                envelope: Some(backup.body.clone().into()),
                 deliveries: backup.keepers.iter().map(delivery).collect(),
                 ..leaf
             })?;

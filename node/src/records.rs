@@ -8,6 +8,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::public::PublicShare;
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening};
 use cresset_provenance::NewLeaf;
+use cresset_provenance::large::Bulk;
 
 /// Where and when leaves are made.
 #[derive(Clone, Copy)]
@@ -52,14 +53,14 @@ impl LeafMaker<'_> {
         kind: LeafKind,
         record: Record,
         header: &EnvelopeHeader,
-        body: Vec<u8>,
+        body: impl Into<Bulk>,
     ) -> NewLeaf {
         let leaf = self.leaf(kind, &record.opening, Binding(header.digest().0));
         let entry = Entry { leaf, header: Some(header.to_wire()), opening: None };
         NewLeaf {
             opening: Some(record.opening),
             audit: Some(record.audit),
-            envelope: Some(body),
+            envelope: Some(body.into()),
             ..NewLeaf::bare(entry)
         }
     }

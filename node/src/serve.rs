@@ -89,8 +89,13 @@ impl Serve for StoreServer {
 
     fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, Refusal> {
         let parts = self.parts()?;
-        let envelope = match parts.store.kept_backup(&range.header).map_err(refusal)? {
-            Some((log, backup)) if owns(parts, peer.hub, &log) => backup,
+        let (total, bytes) = match parts.store.kept_backup(&range.header).map_err(refusal)? {
+            Some((log, backup)) if owns(parts, peer.hub, &log) => {
+                let from = usize::try_from(range.offset).map_err(|_| Refusal::Invalid)?;
+                let rest = backup.get(from..).ok_or(Refusal::Invalid)?;
+                let part = rest.get(..usize::try_from(range.length).unwrap_or(usize::MAX)).unwrap_or(rest);
+                (backup.len() as u64, part.to_vec())
+            }
             Some(_) => return Err(Refusal::NotAllowed),
             None => {
                 let (log, header) = header_of(parts, &range.header)?;
@@ -103,13 +108,13 @@ impl Serve for StoreServer {
                 if owns(parts, parts.me, &log) && is_held {
                     return Err(Refusal::Busy);
                 }
-                parts.store.envelope(&range.header).map_err(refusal)?.ok_or(Refusal::NotFound)?
+                let part = parts.store.envelope_range(&range.header, range.offset, range.length);
+                part.map_err(refusal)?.ok_or(Refusal::NotFound)?
             }
         };
-        let total = envelope.len() as u64;
-        let from = usize::try_from(range.offset).map_err(|_| Refusal::Invalid)?;
-        let to = usize::try_from(range.offset.saturating_add(range.length).min(total)).map_err(|_| Refusal::Invalid)?;
-        let bytes = envelope.get(from..to).ok_or(Refusal::Invalid)?.to_vec();
+        if range.offset > total {
+            return Err(Refusal::Invalid);
+        }
         Ok(EnvelopeBytes { total, bytes })
     }
 

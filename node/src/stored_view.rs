@@ -1,65 +1,94 @@
-//! A view as the store keeps it: the share that it verifies against, and the payload.
+//! Views as the store keeps them: the share that each verifies against, and behind it the payload. A large one is read and written without
+//! being in memory.
 
-use cresset_protocol::codec::{self, CodecError};
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
-use cresset_protocol::object::attribute_tree::AttributeSeed;
-use cresset_protocol::object::proven::Proven;
+use std::io::{self, Cursor, Read, Write};
+
+use cresset_protocol::codec;
+use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
-use cresset_protocol::object::view::{self, VerifiedView, ViewError, ViewPayload};
-use minicbor::{Decode, Encode};
+use cresset_protocol::object::view::{ReadError, VerifiedView};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+use minicbor::{Decoder, Encoder};
 use thiserror::Error;
 
-/// Share and payload, both canonical.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub(crate) struct StoredView {
-    /// Encoded [`PublishShare`].
-    #[cbor(n(0), with = "minicbor::bytes")]
-    pub(crate) share: Vec<u8>,
-    /// Encoded [`ViewPayload`].
-    #[cbor(n(1), with = "minicbor::bytes")]
-    pub(crate) payload: Vec<u8>,
+use crate::parts::Parts;
+
+/// Keys of the map that a stored view is.
+const SHARE: u8 = 0;
+const PAYLOAD: u8 = 1;
+/// What stands in front of the payload: the share, and three heads.
+const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
+
+/// Writes what stands in front of a payload.
+pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write) -> io::Result<()> {
+    let mut front = Vec::with_capacity(share.len() + 32);
+    let mut encoder = Encoder::new(&mut front);
+    let written = encoder.map(2).and_then(|e| e.u8(SHARE)?.bytes(share)?.u8(PAYLOAD)?.bytes_len(payload_bytes)?.ok());
+    written.expect("writing to a Vec cannot fail");
+    out.write_all(&front)
 }
 
-impl StoredView {
-    /// The bytes for the store.
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        codec::encode(self)
-    }
+/// Opens a stored object, and verifies it unless these very bytes were verified before. `None` if there is none.
+pub(crate) fn open(parts: &Parts, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
+    let Some(stored) = parts.store.read_payload(object)? else { return Ok(None) };
+    let (share, _) = split(stored)?;
+    let payload = || match parts.store.read_payload(object).map_err(io::Error::other)? {
+        Some(stored) => split(stored).map(|(_, payload)| payload).map_err(io::Error::other),
+        None => Err(io::ErrorKind::NotFound.into()),
+    };
+    Ok(Some(parts.proven.read(payload, &share)?))
+}
 
-    /// Reads what the store gave back.
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, StoredViewError> {
-        let bytes_max = usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX);
-        Ok(codec::decode(bytes, bytes_max)?)
-    }
+/// [`open`] for bytes in memory.
+pub(crate) fn read(parts: &Parts, stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
+    let (share, _) = split(stored)?;
+    Ok(parts.proven.read(|| split(stored).map(|(_, payload)| payload).map_err(io::Error::other), &share)?)
+}
 
-    /// Verifies the payload against the share: on the way in, and again each time it is read.
-    pub(crate) fn verify(&self) -> Result<VerifiedView, StoredViewError> {
-        let share = PublishShare::from_bytes(&self.share)?;
-        Ok(view::verify_owned(ViewPayload::from_bytes(&self.payload)?, &share)?)
-    }
+/// The share, and the payload to be read.
+fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
+    let mut front = Vec::new();
+    stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
+    let (share, start, length) = parse_front(&front).ok_or(StoredViewError::Shape)?;
+    let share = PublishShare::from_bytes(share)?;
+    let mut rest = Cursor::new(front);
+    rest.set_position(start as u64);
+    Ok((share, rest.chain(stored).take(length)))
+}
 
-    /// [`StoredView::verify`], which remembers what it has verified.
-    pub(crate) fn verify_once(&self, proven: &Proven) -> Result<VerifiedView, StoredViewError> {
-        Ok(proven.verify(&self.payload, &PublishShare::from_bytes(&self.share)?)?)
-    }
-
-    /// The seed of the object's attribute tree; only its owner's complete copy has it.
-    pub(crate) fn seed(&self) -> Option<AttributeSeed> {
-        ViewPayload::from_bytes(&self.payload).ok()?.seed().cloned()
-    }
+/// The share, where the payload begins, and its length.
+fn parse_front(front: &[u8]) -> Option<(&[u8], usize, u64)> {
+    let mut decoder = Decoder::new(front);
+    let is_map = decoder.map().ok()? == Some(2) && decoder.u8().ok()? == SHARE;
+    let share = decoder.bytes().ok().filter(|_| is_map)?;
+    let is_payload = decoder.u8().ok()? == PAYLOAD;
+    let (length, head) = codec::bytes_head(front.get(decoder.position()..)?).filter(|_| is_payload)?;
+    Some((share, decoder.position() + head, length))
 }
 
 /// Why a view does not hold.
 #[derive(Debug, Error)]
 pub(crate) enum StoredViewError {
-    /// Not canonical.
-    #[error(transparent)]
-    Codec(#[from] CodecError),
+    /// Not what the store was given.
+    #[error("a stored object is not share and payload")]
+    Shape,
     /// The share is no PUBLISH share.
     #[error(transparent)]
     Share(#[from] PublishShareError),
-    /// The payload does not belong to the published object.
+    /// The payload does not belong to the published object, or cannot be read.
     #[error(transparent)]
-    View(#[from] ViewError),
+    View(ReadError),
+    /// The store cannot give it.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<ReadError> for StoredViewError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Source(source) => Self::Store(StoreError::of_stream(source)),
+            error => Self::View(error),
+        }
+    }
 }

@@ -33,8 +33,8 @@ fn detectors_hold_back_little_of_real_events() {
             let told = |object: &CtiObject| {
                 let mut told: BTreeMap<(IdentifierRole, String), usize> = BTreeMap::new();
                 // What is for the own organisation alone does not leave anyway.
-                let travels = |unit: &&Unit| unit.marking.groups.as_ref().is_none_or(|groups| !groups.is_empty());
-                for unit in object.units.iter().filter(travels) {
+                let travels = |unit: &Unit| unit.marking.groups.as_ref().is_none_or(|groups| !groups.is_empty());
+                for unit in object.units.iter().filter(|unit| travels(unit)) {
                     let role = unit.marking.identifier_role.unwrap_or_default();
                     if role > IdentifierRole::Attacker {
                         *told.entry((role, unit.type_name.clone())).or_default() += 1;
@@ -52,7 +52,7 @@ fn detectors_hold_back_little_of_real_events() {
                 }
             }
             for class in object.units.iter().flat_map(|unit| {
-                findings(unit, unit.marking.identifier_role.unwrap_or_default(), &Victims::default()).personal_data
+                findings(&unit, unit.marking.identifier_role.unwrap_or_default(), &Victims::default()).personal_data
             }) {
                 *classes.entry(class).or_insert(0) += 1;
             }

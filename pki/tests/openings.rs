@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptedEnvelope, RosterTerms, encrypt_direct};
+use cresset_crypto::envelope::{DirectRecipients, Draft, RosterTerms, encrypt_direct};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::Relay;
 use cresset_protocol::ids::{Binding, ConsortiumId, KeyPeriod, LeafIndex, LogId, RosterVersion, TreeSize};
@@ -60,7 +60,8 @@ fn bundle(consortium: &Consortium, hubs: [&Hub; 2], readers: &[EncryptionPublicK
     let payload = backup.to_payload(slot.opening.share.len()).unwrap();
     let draft = Draft { consortium: &id, log: at, relay: Relay::Nobody, opening: &slot.opening, payload: &payload };
     let roster = RosterTerms { version: RosterVersion(1), digest: [1; 32].into(), period: KeyPeriod(0) };
-    let EncryptedEnvelope { header, body } = encrypt_direct(&draft, &roster, DirectRecipients::Named(readers)).unwrap();
+    let mut body = Vec::new();
+    let header = encrypt_direct(&draft, &roster, DirectRecipients::Named(readers), &mut body).unwrap();
     let bound = leaf(&id, at, &slot.opening, Binding(header.digest().0));
     let wire = header.to_wire();
     let kept = [&u16::try_from(wire.len()).unwrap().to_be_bytes(), wire.as_slice(), &body].concat();

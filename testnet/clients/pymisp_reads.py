@@ -99,6 +99,11 @@ class Account:
         self.check(len(self.misp.search("events", enforce_warninglist=True, uuid=uuid)), 1, "events without listed values")
         self.check(self.misp.warninglists(), [], "warning lists")
         self.check(self.misp.values_in_warninglist(["8.8.8.8"]), [], "values on them")
+        self.check(self.misp.galaxies(), [], "galaxies of events that have none")
+        self.check(self.misp.search("events", return_format="stix2", uuid=uuid)["type"], "bundle", "the event in STIX")
+        self.check([role.name for role in self.misp.roles(pythonify=True)], ["Reader"], "roles")
+        for nothing in (self.misp.servers, self.misp.feeds, self.misp.object_templates):
+            self.check(nothing(), [], nothing.__name__)
         tags = {tag.name for tag in self.misp.tags(pythonify=True)}
         self.check("tlp:green" in tags, True, "tags")
         self.check(self.account["hidden_tag"] in tags if self.account["hidden_tag"] else False, False, "hidden tags")

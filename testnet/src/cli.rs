@@ -12,7 +12,7 @@ use crate::load::{self, Amount};
 use crate::network::Network;
 use crate::process::{self, Lifetime, Programs};
 use crate::scenario::{
-    desk, first_light, fork, members, national, policy, renewal, restore, ring, standing, token_faults,
+    desk, first_light, fork, large, members, national, policy, renewal, restore, ring, standing, token_faults,
 };
 use crate::simulate::{self, Simulate};
 use crate::story::Story;
@@ -150,6 +150,8 @@ enum Scenario {
     National,
     /// Five hubs with a MISP server each, and links between those: every event arrives everywhere once, then there is silence.
     Ring,
+    /// An event of 200,000 attributes goes in at one hub, over three hops, and out at the fourth; none needs 256 MiB.
+    Large,
     /// Publishes on hold, approved plans, open questions and a review queue, as operators deal with them.
     Desk,
 }
@@ -198,6 +200,7 @@ fn run(command: Command) -> Result<()> {
             in_directory(dir, "national", keep, national::run)
         }
         Command::Scenario { scenario: Scenario::Ring, dir, keep, .. } => in_directory(dir, "ring", keep, ring::run),
+        Command::Scenario { scenario: Scenario::Large, dir, keep, .. } => in_directory(dir, "large", keep, large::run),
         Command::Torture { torture, rounds, seed, hubs, dir, keep } => {
             in_directory(dir, "torture", keep, |directory| {
                 let plan = TorturePlan { directory, rounds, seed };

@@ -250,12 +250,14 @@ pub fn plan(roster: &VerifiedRoster, now_offset: u64) -> ReleasePlan {
         kind: ObjectKind::Intelligence,
         source: None,
         marking: Marking::new(Tlp::Green),
-        units: vec![
+        units: [
             unit(UnitKind::Container, Tlp::Green),
             unit(UnitKind::Attribute, Tlp::Green),
             unit(UnitKind::Attribute, Tlp::Amber),
             unit(UnitKind::Attribute, Tlp::Red),
-        ],
+        ]
+        .into_iter()
+        .collect(),
         native_digest: [2; 32],
     };
     let addressing = Addressing { to: BTreeSet::from([hub_id(1)]), ..Addressing::default() };

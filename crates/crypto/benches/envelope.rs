@@ -1,6 +1,7 @@
 //! Envelopes of 1 kB on one core, without I/O: the target is 50,000 a second each way.
 
 use std::hint::black_box;
+use std::io::Cursor;
 
 use cresset_crypto::envelope::{AudienceKey, Draft, encrypt_for_audience, open_for_audience};
 use cresset_crypto::{EncryptionKeyPair, hpke_open, hpke_seal};
@@ -17,20 +18,29 @@ fn envelopes(criterion: &mut Criterion) {
     let payload = vec![6; 1000];
     let draft =
         Draft { consortium: &consortium, log: &log, relay: Relay::Europe, opening: &opening, payload: &payload };
-    let envelope = encrypt_for_audience(&draft, &audience).expect("encryption");
+    let mut body = Vec::new();
+    let header = encrypt_for_audience(&draft, &audience, &mut body).expect("encryption");
     let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
     let leaf = Leaf {
         kind: LeafKind::Publish,
         flags,
         time: UnixSeconds(1),
         commitment: opening.commitment(&consortium, &log, LeafKind::Publish, flags),
-        binding: Binding(envelope.header.digest().0),
+        binding: Binding(header.digest().0),
     };
     let mut group = criterion.benchmark_group("envelope_1kB");
     group.throughput(Throughput::Elements(1));
-    group.bench_function("encrypt", |b| b.iter(|| encrypt_for_audience(black_box(&draft), &audience)));
+    group.bench_function("encrypt", |b| {
+        b.iter(|| {
+            let mut body = Vec::new();
+            encrypt_for_audience(black_box(&draft), &audience, &mut body).map(|header| (header, body))
+        });
+    });
     group.bench_function("open", |b| {
-        b.iter(|| open_for_audience(&envelope.header, &leaf, black_box(&envelope.body), &audience).expect("opens"));
+        b.iter(|| {
+            let opened = open_for_audience(&header, &leaf, Cursor::new(black_box(&body)), &audience);
+            opened.and_then(|opened| opened.payload.into_vec()).expect("opens")
+        });
     });
     group.finish();
 }

@@ -189,6 +189,9 @@ pub enum ParseError {
     /// An object without identity.
     #[error("{0} has no usable `uuid`")]
     NoUuid(&'static str),
+    /// More in one element, or in all together, than a hub holds in memory.
+    #[error("an element holds too much, or its keys are too long")]
+    Overfull,
     /// A label that is longer than any real one.
     #[error("label of {0} bytes")]
     LabelTooLong(usize),
@@ -213,6 +216,12 @@ pub enum RebuildError {
     /// Paths that contradict each other.
     #[error("paths of two attributes contradict each other")]
     Conflict,
+    /// A unit with parts of several elements.
+    #[error("a unit stands in several elements")]
+    Astride,
+    /// More units in one element than a hub holds in memory.
+    #[error("an element holds too much")]
+    Overfull,
     /// A number that most readers of JSON cannot hold.
     #[error("a number is out of range")]
     Number,

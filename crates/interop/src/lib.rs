@@ -26,4 +26,4 @@ pub mod sightings;
 pub mod stix;
 
 pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
-pub use rebuild::rebuild;
+pub use rebuild::{check, rebuild};

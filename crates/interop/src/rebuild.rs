@@ -3,7 +3,7 @@
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{Format, RebuildError};
-use crate::misp::MispFormat;
+use crate::misp::{self, MispFormat};
 use crate::sightings::{self, SIGHTINGS_MEDIA_TYPE};
 
 /// Rebuilds the document of a view in the format that its share names.
@@ -14,5 +14,16 @@ pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     match view.share().media_type.as_str() {
         SIGHTINGS_MEDIA_TYPE => sightings::rebuild(view),
         _ => MispFormat.rebuild(view),
+    }
+}
+
+/// Makes sure that [`rebuild`] gives a document back. A large view needs little memory for it.
+///
+/// # Errors
+/// As [`rebuild`]; [`RebuildError::Astride`] for a view whose units are not cut by elements.
+pub fn check(view: &VerifiedView) -> Result<(), RebuildError> {
+    match view.share().media_type.as_str() {
+        SIGHTINGS_MEDIA_TYPE => sightings::rebuild(view).map(drop),
+        _ => misp::check(view),
     }
 }

@@ -17,6 +17,7 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::RebuildError;
@@ -91,7 +92,7 @@ pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[M
     // The container says nothing but that there is a batch.
     let empty = Handling { pap: Pap::Clear, exercise, ..Handling::new(Tlp::Clear) };
     let marking = Marking::stated(empty).expect("it has no list or text that could be too long");
-    let key = |name: &str| PathStep::Key(name.to_owned());
+    let key = |name: &str| PathStep::Key(name.into());
     let text = |path: Vec<PathStep>, text: String| Attribute { path, value: format!("\"{text}\"") };
     let container = Unit {
         kind: UnitKind::Container,
@@ -115,7 +116,7 @@ pub fn batch(uuid: ObjectUuid, made: UnixSeconds, exercise: bool, sightings: &[M
                 .collect(),
         }
     };
-    let units: Vec<Unit> = std::iter::once(container).chain(sightings.iter().map(unit)).collect();
+    let units: Units = std::iter::once(container).chain(sightings.iter().map(unit)).collect();
     let native = document(&units).unwrap_or_default();
     CtiObject {
         uuid,
@@ -151,7 +152,7 @@ pub fn read(view: &VerifiedView) -> Result<Vec<MarkedSighting>, RebuildError> {
         return Err(RebuildError::MediaType(view.share().media_type.clone()));
     }
     let units = view.units().iter().filter(|unit| unit.kind != UnitKind::Container);
-    let sightings: Option<Vec<MarkedSighting>> = units.take(BATCH_MAX + 1).map(sighting).collect();
+    let sightings: Option<Vec<MarkedSighting>> = units.take(BATCH_MAX + 1).map(|unit| sighting(&unit)).collect();
     sightings.filter(|sightings| sightings.len() <= BATCH_MAX).ok_or(RebuildError::NoSighting)
 }
 
@@ -181,16 +182,20 @@ pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     document(view.units())
 }
 
-fn document(units: &[Unit]) -> Result<Vec<u8>, RebuildError> {
+fn document(units: &Units) -> Result<Vec<u8>, RebuildError> {
     let mut document = DocumentBuilder::default();
-    for attribute in units.iter().flat_map(|unit| &unit.attributes) {
-        document.insert(&attribute.path, &attribute.value)?;
+    for unit in units.iter() {
+        for attribute in &unit.attributes {
+            document.insert(&attribute.path, &attribute.value)?;
+        }
     }
     Ok(document.finish().unwrap_or_else(|| b"{}".to_vec()))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::borrow::Cow;
+
     use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
     use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
     use cresset_protocol::object::view;
@@ -214,7 +219,7 @@ mod tests {
         let published = PublishedObject::new(object, &tree);
         let strictest = object.strictest_marking();
         let share = PublishShare::new(Suite::Hybrid2026, published, strictest);
-        view::verify(&tree.view(&|unit, _| keep(unit)).unwrap(), &share).unwrap()
+        view::verify(&tree.view(&|unit, _| keep(unit)).unwrap().to_bytes(), &share).unwrap()
     }
 
     #[test]
@@ -234,24 +239,26 @@ mod tests {
     fn the_container_tells_nothing_and_weakens_nothing() {
         let batch = batch(ObjectUuid([9; 16]), UnixSeconds(7), true, &[seen(3, Tlp::Amber)]);
         assert_eq!((batch.marking.tlp, batch.marking.exercise), (Tlp::Clear, true));
-        assert_eq!(batch.units[1].marking, Marking::new(Tlp::Amber));
-        let told: String = batch.units[0].attributes.iter().map(|attribute| attribute.value.as_str()).collect();
+        let units: Vec<Unit> = batch.units.into_iter().collect();
+        assert_eq!(units[1].marking, Marking::new(Tlp::Amber));
+        let told: String = units[0].attributes.iter().map(|attribute| attribute.value.as_str()).collect();
         assert_eq!(told, format!("\"{}\"\"7\"", ObjectUuid([9; 16]).hyphenated()));
     }
 
     #[test]
     fn what_is_no_sighting_is_refused() {
         let whole = batch(ObjectUuid([9; 16]), UnixSeconds(7), false, &[seen(3, Tlp::Clear)]);
-        let refused = |change: &dyn Fn(&mut CtiObject)| {
-            let mut other = whole.clone();
-            change(&mut other);
-            assert!(read(&view_of(&other, |_| true)).is_err(), "{other:?}");
+        let refused = |other: &CtiObject| assert!(read(&view_of(other, |_| true)).is_err(), "{other:?}");
+        refused(&CtiObject { media_type: "application/json".to_owned(), ..whole.clone() });
+        let changed = |change: &dyn Fn(&mut Unit)| {
+            let mut units: Vec<Unit> = whole.units.iter().map(Cow::into_owned).collect();
+            change(&mut units[1]);
+            refused(&CtiObject { units: units.into(), ..whole.clone() });
         };
-        refused(&|batch| batch.media_type = "application/json".to_owned());
-        refused(&|batch| batch.units[1].uuid = None);
-        refused(&|batch| drop(batch.units[1].attributes.remove(2)));
-        refused(&|batch| batch.units[1].attributes[4].value = "\"3\"".to_owned());
-        refused(&|batch| batch.units[1].attributes[3].value = "\"-1\"".to_owned());
-        refused(&|batch| batch.units[1].attributes[1].value = "\"../..\"".to_owned());
+        changed(&|sighting| sighting.uuid = None);
+        changed(&|sighting| drop(sighting.attributes.remove(2)));
+        changed(&|sighting| sighting.attributes[4].value = "\"3\"".to_owned());
+        changed(&|sighting| sighting.attributes[3].value = "\"-1\"".to_owned());
+        changed(&|sighting| sighting.attributes[1].value = "\"../..\"".to_owned());
     }
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::{VerifiedView, ViewPayload, verify};
+use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_protocol::suite::Suite;
 use serde_json::Value;
 
@@ -23,7 +24,7 @@ fn receive(object: &CtiObject, keep: &dyn Fn(&Unit) -> bool) -> VerifiedView {
     let published = PublishedObject::new(object, &tree);
     let share = PublishShare::new(Suite::Hybrid2026, published, strictest);
     let bytes = tree.view(&|_, unit| keep(unit)).unwrap().to_bytes();
-    verify(&ViewPayload::from_bytes(&bytes).unwrap(), &PublishShare::from_bytes(&share.to_bytes()).unwrap()).unwrap()
+    verify(&bytes, &PublishShare::from_bytes(&share.to_bytes()).unwrap()).unwrap()
 }
 
 fn rebuilt(object: &CtiObject, keep: &dyn Fn(&Unit) -> bool) -> Value {
@@ -55,7 +56,7 @@ fn tagged(label: &str) -> Value {
     serde_json::json!({ "Tag": [{ "name": label }] })
 }
 
-fn unit_with_value<'o>(object: &'o CtiObject, value: &str) -> &'o Unit {
+fn unit_with_value<'o>(object: &'o CtiObject, value: &str) -> Cow<'o, Unit> {
     let token = format!("\"{value}\"");
     object.units.iter().find(|unit| unit.attributes.iter().any(|attribute| attribute.value == token)).unwrap()
 }

@@ -122,8 +122,8 @@ fn correlations_stay_at_home() {
     ] {
         event["Attribute"][0][key] = list;
         let units = MispFormat.parse(event.to_string().as_bytes()).unwrap().units;
-        let holds = |unit: &&Unit| unit.attributes.iter().any(|attribute| attribute.value.contains("secret"));
-        let holding: Vec<_> = units.iter().filter(holds).map(|unit| unit.marking.groups.clone()).collect();
+        let holds = |unit: &Unit| unit.attributes.iter().any(|attribute| attribute.value.contains("secret"));
+        let holding: Vec<_> = units.iter().filter(|unit| holds(unit)).map(|unit| unit.marking.groups.clone()).collect();
         assert_eq!(holding, [Some([].into())], "{key}");
         event["Attribute"][0].as_object_mut().unwrap().remove(key);
     }
@@ -163,7 +163,7 @@ fn victims_in_objects_are_victims() {
         event["Object"] =
             json!([{ "uuid": "0b1c2d3e-0000-4000-8000-000000000006", "name": object, "Attribute": [attribute] }]);
         let units = MispFormat.parse(event.to_string().as_bytes()).unwrap().units;
-        units.iter().rev().find(|unit| unit.kind == UnitKind::Attribute).unwrap().marking.identifier_role
+        units.iter().filter(|unit| unit.kind == UnitKind::Attribute).last().unwrap().marking.identifier_role
     };
     assert_eq!(role("victim", "ip-address", "ip-dst"), Some(IdentifierRole::Victim));
     assert_eq!(role("victim", "domain", "domain"), Some(IdentifierRole::Victim));

@@ -8,6 +8,7 @@ use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, MarkingError, Tlp};
 use minicbor::{Decode, Encode};
+use smol_str::SmolStr;
 use thiserror::Error;
 
 use crate::decision::Rule;
@@ -117,10 +118,10 @@ pub struct HeldUnit {
     /// Index of the unit in the object.
     pub unit: u32,
     /// The rules that held it, the one that speaks first in front. Never empty.
-    pub rules: Vec<Arc<Rule>>,
+    pub rules: Arc<[Arc<Rule>]>,
 }
 
-/// What one hub gets and does not get.
+/// What one hub gets and does not get. Hubs that fare alike share their lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HubPlan {
     /// The hub.
@@ -130,9 +131,9 @@ pub struct HubPlan {
     /// Its DNS name.
     pub domain: String,
     /// Indices of the units that it gets, ascending.
-    pub released: Vec<u32>,
+    pub released: Arc<[u32]>,
     /// Units that it does not get, ascending.
-    pub held: Vec<HeldUnit>,
+    pub held: Arc<[HeldUnit]>,
     /// Index into [`ReleasePlan::views`]; none if it gets nothing.
     pub view: Option<usize>,
 }
@@ -143,7 +144,7 @@ pub struct PlannedUnit {
     /// Kind.
     pub kind: UnitKind,
     /// Type in the format's words.
-    pub type_name: String,
+    pub type_name: SmolStr,
     /// Its effective marking.
     pub marking: Marking,
 }
@@ -210,7 +211,7 @@ fn planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError> {
     }
     let planned = object.units.iter().map(|unit| PlannedUnit {
         kind: unit.kind,
-        type_name: unit.type_name.clone(),
+        type_name: unit.type_name.as_str().into(),
         marking: unit.marking.merge(&object.marking),
     });
     Ok(planned.collect())

@@ -199,7 +199,7 @@ fn ranges(units: &[u32]) -> String {
 /// What a hub does not get, by the rule that speaks first, most important rule first.
 fn held_by_rule(hub: &HubPlan) -> Vec<HeldJson> {
     let mut by_rule: BTreeMap<(u32, &str), HeldJson> = BTreeMap::new();
-    for held in &hub.held {
+    for held in hub.held.iter() {
         let Some((first, others)) = held.rules.split_first() else { continue };
         let entry = by_rule.entry((first.rank, &first.id)).or_insert_with(|| HeldJson {
             rule: first.as_ref().clone(),
@@ -221,7 +221,7 @@ fn unit_json((unit, planned): (usize, &PlannedUnit)) -> UnitJson {
     UnitJson {
         unit,
         kind: kind_name(planned.kind),
-        type_name: planned.type_name.clone(),
+        type_name: planned.type_name.to_string(),
         tlp: planned.marking.tlp.label(),
         tlp_is_default: planned.marking.tlp_is_default,
         pap: planned.marking.pap.label(),
@@ -248,7 +248,7 @@ fn hub_json(hub: &HubPlan) -> HubJson {
         country: hub.country.to_string(),
         domain: hub.domain.clone(),
         view: hub.view,
-        released: hub.released.clone(),
+        released: hub.released.to_vec(),
         held: held_by_rule(hub),
     }
 }

@@ -16,7 +16,7 @@ const ATTACKER: IdentifierRole = IdentifierRole::Attacker;
 const VICTIM: IdentifierRole = IdentifierRole::Victim;
 
 fn path(steps: &[&str]) -> Vec<PathStep> {
-    steps.iter().map(|step| PathStep::Key((*step).to_owned())).collect()
+    steps.iter().map(|step| PathStep::Key((*step).into())).collect()
 }
 
 fn attribute(steps: &[&str], text: &str) -> Attribute {
@@ -55,7 +55,7 @@ fn object(units: Vec<Unit>) -> CtiObject {
         kind: Default::default(),
         source: None,
         marking: Marking::new(Tlp::Green),
-        units,
+        units: units.into(),
         native_digest: [9; 32],
     }
 }
@@ -71,7 +71,7 @@ fn detectors() -> Detectors {
 fn examined(units: Vec<Unit>) -> Vec<Unit> {
     let mut object = object(units);
     detectors().examine(&mut object).unwrap();
-    object.units
+    object.units.into_iter().collect()
 }
 
 /// Type and role of each unit.
@@ -123,7 +123,7 @@ fn the_role_decides_and_not_that_something_looks_personal() {
 fn a_person_says_whose_the_identifiers_in_a_text_are() {
     let answered = |tag: &str, comment: &str| {
         let steps = [path(&["Event", "Attribute"]), vec![PathStep::Uuid([1; 16])], path(&["Tag"])].concat();
-        let path = [steps, vec![PathStep::Tag(tag.to_owned())], path(&["name"])].concat();
+        let path = [steps, vec![PathStep::Tag(tag.into())], path(&["name"])].concat();
         let tag = Unit {
             kind: UnitKind::Tag,
             type_name: "tag".into(),
@@ -248,7 +248,7 @@ fn whoever_is_no_attacker_gets_coarser_forms() {
     ];
     assert_eq!(forms(&units[1]), expected.map(|(form, value)| (form, value.to_owned())));
     assert_eq!(forms(&units[2]), []);
-    let victims = Victims::of(&units);
+    let victims = Victims::of(&units.clone().into());
     assert_eq!(victims.countries.iter().map(|country| country.as_str()).collect::<Vec<_>>(), ["AT"]);
     let found = findings(&units[1], VICTIM, &victims);
     assert_eq!(found.personal_data, [PersonalData::IpAddress].into());

@@ -9,12 +9,12 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::{ViewPayload, verify};
+use cresset_protocol::object::view::verify;
 use cresset_protocol::suite::Suite;
 use proptest::prelude::*;
 
 fn keys(keys: &[&str]) -> Vec<PathStep> {
-    keys.iter().map(|key| PathStep::Key((*key).to_owned())).collect()
+    keys.iter().map(|key| PathStep::Key((*key).into())).collect()
 }
 
 fn attribute(path: Vec<PathStep>, text: &str) -> Attribute {
@@ -61,7 +61,7 @@ fn object(indicators: Vec<Unit>) -> CtiObject {
         kind: Default::default(),
         source: None,
         marking: Marking::new(Tlp::Green),
-        units: [vec![container], indicators].concat(),
+        units: [vec![container], indicators].concat().into(),
         native_digest: [9; 32],
     };
     let networks = NetworkTable::parse("192.0.2.0/24,AS64500,AT").unwrap();
@@ -88,7 +88,7 @@ fn released(object: &CtiObject, obligation: Obligation) -> Vec<u8> {
     let published = PublishedObject::new(object, &tree);
     let strictest = object.strictest_marking();
     let share = PublishShare::new(Suite::Hybrid2026, published, strictest);
-    verify(&ViewPayload::from_bytes(&bytes).unwrap(), &share).unwrap();
+    verify(&bytes, &share).unwrap();
     bytes
 }
 

@@ -22,7 +22,7 @@ const GENERALISE: &str = r#"@id("victims-as-networks") @words("victims leave as 
     permit (principal, action == Action::"oblige", resource) when { resource.role == "victim" };"#;
 
 fn unit(number: u8, kind: UnitKind, of: IdentifierRole, type_name: &str, value: &str) -> Unit {
-    let key = |key: &str| PathStep::Key(key.to_owned());
+    let key = |key: &str| PathStep::Key(key.into());
     let field = |name: &str, text: &str| Attribute {
         path: vec![key("Event"), key("Attribute"), PathStep::Uuid([number; 16]), key(name)],
         value: serde_json::Value::from(text).to_string(),
@@ -41,12 +41,14 @@ fn event() -> CtiObject {
         kind: ObjectKind::Intelligence,
         source: None,
         marking: Marking::new(Tlp::Green),
-        units: vec![
+        units: [
             unit(0, UnitKind::Container, IdentifierRole::Attacker, "event", "an event"),
             unit(1, UnitKind::Attribute, IdentifierRole::Attacker, "ip-dst", "198.51.100.7"),
             unit(2, UnitKind::Attribute, IdentifierRole::Victim, "ip-src", "192.0.2.77"),
             unit(3, UnitKind::Attribute, IdentifierRole::Victim, "target-user", "jdoe"),
-        ],
+        ]
+        .into_iter()
+        .collect(),
         native_digest: [9; 32],
     };
     let networks = NetworkTable::parse("192.0.2.0/24,AS64500,AT").unwrap();
@@ -84,7 +86,7 @@ fn held(plan: &ReleasePlan) -> Vec<(u32, &str)> {
 #[test]
 fn victims_stay_national_by_default() {
     let plan = plan(&event(), &bundles(""), &[LU]);
-    assert_eq!(plan.hubs[0].released, [0, 1]);
+    assert_eq!(plan.hubs[0].released[..], [0, 1]);
     assert_eq!(held(&plan), [(2, "victim-stays-national"), (3, "victim-stays-national")]);
     assert_eq!(plan.audit.detectors, "cresset-detectors/1");
 }
@@ -94,7 +96,7 @@ fn victims_stay_national_by_default() {
 fn a_national_rule_lets_them_leave_in_a_coarser_form() {
     let (object, bundles) = (event(), bundles(GENERALISE));
     let plan = plan(&object, &bundles, &[]);
-    assert_eq!(plan.hubs[0].released, [0, 1, 2]);
+    assert_eq!(plan.hubs[0].released[..], [0, 1, 2]);
     assert_eq!(held(&plan), [(3, "victim-stays-national")]);
 
     let tree = AttributeTree::build(&object, AttributeSeed::new([3; 32])).unwrap();
@@ -119,10 +121,10 @@ fn obligations_that_contradict_each_other_keep_it_at_home() {
         permit (principal, action == Action::"oblige", resource) when {{ resource.personalData.contains("ip-address") }};"#
     );
     let released = |object: &CtiObject| plan(object, &bundles(&both), &[]).hubs[0].released.clone();
-    assert_eq!(released(&event()), [0, 1, 2], "the country is a form that both allow");
+    assert_eq!(released(&event())[..], [0, 1, 2], "the country is a form that both allow");
     let mut unknown_network = event();
-    unknown_network.units[2].attributes.retain(|attribute| !attribute.value.contains("AT"));
-    assert_eq!(released(&unknown_network), [0, 1]);
+    unknown_network.units.change(|unit| unit.attributes.retain(|attribute| !attribute.value.contains("AT")));
+    assert_eq!(released(&unknown_network)[..], [0, 1]);
 }
 
 #[test]
@@ -142,7 +144,7 @@ fn raw_telemetry_and_notifications_leave_to_named_hubs_only() {
         let by_default = plan(&object, &bundles(""), &[]);
         assert!(by_default.releases_nothing());
         assert_eq!(held(&by_default)[0], (0, rule));
-        assert_eq!(plan(&object, &bundles(""), &[LU]).hubs[0].released, [0, 1]);
+        assert_eq!(plan(&object, &bundles(""), &[LU]).hubs[0].released[..], [0, 1]);
     }
 }
 
@@ -154,10 +156,10 @@ fn a_rule_can_ask_for_the_sector_of_the_victims() {
     let mut object = event();
     assert!(!plan(&object, &bundles(rule), &[]).releases_nothing());
     let mut tag = unit(4, UnitKind::Tag, IdentifierRole::Attacker, "tag", "");
-    let name = PathStep::Key("name".to_owned());
+    let name = PathStep::Key("name".into());
     let text = serde_json::Value::from("nis2:impact-sectors-impacted=\"health\"").to_string();
     tag.attributes =
-        vec![Attribute { path: vec![PathStep::Key("Tag".to_owned()), PathStep::Ordinal(0), name], value: text }];
+        vec![Attribute { path: vec![PathStep::Key("Tag".into()), PathStep::Ordinal(0), name], value: text }];
     object.units.push(tag);
     assert!(plan(&object, &bundles(rule), &[]).releases_nothing());
 }

@@ -96,12 +96,38 @@ impl minicbor::encode::Write for Expected<'_> {
     }
 }
 
+/// Reads the head of a byte string whose octets may follow from elsewhere: its length, and the octets of the head. `None` where there is no
+/// such head.
+pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
+    // It is the head of a number with another type in its upper bits.
+    const BYTE_STRING: u8 = 0x40;
+    let mut head = [0; 9];
+    head.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
+    head[0] ^= BYTE_STRING;
+    let mut number = minicbor::Decoder::new(&head);
+    let length = number.u64().ok()?;
+    Some((length, number.position())).filter(|(_, octets)| *octets <= bytes.len())
+}
+
 /// Checks that `bytes` is exactly one item of the deterministic profile.
 ///
 /// # Errors
 /// The first departure from the profile, with its offset.
 pub fn check_canonical(bytes: &[u8]) -> Result<(), CodecError> {
     Walker::finds_extensions(bytes).map(drop)
+}
+
+/// Where the item ends that begins here; `None` if it goes on behind the last of these bytes.
+///
+/// # Errors
+/// As [`check_canonical`], as soon as a byte departs from the profile: however much is said to follow, it need not be read.
+pub(crate) fn item_end(bytes: &[u8]) -> Result<Option<usize>, CodecError> {
+    let mut walker = Walker::new(bytes, None);
+    match walker.item(0, true) {
+        Ok(()) => Ok(Some(walker.at)),
+        Err(CodecError::NotCanonical { fault: CanonicalFault::Truncated, .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Why bytes are not a canonical encoding.

@@ -54,7 +54,15 @@ pub const HEADER_BYTES_MAX: usize = 512;
 /// Plaintext of one envelope.
 pub const OBJECT_BYTES_MAX: u64 = 256 << 20;
 /// Attributes of one object.
-pub const ATTRIBUTES_MAX: usize = 1 << 20;
+pub const ATTRIBUTES_MAX: usize = 1 << 22;
+/// Attributes of one unit.
+pub const UNIT_ATTRIBUTES_MAX: usize = 1 << 16;
+/// Octets of the paths of one unit, each written out.
+pub const UNIT_PATHS_BYTES_MAX: u64 = 16 << 20;
+/// Octets of the paths and markings of all attributes of one object, each written out.
+pub const OBJECT_PATHS_BYTES_MAX: u64 = 2 << 30;
+/// Distinct markings of one object.
+pub const OBJECT_MARKINGS_MAX: usize = 4_096;
 /// One envelope that travels inline in an announcement.
 pub const INLINE_ENVELOPE_BYTES_MAX: usize = 16 << 10;
 /// All inline envelopes of one announcement.

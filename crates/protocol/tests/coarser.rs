@@ -11,7 +11,7 @@ use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKi
 use cresset_protocol::object::layout::ObjectError;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::{ViewError, ViewPayload, verify};
+use cresset_protocol::object::view::{ViewError, verify};
 use cresset_protocol::suite::Suite;
 use proptest::prelude::*;
 
@@ -97,7 +97,7 @@ fn what_a_table_or_a_key_gave_is_checked_by_shape() {
 }
 
 fn step(key: &str) -> PathStep {
-    PathStep::Key(key.to_owned())
+    PathStep::Key(key.into())
 }
 
 fn coarser(form: CoarserForm, value: &str) -> Attribute {
@@ -120,7 +120,7 @@ fn object(attributes: Vec<Attribute>) -> CtiObject {
         kind: Default::default(),
         source: None,
         marking: Marking::new(Tlp::Green),
-        units: vec![container, unit],
+        units: vec![container, unit].into(),
         native_digest: [9; 32],
     }
 }
@@ -148,14 +148,13 @@ fn a_generalised_copy_verifies_and_does_not_hold_the_value() {
     };
     let bytes = tree.view_attributes(&without_value).unwrap().to_bytes();
     assert!(!bytes.windows(10).any(|window| window == b"192.0.2.77"));
-    let view = verify(&ViewPayload::from_bytes(&bytes).unwrap(), &share(&object, &tree)).unwrap();
-    assert_eq!(view.units()[1].attributes.len(), 3);
+    let view = verify(&bytes, &share(&object, &tree)).unwrap();
+    assert_eq!(view.units().get(1).unwrap().attributes.len(), 3);
     assert!(!view.is_full());
     for at in 0..bytes.len() {
         let mut changed = bytes.clone();
         changed[at] ^= 1;
-        let refused = ViewPayload::from_bytes(&changed).and_then(|payload| verify(&payload, &share(&object, &tree)));
-        assert!(refused.is_err(), "byte {at}");
+        assert!(verify(&changed, &share(&object, &tree)).is_err(), "byte {at}");
     }
 }
 
@@ -185,8 +184,7 @@ fn a_redacted_copy_that_shows_both_is_held_against_the_function_too() {
     let mut bytes = tree.view(&|unit, _| unit == 1).unwrap().to_bytes();
     let at = bytes.windows(12).position(|window| window == b"192.0.2.0/24").unwrap();
     bytes[at..at + 12].copy_from_slice(b"192.0.3.0/24");
-    let payload = ViewPayload::from_bytes(&bytes).unwrap();
-    assert_eq!(verify(&payload, &share(&honest, &tree)).unwrap_err(), ViewError::Object(ObjectError::CoarserForm));
+    assert_eq!(verify(&bytes, &share(&honest, &tree)).unwrap_err(), ViewError::Object(ObjectError::CoarserForm));
 }
 
 proptest! {

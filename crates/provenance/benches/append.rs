@@ -59,10 +59,10 @@ fn new_leaf(n: u64) -> NewLeaf {
         retain_until: None,
     };
     let observables = vec![format!("198.51.{}.{}", n / 256 % 256, n % 256)];
-    let object = NewObject { record, payload: Zeroizing::new(vec![n as u8; 1_024]), observables };
+    let object = NewObject { record, payload: Zeroizing::new(vec![n as u8; 1_024]).into(), observables };
     NewLeaf {
         opening: Some(opening(n)),
-        envelope: Some(vec![n as u8; 1_024]),
+        envelope: Some(vec![n as u8; 1_024].into()),
         object: Some(object),
         ..NewLeaf::bare(publish(n))
     }

@@ -5,6 +5,7 @@ mod options;
 mod trouble;
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use cresset_protocol::codec;
 use rocksdb::{
@@ -13,8 +14,9 @@ use rocksdb::{
 use rustix::fs::statvfs;
 
 use crate::error::{Result, StoreError};
+use crate::large::{Loose, Pieces, PiecesId};
 use crate::schema::{Cf, Key, prefix_end};
-use crate::store::StoreOptions;
+use crate::store::{StoreLock, StoreOptions};
 
 pub(crate) use damaged::{Hole, Mended, mend};
 pub use trouble::DiskTrouble;
@@ -31,12 +33,19 @@ pub(crate) struct Db {
     troubles: Troubles,
     /// Free room without which writes are refused.
     reserve_bytes: u64,
+    /// Held by whoever writes rows into files of their own.
+    apart: Mutex<()>,
+    /// Last: nobody else opens the database before it is closed.
+    _lock: Option<StoreLock>,
 }
 
 /// One atomic change.
 pub(crate) struct Batch<'a> {
     db: &'a Db,
     writes: WriteBatch,
+    /// Pieces that get a row with it.
+    named: Vec<Arc<Loose>>,
+    deletes_pieces: bool,
 }
 
 impl Db {
@@ -51,7 +60,13 @@ impl Db {
         let newer = newer.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
         let families = options::families(options).into_iter().chain(newer);
         let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify(&e, path))?;
-        Ok(Self { inner, path: path.to_owned(), troubles: Troubles::default(), reserve_bytes: options.reserve_bytes })
+        let (path, reserve_bytes) = (path.to_owned(), options.reserve_bytes);
+        Ok(Self { inner, path, troubles: Troubles::default(), reserve_bytes, apart: Mutex::default(), _lock: None })
+    }
+
+    /// Gives the lock back once the database is closed.
+    pub(crate) fn holding(self, lock: StoreLock) -> Self {
+        Self { _lock: Some(lock), ..self }
     }
 
     /// What keeps the database from working as it should, if anything does.
@@ -97,7 +112,7 @@ impl Db {
     }
 
     pub(crate) fn batch(&self) -> Batch<'_> {
-        Batch { db: self, writes: WriteBatch::default() }
+        Batch { db: self, writes: WriteBatch::default(), named: Vec::new(), deletes_pieces: false }
     }
 
     /// Rewrites a key range, so that deleted rows leave the files.
@@ -124,7 +139,26 @@ impl Db {
 
     /// Writes everything that is in memory into table files.
     pub(crate) fn flush(&self) -> Result<()> {
-        Cf::ALL.iter().try_for_each(|cf| self.inner.flush_cf(self.family(*cf)).map_err(|e| classify(&e, &self.path)))
+        Cf::ALL.iter().try_for_each(|cf| self.flush_family(*cf))
+    }
+
+    /// Writes what is in memory of one family into table files, and waits until it is on disk.
+    pub(crate) fn flush_family(&self, cf: Cf) -> Result<()> {
+        let flushed = self.inner.flush_cf(self.family(cf)).map_err(|e| classify(&e, &self.path));
+        self.troubles.wrote(&flushed);
+        flushed
+    }
+
+    /// Writes rows into files that hold none of another call, and waits until they are on disk. A file goes with the last of its values:
+    /// shared, it would keep an erased envelope on the disk.
+    pub(crate) fn write_apart<'v>(&self, cf: Cf, rows: impl Iterator<Item = (Key, &'v [u8])>) -> Result<()> {
+        let _alone = self.apart.lock().unwrap_or_else(PoisonError::into_inner);
+        for (key, value) in rows {
+            let mut batch = self.batch();
+            batch.put(cf, key, value);
+            batch.commit_unlogged()?;
+        }
+        self.flush_family(cf)
     }
 
     /// Bytes of the table and blob files of a family.
@@ -141,13 +175,20 @@ impl Db {
 
     /// RocksDB has to find room for what it holds in memory: without it a write would neither succeed nor fail, but wait.
     /// So writes are refused while there still is some.
-    fn write(&self, writes: WriteBatch, options: &WriteOptions, reserve_bytes: u64) -> Result<()> {
+    fn write(&self, batch: Batch<'_>, options: &WriteOptions, reserve_bytes: u64) -> Result<()> {
         let free = statvfs(&self.path).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         let written = match free {
             Ok(free) if free < reserve_bytes => Err(StoreError::DiskFull { path: self.path.clone() }),
-            _ => self.inner.write_opt(writes, options).map_err(|e| classify(&e, &self.path)),
+            _ => {
+                batch.named.iter().for_each(|pieces| pieces.is_being_named());
+                self.inner.write_opt(batch.writes, options).map_err(|e| classify(&e, &self.path))
+            }
         };
         self.troubles.wrote(&written);
+        if written.is_ok() && batch.deletes_pieces {
+            // They are large: their room is given back at once. The tables, which are all that is read for it, are small.
+            self.compact(Cf::Piece, &[]);
+        }
         written
     }
 
@@ -172,6 +213,21 @@ impl Batch<'_> {
         self.writes.delete_cf(self.db.family(cf), key);
     }
 
+    /// What it is written to, without its own changes.
+    pub(crate) const fn db(&self) -> &Db {
+        self.db
+    }
+
+    /// Says that a row of it names these pieces: they are no longer deleted with their handle.
+    pub(crate) fn names(&mut self, pieces: &Pieces) {
+        self.named.extend(pieces.loose.clone());
+    }
+
+    pub(crate) fn delete_pieces(&mut self, id: &PiecesId) {
+        self.delete_from(Cf::Piece, id.as_ref(), id.as_ref());
+        self.deletes_pieces = true;
+    }
+
     /// Deletes every row whose key starts with `prefix`, from `from` (itself with the prefix) on.
     pub(crate) fn delete_from(&mut self, cf: Cf, prefix: &[u8], from: &[u8]) {
         let end = prefix_end(prefix).unwrap_or_else(|| vec![u8::MAX; KEY_BYTES_MAX]);
@@ -182,13 +238,24 @@ impl Batch<'_> {
     pub(crate) fn commit(self) -> Result<()> {
         let mut options = WriteOptions::default();
         options.set_sync(true);
-        self.db.write(self.writes, &options, self.db.reserve_bytes)
+        let db = self.db;
+        db.write(self, &options, db.reserve_bytes)
     }
 
     /// Writes everything; a crash may lose it, but never a part of it. For what can be fetched or computed again, and for
     /// making room: it needs half the free room only.
     pub(crate) fn commit_unsynced(self) -> Result<()> {
-        self.db.write(self.writes, &WriteOptions::default(), self.db.reserve_bytes / 2)
+        let db = self.db;
+        db.write(self, &WriteOptions::default(), db.reserve_bytes / 2)
+    }
+
+    /// Writes past the write-ahead log: a crash loses it unless its family was flushed since. For large values, which would be written
+    /// twice.
+    pub(crate) fn commit_unlogged(self) -> Result<()> {
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        let db = self.db;
+        db.write(self, &options, db.reserve_bytes)
     }
 }
 

@@ -1,12 +1,12 @@
 //! What waits for a time or for a person: an entry for lists and, where something is to be done with it, its document, encrypted
 //! at rest under a data key of its own.
 
-use cresset_protocol::domain::AT_REST;
 use zeroize::Zeroizing;
 
 use crate::db::Batch;
-use crate::erasure::DataKeyId;
+use crate::erasure::{Context, DataKeyId};
 use crate::error::{Result, StoreError};
+use crate::large::{Held, NewPayload, PayloadReader};
 use crate::objects::{ObjectRecord, ObjectRef, ObjectStanding};
 use crate::queues::QueueNumber;
 use crate::reception::Counter;
@@ -38,8 +38,8 @@ pub enum Ruling {
 pub struct NewEntry {
     /// What lists show, encoded by the caller.
     pub entry: Vec<u8>,
-    /// The document, in the clear.
-    pub document: Zeroizing<Vec<u8>>,
+    /// The document: from the clear, or from [`Store::document_writer`] for this desk.
+    pub document: NewPayload,
 }
 
 impl Desk {
@@ -55,8 +55,8 @@ impl Desk {
         Key::bytes(&[self as u8]).then_number(number.0)
     }
 
-    fn context(self) -> Vec<u8> {
-        AT_REST.message(&[b"document", &[self as u8]])
+    pub(crate) fn context(self) -> Context {
+        Context::new(&[b"document", &[self as u8]])
     }
 }
 
@@ -66,16 +66,20 @@ impl Store {
     /// # Errors
     /// [`StoreError::DataKeys`] without data keys, the database's.
     pub fn put_on_desk(&self, desk: Desk, new: Vec<NewEntry>) -> Result<Vec<QueueNumber>> {
-        let context = desk.context();
-        let documents: Vec<(&[u8], &[u8])> = new.iter().map(|new| (context.as_slice(), &**new.document)).collect();
-        let encrypted = self.data_keys()?.encrypt(&documents)?;
+        let (mut keys, mut encrypted) = (Vec::with_capacity(new.len()), Vec::with_capacity(new.len()));
+        for NewEntry { entry, document } in new {
+            let (key, document) = self.encrypted(&desk.context(), document)?;
+            keys.push(key);
+            encrypted.push((entry, document));
+        }
+        let keys = self.data_keys()?.keep(&keys)?;
         let _commit = self.lock_commit();
         let mut batch = self.db.batch();
         let (mut counter, mut numbers) = (Counter::default(), Vec::new());
-        for (new, (key, ciphertext)) in new.iter().zip(encrypted) {
+        for ((entry, document), key) in encrypted.into_iter().zip(keys) {
             let number = QueueNumber(counter.next(self, &mut batch, desk.family().name())?);
-            batch.put(desk.family(), Key::number(number.0), &new.entry);
-            batch.put(Cf::Document, desk.document_key(number), [&key.0.to_be_bytes()[..], &ciphertext].concat());
+            batch.put(desk.family(), Key::number(number.0), entry);
+            put_document(&mut batch, &desk.document_key(number), key, &document)?;
             numbers.push(number);
         }
         batch.commit()?;
@@ -130,14 +134,21 @@ impl Store {
         batch.commit()
     }
 
-    /// The document of an entry, if it has one.
+    /// The whole document of an entry, if it has one; [`Store::read_desk_document`] opens it piece by piece.
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] if it cannot be opened: its key is not in the database's backups.
     pub fn desk_document(&self, desk: Desk, number: QueueNumber) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        let Some(row) = self.db.get(Cf::Document, desk.document_key(number))? else { return Ok(None) };
-        let (key, ciphertext) = split(&row)?;
-        self.data_keys()?.decrypt(key, &desk.context(), ciphertext).map(Some)
+        self.read_desk_document(desk, number)?.map(PayloadReader::into_whole).transpose()
+    }
+
+    /// Opens the document of an entry, if it has one, for reading piece by piece.
+    ///
+    /// # Errors
+    /// As [`Store::desk_document`].
+    pub fn read_desk_document(&self, desk: Desk, number: QueueNumber) -> Result<Option<PayloadReader>> {
+        let document = self.document(&desk.document_key(number))?;
+        document.map(|(key, held)| self.open_held(key, &desk.context(), held)).transpose()
     }
 
     /// Replaces an entry and destroys its document: nothing more is to be done with it.
@@ -150,7 +161,7 @@ impl Store {
         }
         let mut batch = self.db.batch();
         batch.put(desk.family(), Key::number(number.0), entry);
-        batch.delete(Cf::Document, desk.document_key(number));
+        batch.let_go(Cf::Document, desk.document_key(number))?;
         batch.commit()
     }
 
@@ -164,7 +175,7 @@ impl Store {
         for number in numbers {
             keys.extend(self.document_data_key(desk, *number)?);
             batch.delete(desk.family(), Key::number(number.0));
-            batch.delete(Cf::Document, desk.document_key(*number));
+            batch.let_go(Cf::Document, desk.document_key(*number))?;
         }
         if !keys.is_empty() {
             self.data_keys()?.destroy(&keys)?;
@@ -175,9 +186,20 @@ impl Store {
     /// The data key of a document, if it opens it. In a database out of a backup a row may name one that is gone, or that belongs to
     /// something else by now: that one must not be destroyed.
     fn document_data_key(&self, desk: Desk, number: QueueNumber) -> Result<Option<DataKeyId>> {
-        let Some(row) = self.db.get(Cf::Document, desk.document_key(number))? else { return Ok(None) };
-        let (key, ciphertext) = split(&row)?;
-        Ok(self.data_keys()?.decrypt_own(key, &desk.context(), ciphertext)?.map(|_| key))
+        let Some((key, held)) = self.document(&desk.document_key(number))? else { return Ok(None) };
+        Ok(self.is_own_key(key, &desk.context(), held)?.then_some(key))
+    }
+
+    /// A document's data key and where its ciphertext is.
+    fn document(&self, at: &Key) -> Result<Option<(DataKeyId, Held)>> {
+        let Some(mut row) = self.db.get(Cf::Document, at)? else { return Ok(None) };
+        let key = row.first_chunk().copied().map(u64::from_be_bytes);
+        let key = DataKeyId(key.ok_or(StoreError::Inconsistent { what: "document" })?);
+        let held = match self.db.named_pieces(Cf::Document, at)? {
+            Some(pieces) => Held::Pieces(pieces),
+            None => Held::Whole(row.split_off(DATA_KEY_BYTES)),
+        };
+        Ok(Some((key, held)))
     }
 
     /// Carries out what a person decided about a held object, and queues what its owner is told.
@@ -208,9 +230,18 @@ impl Store {
     }
 }
 
-fn split(row: &[u8]) -> Result<(DataKeyId, &[u8])> {
-    let (key, ciphertext) = row.split_first_chunk::<8>().ok_or(StoreError::Inconsistent { what: "document" })?;
-    Ok((DataKeyId(u64::from_be_bytes(*key)), ciphertext))
+/// Length of a data key's number in front of a document.
+const DATA_KEY_BYTES: usize = 8;
+
+/// The data key's number, and behind it the ciphertext unless that lies in pieces.
+fn put_document(batch: &mut Batch<'_>, at: &Key, key: DataKeyId, document: &Held) -> Result<()> {
+    let mut row = key.0.to_be_bytes().to_vec();
+    match document {
+        Held::Whole(ciphertext) => row.extend_from_slice(ciphertext),
+        Held::Pieces(_) => batch.hold(Cf::Document, at, document)?,
+    }
+    batch.put(Cf::Document, at, row);
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,10 +1,13 @@
 //! Encrypted envelopes by header digest, one's own and those kept for others, with retention and erasure.
 
+use std::sync::Arc;
+
 use cresset_protocol::ids::{HeaderDigest, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
 use crate::db::Batch;
 use crate::error::{Result, StoreError};
+use crate::large::{Bulk, BulkReader, Held};
 use crate::schema::{Cf, Key, last_number};
 use crate::store::Store;
 
@@ -42,6 +45,19 @@ pub struct EnvelopeStanding {
 }
 
 impl Store {
+    /// Lets go of the bytes of another hub's envelope that are no longer what its header names: the next copy that comes is kept.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn drop_damaged_envelope(&self, header: &HeaderDigest) -> Result<()> {
+        let _commit = self.lock_commit();
+        let mut batch = self.db.batch();
+        if self.envelope_standing(header)?.is_some_and(|standing| standing.holding == EnvelopeHolding::Foreign) {
+            batch.let_go(Cf::Envelope, header)?;
+        }
+        batch.commit_unsynced()
+    }
+
     /// Keeps an opening backup for the owner of a log, in the form in which it is given back: header and envelope.
     ///
     /// # Errors
@@ -75,22 +91,49 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Erased`] if a WITHDRAW or ERASE named it.
-    pub fn take_back_envelope(&self, header: &HeaderDigest, bytes: &[u8]) -> Result<()> {
+    pub fn take_back_envelope(&self, header: &HeaderDigest, bytes: Bulk) -> Result<()> {
+        let bytes = self.spooled(bytes)?;
         let _commit = self.lock_commit();
         if self.envelope_standing(header)?.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased) {
             return Err(StoreError::Erased);
         }
         let mut batch = self.db.batch();
-        Self::put_own_envelope(&mut batch, header, bytes);
+        Self::put_own_envelope(&mut batch, header, &bytes)?;
         batch.commit()
     }
 
-    /// An envelope's bytes.
+    /// An envelope's whole bytes; [`Store::envelope_reader`] reads them piece by piece.
     ///
     /// # Errors
     /// The database's.
     pub fn envelope(&self, header: &HeaderDigest) -> Result<Option<Vec<u8>>> {
-        self.db.get(Cf::Envelope, header)
+        Ok(self.envelope_range(header, 0, u64::MAX)?.map(|(_, bytes)| bytes))
+    }
+
+    /// Reads an envelope's bytes from any place on.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn envelope_reader(&self, header: &HeaderDigest) -> Result<Option<BulkReader<'static>>> {
+        Ok(self.db.held(Cf::Envelope, header)?.map(|held| match held {
+            Held::Whole(bytes) => BulkReader::whole(bytes.into()),
+            Held::Pieces(pieces) => BulkReader::in_pieces(Arc::clone(&self.db), pieces),
+        }))
+    }
+
+    /// An envelope's length and up to `length` of its bytes from `offset` on: fewer at its end, none behind it. Of a large one only the
+    /// pieces are read that hold them.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn envelope_range(&self, header: &HeaderDigest, offset: u64, length: u64) -> Result<Option<(u64, Vec<u8>)>> {
+        let Some(mut reader) = self.envelope_reader(header)? else { return Ok(None) };
+        match reader.range(offset, length) {
+            Ok(bytes) => Ok(Some((reader.len(), bytes))),
+            // It expired or was erased meanwhile.
+            Err(_) if !self.holds_envelope(header)? => Ok(None),
+            Err(fault) => Err(fault),
+        }
     }
 
     /// Whether an envelope's bytes are here. Damage can take them and leave the standing.
@@ -98,7 +141,7 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn holds_envelope(&self, header: &HeaderDigest) -> Result<bool> {
-        self.db.contains(Cf::Envelope, header)
+        self.db.holds(Cf::Envelope, header)
     }
 
     /// Whether and why an envelope is held.
@@ -127,7 +170,7 @@ impl Store {
         if let Some(expires) = self.envelope_standing(header)?.and_then(|standing| standing.expires) {
             batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(header.as_bytes()));
         }
-        batch.delete(Cf::Envelope, header);
+        batch.let_go(Cf::Envelope, header)?;
         let standing = EnvelopeStanding { holding: EnvelopeHolding::Erased, len: 0, expires: None };
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
         self.holds_envelope(header)
@@ -140,7 +183,7 @@ impl Store {
     /// The database's.
     pub fn expire_envelopes(&self, now: UnixSeconds, bytes_max: u64, limit: usize) -> Result<usize> {
         // Own ones take room in the family too: only when all together take more is it worth counting.
-        let is_over = self.db.bytes(Cf::Envelope) > bytes_max;
+        let is_over = self.db.bytes(Cf::Envelope) + self.db.bytes(Cf::Piece) > bytes_max;
         let mut surplus = if is_over { self.relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
         let _commit = self.lock_commit();
         let mut batch = self.db.batch();
@@ -155,7 +198,7 @@ impl Store {
                 break;
             }
             surplus = surplus.saturating_sub(last_number(&len).unwrap_or(0));
-            batch.delete(Cf::Envelope, digest);
+            batch.let_go(Cf::Envelope, digest)?;
             batch.delete(Cf::EnvelopeMeta, digest);
             batch.delete(Cf::EnvelopeExpiry, &key);
             dropped += 1;
@@ -170,18 +213,25 @@ impl Store {
         rows.map(|row| row.map(|(_, len)| last_number(&len).unwrap_or(0))).sum()
     }
 
-    pub(crate) fn put_own_envelope(batch: &mut Batch<'_>, header: impl AsRef<[u8]> + Copy, bytes: &[u8]) {
-        let standing = EnvelopeStanding { holding: EnvelopeHolding::Own, len: bytes.len() as u64, expires: None };
-        batch.put(Cf::Envelope, header, bytes);
+    pub(crate) fn put_own_envelope(batch: &mut Batch<'_>, header: impl AsRef<[u8]> + Copy, bytes: &Held) -> Result<()> {
+        let standing = EnvelopeStanding { holding: EnvelopeHolding::Own, len: bytes.len(), expires: None };
+        batch.hold(Cf::Envelope, header, bytes)?;
         batch.put_row(Cf::EnvelopeMeta, header, &standing);
+        Ok(())
     }
 }
 
 /// Puts a foreign envelope with the row that drops it when its time has come.
-pub(crate) fn put_foreign(batch: &mut Batch<'_>, header: &HeaderDigest, bytes: &[u8], standing: &EnvelopeStanding) {
-    batch.put(Cf::Envelope, header, bytes);
+pub(crate) fn put_foreign(
+    batch: &mut Batch<'_>,
+    header: &HeaderDigest,
+    bytes: &Held,
+    standing: &EnvelopeStanding,
+) -> Result<()> {
+    batch.hold(Cf::Envelope, header, bytes)?;
     batch.put_row(Cf::EnvelopeMeta, header, standing);
     if let Some(expires) = standing.expires {
         batch.put(Cf::EnvelopeExpiry, Key::number(expires.0).then(header.as_bytes()), standing.len.to_be_bytes());
     }
+    Ok(())
 }

@@ -20,10 +20,19 @@ use zeroize::Zeroizing;
 
 use crate::error::{Result, StoreError};
 
+mod context;
+mod piece_cipher;
+
+pub(crate) use context::Context;
+pub(crate) use piece_cipher::PieceCipher;
+
 /// Names one data key; never re-used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(transparent)]
 pub struct DataKeyId(#[n(0)] pub u64);
+
+/// Encrypts one payload. No disk has it before [`DataKeys::keep`].
+pub(crate) struct DataKey(Zeroizing<[u8; KEY_BYTES]>);
 
 /// The data keys, opened with the token.
 pub struct DataKeys {
@@ -82,19 +91,33 @@ impl DataKeys {
     /// # Errors
     /// I/O errors; nothing is promised then.
     pub fn encrypt(&self, payloads: &[(&[u8], &[u8])]) -> Result<Vec<(DataKeyId, Vec<u8>)>> {
-        let mut keys = Vec::with_capacity(payloads.len());
-        let mut out = Vec::with_capacity(payloads.len());
-        let ids = self.allocate(payloads.len() as u64);
-        for (id, (context, plaintext)) in ids.clone().zip(payloads) {
-            let key = Zeroizing::new(random::<KEY_BYTES>(&self.dir)?);
-            let cipher = gcm(&*key).ok_or_else(|| damaged(&self.dir))?;
-            // The key encrypts this one payload, so its nonce may be constant.
-            let sealed = seal(&cipher, [0; NONCE_LEN], context, plaintext).ok_or_else(|| damaged(&self.dir))?;
-            out.push((DataKeyId(id), sealed));
-            keys.push(self.slot(id, &*key)?);
-        }
-        self.write_slots(ids, &keys)?;
-        Ok(out)
+        let sealed = payloads.iter().map(|(context, plaintext)| self.seal(context, plaintext));
+        let (keys, ciphertexts): (Vec<_>, Vec<_>) = sealed.collect::<Result<Vec<_>>>()?.into_iter().unzip();
+        Ok(self.keep(&keys)?.into_iter().zip(ciphertexts).collect())
+    }
+
+    pub(crate) fn fresh(&self) -> Result<DataKey> {
+        Ok(DataKey(Zeroizing::new(random::<KEY_BYTES>(&self.dir)?)))
+    }
+
+    /// Encrypts one payload under a key of its own, which is still to be kept.
+    pub(crate) fn seal(&self, context: &[u8], plaintext: &[u8]) -> Result<(DataKey, Vec<u8>)> {
+        let key = self.fresh()?;
+        let cipher = gcm(&*key.0).ok_or_else(|| damaged(&self.dir))?;
+        // The key encrypts this one payload, so its nonce may be constant.
+        let sealed = seal(&cipher, [0; NONCE_LEN], context, plaintext).ok_or_else(|| damaged(&self.dir))?;
+        Ok((key, sealed))
+    }
+
+    /// Writes keys to the disk, all under one sync.
+    ///
+    /// # Errors
+    /// I/O errors; nothing is promised then.
+    pub(crate) fn keep(&self, keys: &[DataKey]) -> Result<Vec<DataKeyId>> {
+        let ids = self.allocate(keys.len() as u64);
+        let slots = ids.clone().zip(keys).map(|(id, key)| self.slot(id, &*key.0)).collect::<Result<Vec<_>>>()?;
+        self.write_slots(ids.clone(), &slots)?;
+        Ok(ids.map(DataKeyId).collect())
     }
 
     /// Decrypts one payload.
@@ -102,6 +125,11 @@ impl DataKeys {
     /// # Errors
     /// [`StoreError::Erased`] if its key was destroyed, [`StoreError::DataKeys`] if anything does not fit.
     pub fn decrypt(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+        let cipher = self.cipher(id)?;
+        open(&cipher, [0; NONCE_LEN], context, ciphertext.to_vec()).ok_or_else(|| damaged(&self.dir))
+    }
+
+    fn cipher(&self, id: DataKeyId) -> Result<LessSafeKey> {
         let path = self.segment_path(id.0 / SLOTS_PER_SEGMENT);
         let mut slot = [0u8; SLOT_BYTES];
         let file = File::open(&path).map_err(StoreError::io(&path))?;
@@ -110,8 +138,7 @@ impl DataKeys {
             return Err(StoreError::Erased);
         }
         let key = self.open_sealed(&slot_context(id.0), &slot)?;
-        let cipher = gcm(&key).ok_or_else(|| damaged(&self.dir))?;
-        open(&cipher, [0; NONCE_LEN], context, ciphertext).ok_or_else(|| damaged(&self.dir))
+        gcm(&key).ok_or_else(|| damaged(&self.dir))
     }
 
     /// Decrypts a payload if the data key is its own. Where `erase/` was lost, a row from before names one that was never made, or that by
@@ -171,7 +198,7 @@ impl DataKeys {
 
     fn open_sealed(&self, aad: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let (nonce, sealed) = wrapped.split_first_chunk::<NONCE_LEN>().ok_or_else(|| damaged(&self.dir))?;
-        open(&self.kek, *nonce, aad, sealed).ok_or_else(|| damaged(&self.dir))
+        open(&self.kek, *nonce, aad, sealed.to_vec()).ok_or_else(|| damaged(&self.dir))
     }
 
     fn slot(&self, id: u64, key: &[u8]) -> Result<Vec<u8>> {
@@ -262,8 +289,8 @@ fn seal(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], plaintext: &[u8])
     Some(out)
 }
 
-fn open(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let mut buffer = Zeroizing::new(sealed.to_vec());
+fn open(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], sealed: Vec<u8>) -> Option<Zeroizing<Vec<u8>>> {
+    let mut buffer = Zeroizing::new(sealed);
     let len = key.open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut buffer).ok()?.len();
     buffer.truncate(len);
     Some(buffer)

@@ -167,6 +167,11 @@ impl StoreError {
         }
     }
 
+    /// What a reader or writer of the store gave as an error of [`std::io`].
+    pub fn of_stream(error: std::io::Error) -> Self {
+        error.downcast().unwrap_or_else(|source| Self::Io { path: "a stream".into(), source })
+    }
+
     pub(crate) fn io(path: impl Into<PathBuf>) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.into();
         move |source| match source.kind() {

@@ -126,7 +126,7 @@ impl Store {
                 Fate::Destroyed(statement) => {
                     let key = Key::bytes(&key);
                     delete_record(&mut batch, &key, &record);
-                    batch.delete(Cf::Payload, &key);
+                    batch.let_go(Cf::Payload, &key)?;
                     let record = emptied(record);
                     batch.put_row(Cf::Object, &key, &record);
                     put_object_indexes(&mut batch, &key, &record);
@@ -144,13 +144,12 @@ impl Store {
         Ok(destroyed)
     }
 
-    /// The data key of an object, unless the payload shows that by now it is something else's: see [`crate::erasure::DataKeys::decrypt_own`].
+    /// The data key of an object, unless the payload shows that by now it is something else's: see [`Store::is_own_key`].
     fn own_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
-        let Some((id, ciphertext)) = record.data_key.zip(self.db.get(Cf::Payload, key)?) else {
+        let Some((id, ciphertext)) = record.data_key.zip(self.db.held(Cf::Payload, key)?) else {
             return Ok(record.data_key);
         };
-        let own = self.data_keys()?.decrypt_own(id, &payload_context(&record.object), &ciphertext)?;
-        Ok(own.map(|_| id))
+        Ok(self.is_own_key(id, &payload_context(&record.object), ciphertext)?.then_some(id))
     }
 
     /// Destroys everything else that is held of others: envelopes, backups, audience keys, private openings, and what waits for any of them.
@@ -171,7 +170,7 @@ impl Store {
         self.delete_rows(Cf::EnvelopeMeta, |batch, key, value| {
             let standing: EnvelopeStanding = decode_row(Cf::EnvelopeMeta, value)?;
             if matches!(standing.holding, EnvelopeHolding::Foreign | EnvelopeHolding::Kept) {
-                batch.delete(Cf::Envelope, key);
+                batch.let_go(Cf::Envelope, key)?;
                 batch.delete(Cf::EnvelopeMeta, key);
                 if let Some(expires) = standing.expires {
                     batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(key));

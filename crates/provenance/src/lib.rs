@@ -2,7 +2,7 @@
 //!
 //! Invariants: one synced atomic batch per commit; a head is stored before it is used; no commit leaves a log without a
 //! frontier that its tiles confirm; what a WITHDRAW or ERASE destroyed is never served or stored again; data keys of
-//! opened objects live in `erase/`, outside the database.
+//! opened objects live in `erase/`, outside the database; a large value is there as a whole or not at all.
 //!
 //! Deliberately absent: verification of what peers send (done by `cresset_protocol` before it gets here), policy,
 //! networking, parsing of CTI. No RocksDB type appears in the public interface.
@@ -24,6 +24,7 @@ pub mod fsck;
 pub mod gaps;
 pub mod heads;
 pub mod keys;
+pub mod large;
 pub mod log_writer;
 pub mod logs;
 pub mod objects;
@@ -47,6 +48,7 @@ mod schema;
 
 pub use db::DiskTrouble;
 pub use error::StoreError;
+pub use large::{Bulk, NewPayload};
 pub use log_writer::{AppendAnswer, LogWriter, NewLeaf, WriterEvent};
 pub use reception::Reception;
 pub use rot::CorrectedByte;

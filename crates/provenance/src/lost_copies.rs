@@ -13,7 +13,7 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn has_lost_payload(&self, record: &ObjectRecord) -> Result<bool> {
-        Ok(record.data_key.is_some() && !self.db.contains(Cf::Payload, self.object_key(&record.object)?)?)
+        Ok(record.data_key.is_some() && !self.db.holds(Cf::Payload, self.object_key(&record.object)?)?)
     }
 
     /// Forgets what a new copy of an object replaces: an earlier one from the same leaf, and those whose payload damage took.
@@ -84,7 +84,8 @@ mod tests {
             observables: Vec::new(),
             retain_until: None,
         };
-        let object = NewObject { record, payload: Zeroizing::new(vec![8; 100]), observables: vec!["192.0.2.1".into()] };
+        let object =
+            NewObject { record, payload: Zeroizing::new(vec![8; 100]).into(), observables: vec!["192.0.2.1".into()] };
         Reception { object: Some(object), ..Reception::nothing(OWN, LeafIndex(index)) }
     }
 

@@ -1,7 +1,6 @@
 //! CTI objects that were published here or admitted from others: records, payloads encrypted at rest, and the index of
 //! their observables.
 
-use cresset_protocol::domain::AT_REST;
 use cresset_protocol::ids::{
     HeaderDigest, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
 };
@@ -9,8 +8,9 @@ use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::db::{Batch, decode_row};
-use crate::erasure::DataKeyId;
+use crate::erasure::{Context, DataKeyId};
 use crate::error::{Result, StoreError};
+use crate::large::{Held, NewPayload, PayloadReader};
 use crate::schema::{Cf, Key, LocalLog, OBJECT_KEY_BYTES};
 use crate::store::Store;
 
@@ -99,12 +99,12 @@ pub struct ObjectRecord {
 }
 
 /// An object on its way into the store.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct NewObject {
     /// The record; the store fills in data key and observables.
     pub record: ObjectRecord,
-    /// The payload, in the clear.
-    pub payload: Zeroizing<Vec<u8>>,
+    /// The payload: from the clear, or from [`Store::payload_writer`] for this object.
+    pub payload: NewPayload,
     /// Observable values under which search finds it, normalised by the caller.
     pub observables: Vec<String>,
 }
@@ -188,17 +188,13 @@ impl Store {
         self.db.compact(Cf::Object, &[]);
     }
 
-    /// Opens an object's payload.
+    /// Opens an object's whole payload; [`Store::read_payload`] does it piece by piece.
     ///
     /// # Errors
     /// [`StoreError::Erased`] if it was destroyed, [`StoreError::PayloadLost`] if damage took it, [`StoreError::DataKeys`] if it
     /// cannot be opened.
     pub fn payload(&self, object: &ObjectRef) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        let key = self.object_key(object)?;
-        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
-        let Some(id) = record.data_key else { return Err(StoreError::Erased) };
-        let Some(ciphertext) = self.db.get(Cf::Payload, &key)? else { return Err(StoreError::PayloadLost) };
-        self.data_keys()?.decrypt(id, &payload_context(object), &ciphertext).map(Some)
+        self.read_payload(object)?.map(PayloadReader::into_whole).transpose()
     }
 
     /// Changes an object's standing.
@@ -239,7 +235,7 @@ impl Store {
         for value in &values {
             batch.delete(Cf::Observable, observable_key(value, &key));
         }
-        batch.delete(Cf::Payload, &key);
+        batch.let_go(Cf::Payload, &key)?;
         batch.put_row(Cf::Object, &key, &record);
         batch.commit()?;
         for value in &values {
@@ -251,33 +247,30 @@ impl Store {
     }
 
     pub(crate) fn encrypt_objects(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {
-        let contexts: Vec<_> = objects.iter().map(|object| payload_context(&object.record.object)).collect();
-        let payloads: Vec<(&[u8], &[u8])> = contexts
-            .iter()
-            .zip(&objects)
-            .map(|(context, object)| (context.as_slice(), object.payload.as_slice()))
-            .collect();
-        let sealed = self.data_keys()?.encrypt(&payloads)?;
-        let with_key = |(object, (id, ciphertext)): (NewObject, (DataKeyId, Vec<u8>))| {
-            let observables = object.observables.iter().map(|value| clipped(value).to_owned()).collect();
-            let record = ObjectRecord { data_key: Some(id), observables, ..object.record };
-            EncryptedObject { record, ciphertext }
-        };
-        Ok(objects.into_iter().zip(sealed).map(with_key).collect())
+        let (mut keys, mut encrypted) = (Vec::with_capacity(objects.len()), Vec::with_capacity(objects.len()));
+        for NewObject { record, payload, observables } in objects {
+            let (key, ciphertext) = self.encrypted(&payload_context(&record.object), payload)?;
+            let observables = observables.iter().map(|value| clipped(value).to_owned()).collect();
+            keys.push(key);
+            encrypted.push(EncryptedObject { record: ObjectRecord { observables, ..record }, ciphertext });
+        }
+        for (object, id) in encrypted.iter_mut().zip(self.data_keys()?.keep(&keys)?) {
+            object.record.data_key = Some(id);
+        }
+        Ok(encrypted)
     }
 
     /// Opens an object that is not, or no longer, in its place.
-    pub(crate) fn open_object(&self, object: &EncryptedObject) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn open_object(&self, object: EncryptedObject) -> Result<Zeroizing<Vec<u8>>> {
         let id = object.record.data_key.ok_or(StoreError::Erased)?;
-        self.data_keys()?.decrypt(id, &payload_context(&object.record.object), &object.ciphertext)
+        self.open_held(id, &payload_context(&object.record.object), object.ciphertext)?.into_whole()
     }
 
     /// Takes an object out again, for a leaf that gets another index.
     pub(crate) fn take_object(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<Option<EncryptedObject>> {
         let key = self.object_key(object)?;
-        let record: Option<ObjectRecord> = self.db.get_row(Cf::Object, &key)?;
-        let (Some(record), Some(ciphertext)) = (record, self.db.get(Cf::Payload, &key)?) else { return Ok(None) };
-        batch.delete(Cf::Payload, &key);
+        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
+        let Some(ciphertext) = batch.move_out(Cf::Payload, &key)? else { return Ok(None) };
         delete_record(batch, &key, &record);
         Ok(Some(EncryptedObject { record, ciphertext }))
     }
@@ -303,20 +296,26 @@ impl Store {
 }
 
 /// An object whose payload is encrypted at rest, ready for a batch.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct EncryptedObject {
     #[n(0)]
     pub(crate) record: ObjectRecord,
-    #[cbor(n(1), with = "minicbor::bytes")]
-    pub(crate) ciphertext: Vec<u8>,
+    #[n(1)]
+    pub(crate) ciphertext: Held,
 }
 
-pub(crate) fn put_object(batch: &mut Batch<'_>, number: LocalLog, record: &ObjectRecord, ciphertext: &[u8]) {
+pub(crate) fn put_object(
+    batch: &mut Batch<'_>,
+    number: LocalLog,
+    record: &ObjectRecord,
+    ciphertext: &Held,
+) -> Result<()> {
     let key = Key::object(&record.object.uuid, record.object.version, number, record.object.index);
     batch.put_row(Cf::Object, &key, record);
-    batch.put(Cf::Payload, &key, ciphertext);
+    batch.hold(Cf::Payload, &key, ciphertext)?;
     put_object_indexes(batch, &key, record);
+    Ok(())
 }
 
 /// Takes a record out of the family and its indexes.
@@ -340,8 +339,8 @@ fn observable_key(value: &str, object: &Key) -> Key {
 }
 
 /// The index is not part of the context: an own object is encrypted before its leaf has one.
-pub(crate) fn payload_context(object: &ObjectRef) -> Vec<u8> {
-    AT_REST.message(&[b"payload", object.uuid.as_bytes(), &object.version.0.to_be_bytes(), object.log.as_bytes()])
+pub(crate) fn payload_context(object: &ObjectRef) -> Context {
+    Context::new(&[b"payload", object.uuid.as_bytes(), &object.version.0.to_be_bytes(), object.log.as_bytes()])
 }
 
 fn clipped(value: &str) -> &str {

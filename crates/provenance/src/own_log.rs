@@ -10,6 +10,7 @@ use minicbor::{Decode, Encode};
 
 use crate::db::{Batch, decode_row, next_number};
 use crate::error::{Result, StoreError};
+use crate::large::{Held, Pieces};
 use crate::logs::{HEAD_PENDING, StoredHead};
 use crate::objects::{EncryptedObject, ObjectRecord, ObjectRef, put_object};
 use crate::queues::{Delivery, delivery_number, outbox_key};
@@ -43,7 +44,7 @@ impl PublishState {
 }
 
 /// A leaf with everything that becomes durable together with it.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct PreparedLeaf {
     #[n(0)]
@@ -52,8 +53,8 @@ pub(crate) struct PreparedLeaf {
     pub(crate) opening: Option<Opening>,
     #[n(2)]
     pub(crate) audit: Option<AuditPart>,
-    #[cbor(n(3), with = "minicbor::bytes")]
-    pub(crate) envelope: Option<Vec<u8>>,
+    #[n(3)]
+    pub(crate) envelope: Option<Held>,
     #[n(4)]
     pub(crate) object: Option<EncryptedObject>,
     #[n(5)]
@@ -64,8 +65,24 @@ pub(crate) struct PreparedLeaf {
     pub(crate) statements: Vec<u64>,
 }
 
+impl PreparedLeaf {
+    /// Pieces of its envelope and of its object's payload.
+    pub(crate) fn pieces(&self) -> impl Iterator<Item = &Pieces> {
+        let payload = self.object.as_ref().map(|object| &object.ciphertext);
+        self.envelope.iter().chain(payload).filter_map(|held| match held {
+            Held::Whole(_) => None,
+            Held::Pieces(pieces) => Some(pieces),
+        })
+    }
+
+    /// Deletes what it has in pieces, for a leaf that nobody will write.
+    pub(crate) fn let_go(&self, batch: &mut Batch<'_>) {
+        self.pieces().for_each(|pieces| batch.delete_pieces(&pieces.id));
+    }
+}
+
 /// Leaves of one append in the durable queue.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Intake {
     #[n(0)]
@@ -182,7 +199,7 @@ impl Store {
             return Err(StoreError::RootMismatch { size: head.size });
         }
         for (index, leaf) in (first.0..).zip(leaves) {
-            put_companions(&mut batch, number, LeafIndex(index), leaf);
+            put_companions(&mut batch, number, LeafIndex(index), leaf)?;
         }
         for intake in intakes {
             batch.delete(Cf::Intake, Key::number(*intake));
@@ -224,6 +241,7 @@ impl Store {
         let mut batch = self.db.batch();
         let number = next_number(&self.db, &mut batch, "intake")?;
         batch.put_row(Cf::Intake, Key::number(number), intake);
+        intake.leaves.iter().flat_map(PreparedLeaf::pieces).for_each(|pieces| batch.names(pieces));
         for key in intake.leaves.iter().filter_map(|leaf| leaf.publish_key) {
             batch.put_row(Cf::PublishKey, key.0, &PublishState::QUEUED);
         }
@@ -265,7 +283,12 @@ impl Store {
     }
 }
 
-pub(crate) fn put_companions(batch: &mut Batch<'_>, number: LocalLog, index: LeafIndex, leaf: &PreparedLeaf) {
+pub(crate) fn put_companions(
+    batch: &mut Batch<'_>,
+    number: LocalLog,
+    index: LeafIndex,
+    leaf: &PreparedLeaf,
+) -> Result<()> {
     let key = Key::leaf(number, index);
     if let Some(opening) = &leaf.opening {
         batch.put_row(Cf::Opening, &key, opening);
@@ -274,12 +297,12 @@ pub(crate) fn put_companions(batch: &mut Batch<'_>, number: LocalLog, index: Lea
         batch.put_row(Cf::Audit, &key, audit);
     }
     if let Some(envelope) = &leaf.envelope {
-        Store::put_own_envelope(batch, leaf.entry.leaf.binding, envelope);
+        Store::put_own_envelope(batch, leaf.entry.leaf.binding, envelope)?;
     }
     if let Some(object) = &leaf.object {
         let reference = ObjectRef { index, ..object.record.object };
         let record = ObjectRecord { object: reference, ..object.record.clone() };
-        put_object(batch, number, &record, &object.ciphertext);
+        put_object(batch, number, &record, &object.ciphertext)?;
     }
     for (row, delivery) in (0u64..).zip(&leaf.deliveries) {
         let delivery = Delivery { index: Some(index), ..delivery.clone() };
@@ -291,6 +314,7 @@ pub(crate) fn put_companions(batch: &mut Batch<'_>, number: LocalLog, index: Lea
     if let Some(publish_key) = &leaf.publish_key {
         batch.put_row(Cf::PublishKey, publish_key.0, &PublishState::at(number, index));
     }
+    Ok(())
 }
 
 pub(crate) fn pending_key(number: LocalLog) -> Key {

@@ -9,8 +9,9 @@ use zeroize::Zeroizing;
 
 use crate::db::{Batch, next_number};
 use crate::envelopes::{EnvelopeHolding, EnvelopeStanding, put_foreign};
-use crate::error::Result;
+use crate::error::{Result, StoreError};
 use crate::keys::AudienceKeyInfo;
+use crate::large::Bulk;
 use crate::objects::{NewObject, put_object};
 use crate::queues::InboxEntry;
 use crate::schema::{Cf, Key, LocalLog};
@@ -42,12 +43,12 @@ pub struct Reception {
 }
 
 /// An envelope that was checked against its header.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct ForeignEnvelope {
     /// Digest of its header.
     pub digest: HeaderDigest,
     /// Its bytes.
-    pub bytes: Vec<u8>,
+    pub bytes: Bulk,
     /// When it is dropped.
     pub expires: UnixSeconds,
 }
@@ -89,9 +90,14 @@ impl Store {
     /// [`crate::StoreError::DataKeys`] without data keys, [`crate::StoreError::UnknownLog`], the database's.
     pub fn receive(&self, mut receptions: Vec<Reception>) -> Result<()> {
         let destroyed: BTreeSet<HeaderDigest> = receptions.iter().filter_map(|reception| reception.destroyed).collect();
+        let mut dealt_with = destroyed.clone();
         for reception in &mut receptions {
             // The same envelope may have come through another leaf.
-            reception.envelope = reception.envelope.take().filter(|envelope| !destroyed.contains(&envelope.digest));
+            let envelope = reception.envelope.take().filter(|envelope| dealt_with.insert(envelope.digest));
+            let spooled = |envelope: ForeignEnvelope| {
+                Ok::<_, StoreError>(ForeignEnvelope { bytes: Bulk(self.spooled(envelope.bytes)?), ..envelope })
+            };
+            reception.envelope = envelope.map(spooled).transpose()?;
         }
         let objects: Vec<NewObject> = receptions.iter_mut().filter_map(|reception| reception.object.take()).collect();
         let objects = if objects.is_empty() { Vec::new() } else { self.encrypt_objects(objects)? };
@@ -100,7 +106,7 @@ impl Store {
         let mut batch = self.db.batch();
         for object in &objects {
             self.drop_replaced(&mut batch, &object.record.object)?;
-            put_object(&mut batch, self.number(&object.record.object.log)?, &object.record, &object.ciphertext);
+            put_object(&mut batch, self.number(&object.record.object.log)?, &object.record, &object.ciphertext)?;
         }
         let mut numbers = Numbers::default();
         for reception in &receptions {
@@ -122,7 +128,7 @@ impl Store {
     fn lacks_envelope(&self, digest: &HeaderDigest) -> Result<bool> {
         match self.envelope_standing(digest)?.map(|standing| standing.holding) {
             None => Ok(true),
-            Some(EnvelopeHolding::Foreign) => Ok(!self.db.contains(Cf::Envelope, digest)?),
+            Some(EnvelopeHolding::Foreign) => Ok(!self.db.holds(Cf::Envelope, digest)?),
             Some(_) => Ok(false),
         }
     }
@@ -138,9 +144,9 @@ impl Store {
         if let Some(envelope) = &reception.envelope
             && self.lacks_envelope(&envelope.digest)?
         {
-            let len = envelope.bytes.len() as u64;
+            let len = envelope.bytes.len();
             let standing = EnvelopeStanding { holding: EnvelopeHolding::Foreign, len, expires: Some(envelope.expires) };
-            put_foreign(batch, &envelope.digest, &envelope.bytes, &standing);
+            put_foreign(batch, &envelope.digest, &envelope.bytes.0, &standing)?;
         }
         if let Some(key) = &reception.audience_key {
             self.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;

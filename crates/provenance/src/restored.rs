@@ -76,6 +76,8 @@ impl Store {
             if leaf.object.is_some() {
                 batch.put_row(Cf::Intake, Key::number(CLOSED | next), &Intake { urgent: false, leaves: vec![leaf] });
                 next += 1;
+            } else {
+                leaf.let_go(&mut batch);
             }
         }
         batch.put(Cf::Meta, Key::bytes(b"intake"), next.to_be_bytes());
@@ -113,7 +115,7 @@ impl Store {
         let inconsistent = || StoreError::Inconsistent { what: "closed publish" };
         let (audit, object) = leaf.map_or((None, None), |leaf| (leaf.audit, leaf.object));
         let object = object.ok_or_else(inconsistent)?;
-        let payload = self.open_object(&object)?;
+        let payload = self.open_object(object)?;
         Ok(ClosedPublish { object: payload, audit: audit.ok_or_else(inconsistent)? })
     }
 
@@ -123,6 +125,9 @@ impl Store {
     /// The database's.
     pub fn finish_closed_publish(&self, number: QueueNumber) -> Result<()> {
         let mut batch = self.db.batch();
+        if let Some(row) = self.db.get_row::<Intake>(Cf::Intake, Key::number(number.0))? {
+            row.leaves.iter().for_each(|leaf| leaf.let_go(&mut batch));
+        }
         batch.delete(Cf::Intake, Key::number(number.0));
         batch.commit()
     }
@@ -199,7 +204,7 @@ impl Store {
             let mut waiting = Vec::new();
             for leaf in intake.leaves {
                 match self.index_of(log, &leaf.entry.leaf.hash())? {
-                    Some(index) => put_companions(&mut batch, number, index, &leaf),
+                    Some(index) => put_companions(&mut batch, number, index, &leaf)?,
                     // The log has a beginning; whoever repeats this one hears so.
                     None if opens_log && leaf.entry.leaf.kind.opening_is_public() => {
                         leaf.publish_key.iter().for_each(|key| {
@@ -256,7 +261,10 @@ impl Store {
                         batch.put_row(Cf::Intake, row, &Intake { urgent: false, leaves: vec![leaf] });
                         (next, taken) = (next + 1, taken + 1);
                     }
-                    Some(key) if falls => batch.delete(Cf::PublishKey, key.0),
+                    Some(key) if falls => {
+                        batch.delete(Cf::PublishKey, key.0);
+                        leaf.let_go(&mut batch);
+                    }
                     _ => staying.push(leaf),
                 }
             }

@@ -3,7 +3,7 @@
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 
 /// Version of the layout on disk.
-pub const SCHEMA_VERSION: u32 = 4;
+pub const SCHEMA_VERSION: u32 = 5;
 
 macro_rules! column_families {
     ($($(#[$doc:meta])* $name:ident = $label:literal;)*) => {
@@ -58,6 +58,10 @@ column_families! {
     Object = "object";
     /// (uuid, version, l, index) -> payload encrypted at rest.
     Payload = "payload";
+    /// 0, header digest, or 1, (uuid, version, l, index) -> name and length of an envelope or payload that lies in pieces.
+    Large = "large";
+    /// Name -> nothing: pieces follow. (Name, number) -> piece of a large value.
+    Piece = "piece";
     /// (received, uuid, version, l, index) -> nothing.
     ObjectByTime = "object_by_time";
     /// value 0x00 (uuid, version, l, index) -> nothing.
@@ -103,7 +107,7 @@ column_families! {
 impl Cf {
     /// Families whose values are large: kept in blob files, outside compaction.
     pub(crate) const fn holds_blobs(self) -> bool {
-        matches!(self, Self::Envelope | Self::Payload | Self::Audit | Self::Document)
+        matches!(self, Self::Envelope | Self::Payload | Self::Piece | Self::Audit | Self::Document)
     }
 
     /// Whether a repair computes lost rows again, or finds out which are gone and names what brings each back.
@@ -121,6 +125,8 @@ impl Cf {
                 | Self::Observable
                 | Self::Envelope
                 | Self::Payload
+                | Self::Large
+                | Self::Piece
         )
     }
 
@@ -152,6 +158,7 @@ impl Cf {
                 | Self::LeafByHeader
                 | Self::Envelope
                 | Self::Payload
+                | Self::Piece
                 | Self::Document
         )
     }

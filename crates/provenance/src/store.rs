@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::Write;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
 use minicbor::{Decode, Encode};
@@ -17,14 +17,12 @@ use crate::tree::Edges;
 
 /// Everything that a hub keeps on disk, behind typed operations. Cheap to share in an `Arc`; safe from many threads.
 pub struct Store {
-    pub(crate) db: Db,
+    pub(crate) db: Arc<Db>,
     pub(crate) logs: RwLock<BTreeMap<LogId, LocalLog>>,
     pub(crate) edges: Mutex<BTreeMap<LocalLog, Edges>>,
     /// Serialises read-modify-write commits; RocksDB orders the batches themselves.
     pub(crate) commit: Mutex<()>,
     pub(crate) data_keys: OnceLock<DataKeys>,
-    /// Last: nobody else opens the database before it is closed.
-    _lock: StoreLock,
 }
 
 /// Whoever holds it may open, change or replace a database. RocksDB's own lock is in the folder that a repair replaces.
@@ -111,16 +109,19 @@ impl Store {
     }
 
     pub(crate) fn open_locked(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
-        let db = Db::open(path, options)?;
+        let db = Db::open(path, options)?.holding(lock);
         check_schema(&db)?;
         let store = Self {
             logs: RwLock::new(crate::logs::load_numbers(&db)?),
-            db,
+            db: Arc::new(db),
             edges: Mutex::default(),
             commit: Mutex::default(),
             data_keys: OnceLock::new(),
-            _lock: lock,
         };
+        // A full or damaged disk must not keep a node from starting.
+        if let Err(error) = store.sweep_pieces() {
+            tracing::warn!(%error, "pieces of large values that nobody needs stay on the disk until the next start");
+        }
         Ok(store)
     }
 
@@ -250,6 +251,8 @@ fn migrate(from: u32, db: &Db) -> Result<()> {
         2 => forget_text_reviews(db),
         // Nothing moves. Programs that know version 3 only would put objects under other keys of search, which nobody would make anew.
         3 => Ok(()),
+        // Nothing moves. Programs that know version 4 only would take large values for lost.
+        4 => Ok(()),
         _ => Err(StoreError::Inconsistent { what: "schema version" }),
     }
 }

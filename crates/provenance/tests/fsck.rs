@@ -31,7 +31,7 @@ fn leaf(n: u64) -> NewLeaf {
             let (entry, opening) = committed(n, &audit);
             NewLeaf { opening: Some(opening), audit: Some(audit), ..NewLeaf::bare(entry) }
         }
-        2 => NewLeaf { envelope: Some(vec![n as u8; 700]), ..NewLeaf::bare(bound(n)) },
+        2 => NewLeaf { envelope: Some(vec![n as u8; 700].into()), ..NewLeaf::bare(bound(n)) },
         _ => NewLeaf::bare(private(n)),
     }
 }

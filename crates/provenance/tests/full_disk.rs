@@ -3,6 +3,7 @@
 
 mod support;
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -35,6 +36,24 @@ impl Drop for SmallDisk {
     }
 }
 
+/// A large value that finds no room gives back at once what it took: nothing else has to stop for it.
+#[test]
+fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(dir.path()) else {
+        return eprintln!("SKIPPED: a_value_that_is_too_large_for_the_disk_leaves_no_trace (mounting needs root)");
+    };
+    let store = Store::create(&disk.0.join("db"), &StoreOptions::default()).unwrap();
+    for _ in 0..3 {
+        let mut spool = store.spool().unwrap();
+        let refused = (0..200).find_map(|_| spool.write_all(&[7; 1 << 20]).err()).expect("the disk has an end");
+        assert!(matches!(StoreError::of_stream(refused), StoreError::DiskFull { .. }));
+        assert!(store.try_writing().is_err());
+        drop(spool);
+        store.try_writing().unwrap();
+    }
+}
+
 #[test]
 fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let dir = tempfile::tempdir().unwrap();
@@ -53,7 +72,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let fill = |n: u32| {
         let mut digest = [0; 32];
         digest[..4].copy_from_slice(&n.to_be_bytes());
-        let bytes = vec![n as u8; 256 << 10];
+        let bytes = vec![n as u8; 256 << 10].into();
         let envelope = ForeignEnvelope { digest: HeaderDigest(digest), bytes, expires: UnixSeconds(9) };
         store.receive(vec![Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(0)) }])
     };

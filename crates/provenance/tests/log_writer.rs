@@ -49,7 +49,7 @@ fn an_append_is_signed_stored_provable_and_announced() {
     batch.push(NewLeaf {
         opening: Some(opening(4)),
         audit: Some(AuditPart { r2: Blinding::new([1; 32]), audit: b"why".to_vec() }),
-        envelope: Some(vec![8; 600]),
+        envelope: Some(vec![8; 600].into()),
         deliveries: vec![Delivery {
             to: HubId([4; 16]),
             index: None,

@@ -46,8 +46,8 @@ fn full(n: u64) -> NewLeaf {
     NewLeaf {
         opening: Some(opening(n)),
         audit: Some(AuditPart { r2: Blinding::new([1; 32]), audit: b"why".to_vec() }),
-        envelope: Some(vec![8; 600]),
-        object: Some(NewObject { record, payload, observables: vec!["198.51.100.7".into()] }),
+        envelope: Some(vec![8; 600].into()),
+        object: Some(NewObject { record, payload: payload.into(), observables: vec!["198.51.100.7".into()] }),
         deliveries: vec![Delivery {
             to: HubId([4; 16]),
             index: None,

@@ -189,7 +189,11 @@ fn object(n: u64) -> NewObject {
         retain_until: None,
     };
     let payload = Zeroizing::new(format!("canary-payload-{n}").into_bytes());
-    NewObject { record, payload, observables: vec![format!("198.51.100.{n}"), "beacon.example.org".into()] }
+    NewObject {
+        record,
+        payload: payload.into(),
+        observables: vec![format!("198.51.100.{n}"), "beacon.example.org".into()],
+    }
 }
 
 #[test]
@@ -311,7 +315,7 @@ fn envelopes_expire_and_erased_ones_are_never_taken_again() {
     let store = store(dir.path());
     let digest = |n: u8| HeaderDigest([n; 32]);
     let receive = |n: u8, bytes: Vec<u8>| {
-        let envelope = ForeignEnvelope { digest: digest(n), bytes, expires: UnixSeconds(u64::from(n)) };
+        let envelope = ForeignEnvelope { digest: digest(n), bytes: bytes.into(), expires: UnixSeconds(u64::from(n)) };
         let reception = Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(u64::from(n))) };
         store.receive(vec![reception]).unwrap();
     };
@@ -327,7 +331,7 @@ fn envelopes_expire_and_erased_ones_are_never_taken_again() {
         assert_eq!(store.envelope_standing(&digest(n)).unwrap().unwrap().holding, EnvelopeHolding::Erased);
     }
     // One that must not be here stays away, also when another leaf of the same batch brings it.
-    let envelope = |n: u8| Some(ForeignEnvelope { digest: digest(n), bytes: vec![n], expires: UnixSeconds(9) });
+    let envelope = |n: u8| Some(ForeignEnvelope { digest: digest(n), bytes: vec![n].into(), expires: UnixSeconds(9) });
     let unwanted = Reception { destroyed: Some(digest(5)), ..Reception::nothing(LOG, LeafIndex(5)) };
     let beside = Reception { envelope: envelope(5), ..Reception::nothing(LOG, LeafIndex(6)) };
     store.receive(vec![unwanted, beside]).unwrap();
@@ -400,7 +404,8 @@ fn the_oldest_envelopes_of_others_make_room() {
     let dir = tempfile::tempdir().unwrap();
     let digest = |n: u8| HeaderDigest([n; 32]);
     let receive = |n: u8| {
-        let envelope = ForeignEnvelope { digest: digest(n), bytes: vec![n; 10_000], expires: UnixSeconds(n.into()) };
+        let envelope =
+            ForeignEnvelope { digest: digest(n), bytes: vec![n; 10_000].into(), expires: UnixSeconds(n.into()) };
         Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(n.into())) }
     };
     store(dir.path()).receive((10..20).map(receive).collect()).unwrap();
@@ -424,7 +429,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
     let received = |index: u64, uuid: u8| {
         let object =
             ObjectRef { uuid: ObjectUuid([uuid; 16]), version: ObjectVersion(1), log: MIRROR, index: LeafIndex(index) };
-        let bytes = vec![uuid; 64];
+        let bytes = vec![uuid; 64].into();
         let envelope = ForeignEnvelope { digest: HeaderDigest([uuid; 32]), bytes, expires: UnixSeconds(99) };
         let object = NewObject {
             record: ObjectRecord {
@@ -442,7 +447,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
                 observables: Vec::new(),
                 retain_until: None,
             },
-            payload: Zeroizing::new(b"content".to_vec()),
+            payload: Zeroizing::new(b"content".to_vec()).into(),
             observables: vec!["192.0.2.7".into()],
         };
         let (envelope, object, opening) = (Some(envelope), Some(object), Some(opening(index)));

@@ -37,6 +37,9 @@ pub(crate) struct ContributionLine {
     pub(crate) organisation: String,
     /// POSIX seconds since when it waits.
     pub(crate) since: u64,
+    /// Whether somebody else has published an event with its UUID, which its author may not see.
+    #[serde(default)]
+    pub(crate) taken: bool,
 }
 
 /// `GET /v1/contributions/{id}`.

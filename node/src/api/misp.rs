@@ -8,6 +8,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
+use super::types::PublishAnswer;
 use super::{Answer, Api};
 use crate::national::link::Direction;
 
@@ -57,6 +58,9 @@ pub(crate) struct MispRun {
     pub(crate) outcomes: BTreeMap<String, usize>,
     /// The events that it dealt with, as far as there is room.
     pub(crate) events: Vec<MispEvent>,
+    /// Sightings that either side learned of.
+    #[serde(default)]
+    pub(crate) sightings: usize,
     /// Why it ended early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
@@ -101,6 +105,7 @@ pub(super) fn routes() -> Router<Arc<Api>> {
         .route("/v1/misp/{name}/test", post(test))
         .route("/v1/misp/{name}/pull", post(pull))
         .route("/v1/misp/{name}/push", post(push))
+        .route("/v1/misp/{name}/withdraw/{event}", post(withdraw))
 }
 
 async fn list(State(api): State<Arc<Api>>) -> Answer<MispServers> {
@@ -117,6 +122,10 @@ async fn test(State(api): State<Arc<Api>>, Path(name): Path<String>) -> Answer<M
 
 async fn pull(State(api): State<Arc<Api>>, Path(name): Path<String>) -> Answer<MispRun> {
     Ok(Json(api.links.find(&name)?.exchange(Direction::Pull).await))
+}
+
+async fn withdraw(State(api): State<Arc<Api>>, Path((name, event)): Path<(String, String)>) -> Answer<PublishAnswer> {
+    Ok(Json(api.links.find(&name)?.withdraw(&event).await?))
 }
 
 async fn push(State(api): State<Arc<Api>>, Path(name): Path<String>) -> Answer<MispRun> {

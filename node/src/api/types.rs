@@ -4,7 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::holds::HoldAnswer;
 use super::quality::Quality;
@@ -141,9 +144,9 @@ pub(crate) struct HubRelease {
     /// DNS name.
     pub(crate) domain: String,
     /// Units released, by their label.
-    pub(crate) released: Vec<UnitLabel>,
+    pub(crate) released: Arc<[UnitLabel]>,
     /// Units held back.
-    pub(crate) held: Vec<HeldUnit>,
+    pub(crate) held: Arc<[HeldUnit]>,
     /// `audience`, `direct` or `nothing`.
     pub(crate) carrier: String,
 }
@@ -154,9 +157,9 @@ pub(crate) struct UnitLabel {
     /// Position in the document, from 0.
     pub(crate) position: usize,
     /// For example `attribute ip-dst`.
-    pub(crate) label: String,
+    pub(crate) label: SmolStr,
     /// Effective TLP.
-    pub(crate) tlp: String,
+    pub(crate) tlp: SmolStr,
 }
 
 /// A unit that a hub does not get, and why.
@@ -165,9 +168,9 @@ pub(crate) struct HeldUnit {
     /// The unit.
     pub(crate) unit: UnitLabel,
     /// Id of the rule that held it.
-    pub(crate) rule: String,
+    pub(crate) rule: SmolStr,
     /// The rule in words.
-    pub(crate) words: String,
+    pub(crate) words: SmolStr,
 }
 
 /// One released view.

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use super::publish::exit_code;
 use super::{Outcome, block_on};
 use crate::api::misp::{MispEvent, MispRun, MispServer, MispServers, MispStatus, MispTest};
-use crate::cli::{MispArguments, MispCommand};
+use crate::api::types::PublishAnswer;
+use crate::cli::{MispArguments, MispCommand, MispWithdrawArguments};
 use crate::client::{Client, Query, percent_encode};
 use crate::exit_code::ExitCode;
 use crate::output::table::Table;
-use crate::output::{Output, clean, span, time};
+use crate::output::{Output, clean, publish, span, time};
 
 pub(crate) fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
     let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));
@@ -33,6 +35,12 @@ pub(crate) fn run(client: &Client, command: &MispCommand, output: Output) -> Out
             let answer: MispRun = block_on(client.post(&order(server, what), Query::default(), Vec::new()))?;
             output.print(&answer, exchange);
             answer.error.is_none()
+        }
+        MispCommand::Withdraw(MispWithdrawArguments { server, event }) => {
+            let order = order(server, &format!("/withdraw/{}", percent_encode(event)));
+            let answer: PublishAnswer = block_on(client.post(&order, Query::default(), Vec::new()))?;
+            output.print(&answer, publish::text);
+            return Ok(exit_code(&answer));
         }
     };
     Ok(if is_well { ExitCode::Ok } else { ExitCode::Failure })
@@ -65,7 +73,11 @@ fn status(status: &MispStatus) -> String {
 }
 
 fn exchange(run: &MispRun) -> String {
-    let mut text = format!("{}\n{}", counts(&run.outcomes), events(&run.events));
+    let mut text = counts(&run.outcomes);
+    if run.sightings > 0 {
+        text.push_str(&format!(" {} new sightings.", run.sightings));
+    }
+    text.push_str(&format!("\n{}", events(&run.events)));
     text.push_str(&trouble(run.error.as_deref(), run.hint.as_deref()));
     text
 }

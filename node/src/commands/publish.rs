@@ -94,7 +94,7 @@ mod tests {
             country: "EE".into(),
             domain: "ee.hub.example".into(),
             released: (0..released).map(unit).collect(),
-            held: Vec::new(),
+            held: [].into(),
             carrier: "audience".into(),
         };
         let release =

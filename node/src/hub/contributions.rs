@@ -1,5 +1,7 @@
 //! What accounts of the national side handed in: operators look at it, and publish or refuse it.
 
+use std::sync::Arc;
+
 use cresset_protocol::ids::ObjectUuid;
 
 use super::brake::reason_of;
@@ -21,7 +23,8 @@ impl Hub {
     pub(crate) fn contributions(&self, accounts: &Accounts) -> Result<ContributionsAnswer, HubError> {
         let mut waiting = self.submitted()?;
         waiting.sort_by_key(|entry| (entry.of.since, entry.number));
-        Ok(ContributionsAnswer { contributions: waiting.iter().map(|entry| line(accounts, entry)).collect() })
+        let contributions = waiting.iter().map(|entry| self.line(accounts, entry)).collect::<Result<_, _>>()?;
+        Ok(ContributionsAnswer { contributions })
     }
 
     /// One of them with its document.
@@ -30,9 +33,9 @@ impl Hub {
         let native = self.contributed(&entry)?;
         let object = publish::read_one(&self.parts, &native)?;
         let units = object.units.iter().enumerate();
-        let units = units.map(|(at, unit)| ContributedUnit { unit: label(at, unit), value: value(unit) });
+        let units = units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(&unit) });
         let native = String::from_utf8(native).map_err(|error| HubError::integrity(error.to_string()))?;
-        Ok(ContributionAnswer { summary: line(accounts, &entry), units: units.collect(), native })
+        Ok(ContributionAnswer { summary: self.line(accounts, &entry)?, units: units.collect(), native })
     }
 
     /// Publishes one as any other document: policy, second person and hold window decide.
@@ -53,11 +56,12 @@ impl Hub {
         }
         let parts = self.parts.clone();
         if contributions::is_of_others(&parts, &event, &entry.of.organisation)? {
-            return Err(HubError::usage("somebody else publishes this event already")
-                .hint(format!("`cresset contribution refuse {id}` tells its author why")));
+            return Err(HubError::usage("somebody else publishes this event already").hint(format!(
+                "`cresset contribution refuse {id}`; its author may not see the other event, so do not tell of it"
+            )));
         }
         // Whether it is put on hold shows when it is published, and its author goes on seeing it then.
-        let copy = native.clone();
+        let copy = Arc::new(native.clone());
         let before = parts.contributions.claim(&parts.store, &entry.of)?;
         let answer = self.publish(caller, native, query).await;
         let is_on_hold = answer.as_ref().is_ok_and(|answer| answer.hold.is_some());
@@ -88,7 +92,7 @@ impl Hub {
         let parts = &self.parts;
         parts.contributions.stand(&parts.store, &entry, State::Refused(reason.clone()), parts.now())?;
         self.note_order(caller, format!("refuse contribution {} ({})", request.id, event.hyphenated()), reason);
-        Ok(line(accounts, &entry))
+        self.line(accounts, &entry)
     }
 
     /// How many wait for an operator.
@@ -121,24 +125,25 @@ impl Hub {
         Turn::take(&self.parts, event).ok_or_else(busy)
     }
 
+    fn line(&self, accounts: &Accounts, entry: &Entry) -> Result<ContributionLine, HubError> {
+        let Contribution { event, version, title, organisation, account, since, .. } = &entry.of;
+        let book = accounts.book();
+        let known = book.all().find(|known| known.id == *account);
+        Ok(ContributionLine {
+            id: entry.number.0,
+            event: event.hyphenated(),
+            version: version.0,
+            title: title.clone(),
+            account: known.map_or_else(|| account.to_string(), |known| known.name.clone()),
+            organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
+            since: since.0,
+            taken: contributions::is_of_others(&self.parts, event, organisation)?,
+        })
+    }
+
     fn note_order(&self, caller: Caller, order: String, reason: String) {
         if let Some(uid) = caller.uid {
             self.record(OrderRecord { order, by: GateWord { uid, reason, at: self.parts.now().0 } });
         }
-    }
-}
-
-fn line(accounts: &Accounts, entry: &Entry) -> ContributionLine {
-    let Contribution { event, version, title, account, since, .. } = &entry.of;
-    let book = accounts.book();
-    let known = book.all().find(|known| known.id == *account);
-    ContributionLine {
-        id: entry.number.0,
-        event: event.hyphenated(),
-        version: version.0,
-        title: title.clone(),
-        account: known.map_or_else(|| account.to_string(), |known| known.name.clone()),
-        organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
-        since: since.0,
     }
 }

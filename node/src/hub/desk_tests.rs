@@ -6,7 +6,6 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags};
 use cresset_provenance::Reception;
 use cresset_provenance::objects::{NewObject, ObjectRef};
-use zeroize::Zeroizing;
 
 use super::*;
 use crate::api::brake::BrakeOrder;
@@ -18,7 +17,7 @@ use crate::api::types::{Lane, PublishAnswer, PublishQuery, PublishedObject};
 use crate::publish::hold;
 use crate::receive::NotTaken;
 use crate::review::{self, CASES_PER_LOG_MAX, Case, ReceivedCase};
-use crate::startup::fixture::{TestNode, view_of};
+use crate::startup::fixture::{TestNode, stored_view_of};
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const BOB: Caller = Caller { uid: Some(1_002) };
@@ -380,11 +379,7 @@ fn hold_same(hub: &Hub, n: u8, uuid: u8, reason: NotTaken) -> u64 {
     };
     let case = ReceivedCase { object, reason, words: "as told".into(), since: hub.parts.now() };
     let reception = Reception {
-        object: Some(NewObject {
-            record,
-            payload: Zeroizing::new(view_of(&green(1)).to_bytes()),
-            observables: Vec::new(),
-        }),
+        object: Some(NewObject { record, payload: stored_view_of(&green(1)).into(), observables: Vec::new() }),
         review: Some(Case::Received(case).to_bytes()),
         ..Reception::nothing(log, LeafIndex(0))
     };

@@ -12,7 +12,7 @@ use cresset_policy::why_not::{Change, Tries, why_not};
 use cresset_policy::{Engine, Outcome, PolicyBundle};
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::units::Units;
 
 pub(crate) use self::published::Published;
 use self::published::Release;
@@ -245,8 +245,8 @@ fn engine_of(parts: &Parts, table: &ReleaseAudit) -> Result<Arc<Engine>, HubErro
     })
 }
 
-fn labels(units: &[Unit]) -> Vec<UnitLabel> {
-    units.iter().enumerate().map(|(at, unit)| label(at, unit)).collect()
+fn labels(units: &Units) -> Vec<UnitLabel> {
+    units.iter().enumerate().map(|(at, unit)| label(at, &unit)).collect()
 }
 
 /// An object that is not published, with answers for all of its units or for those alone that a hub does not get.

@@ -37,7 +37,7 @@ pub(super) enum Terms {
 
 /// A document on its way out.
 pub(super) struct Request {
-    pub(super) native: Vec<u8>,
+    pub(super) native: Arc<Vec<u8>>,
     pub(super) terms: Terms,
     /// Unix user who publishes, if the kernel tells.
     pub(super) publisher: Option<u32>,
@@ -74,8 +74,17 @@ impl Hub {
         };
         match terms {
             Terms::Order(order) if query.dry_run => self.plan_only(body, order, query.plan_out).await,
-            terms => self.release(Request { native: body, terms, publisher: caller.uid, hold_s: query.hold_s }).await,
+            terms => {
+                let native = Arc::new(body);
+                self.release(Request { native, terms, publisher: caller.uid, hold_s: query.hold_s }).await
+            }
         }
+    }
+
+    /// Publishes a document of the national side as it is. No Unix user asks: whoever hands events in can approve nothing.
+    pub(crate) async fn publish_handed_in(&self, native: Arc<Vec<u8>>) -> Result<PublishAnswer, HubError> {
+        let terms = Terms::Order(self.order(&PublishQuery::default())?);
+        self.release(Request { native, terms, publisher: None, hold_s: None }).await
     }
 
     async fn plan_only(&self, native: Vec<u8>, order: PublishOrder, plan_out: bool) -> Result<PublishAnswer, HubError> {
@@ -196,7 +205,7 @@ fn hold_or_release(parts: &Parts, request: &Request, draft: Draft) -> Result<Pub
         return Err(HubError::usage(format!("a publish is held for {} days at most", HOLD_SECONDS_MAX / 86_400)));
     }
     if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
-        return at_once(parts, plans, &order);
+        return at_once(parts, &request.native, plans, &order);
     }
     plans.iter().try_for_each(|planned| {
         publish::check_second_person(parts, planned)?;
@@ -215,9 +224,9 @@ fn hold_or_release(parts: &Parts, request: &Request, draft: Draft) -> Result<Pub
     Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(parts, number, &held)) })
 }
 
-fn at_once(parts: &Parts, plans: Vec<Planned>, order: &PublishOrder) -> Result<PublishAnswer, HubError> {
+fn at_once(parts: &Parts, native: &[u8], plans: Vec<Planned>, order: &PublishOrder) -> Result<PublishAnswer, HubError> {
     // What waits for an answer is on the desk before anything else happens: a crash forgets none of it.
-    let settled = review::note(parts, &plans, order)?;
+    let settled = review::note(parts, native, &plans, order)?;
     // What goes nowhere is answered with its plan, in its place.
     let mut objects: Vec<Option<PublishedObject>> = plans
         .iter()

@@ -1,5 +1,8 @@
 //! Plans and what became of them, in wire types.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use cresset_policy::plan::HubPlan;
 use cresset_policy::plan::file::PlannedObject;
 use cresset_policy::{Carriage, Engine};
@@ -7,6 +10,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::AppendAnswer;
+use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
 use crate::api::quality::Quality;
 use crate::api::types::{
@@ -44,7 +48,7 @@ pub(super) fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject
         uuid: plan.object.hyphenated(),
         version: plan.version.0,
         units: plan.units.len(),
-        hubs: plan.hubs.iter().map(|hub| hub_release(hub, carriage(hub), &label)).collect(),
+        hubs: hub_releases(&plan.hubs, &carriage, &label),
         views: Vec::new(),
         release: None,
         refused: None,
@@ -82,7 +86,7 @@ pub(super) fn drawn_answer(parts: &Parts, object: &PlannedObject) -> PublishedOb
         uuid: table.object.hyphenated(),
         version: table.version.0,
         units: names.len(),
-        hubs: table.hub_plans(&engine, &domain).iter().map(|hub| hub_release(hub, carriage(hub), &label)).collect(),
+        hubs: hub_releases(&table.hub_plans(&engine, &domain), &carriage, &label),
         views: Vec::new(),
         release: None,
         refused: None,
@@ -96,36 +100,50 @@ pub(super) fn drawn_answer(parts: &Parts, object: &PlannedObject) -> PublishedOb
     }
 }
 
-fn hub_release(hub: &HubPlan, carriage: Option<Carriage>, label: &dyn Fn(u32) -> UnitLabel) -> HubRelease {
-    let held = hub.held.iter().map(|held| {
-        let rule = held.rules.first();
-        HeldUnit {
-            unit: label(held.unit),
-            rule: rule.map(|rule| rule.id.clone()).unwrap_or_default(),
-            words: rule.map(|rule| rule.words.clone()).unwrap_or_default(),
-        }
-    });
-    HubRelease {
-        country: hub.country.to_string(),
-        domain: hub.domain.clone(),
-        released: hub.released.iter().map(|unit| label(*unit)).collect(),
-        held: held.collect(),
-        carrier: match carriage {
+/// Hubs that share their lists in the plan share them here: there is a line for each unit, and an event can have 200,000.
+fn hub_releases(
+    hubs: &[HubPlan],
+    carriage: &dyn Fn(&HubPlan) -> Option<Carriage>,
+    label: &dyn Fn(u32) -> UnitLabel,
+) -> Vec<HubRelease> {
+    let mut releases: Vec<HubRelease> = Vec::new();
+    for hub in hubs {
+        let is_alike =
+            |other: &HubPlan| Arc::ptr_eq(&other.released, &hub.released) && Arc::ptr_eq(&other.held, &hub.held);
+        let (released, held) = match hubs.iter().zip(&releases).find(|(other, _)| is_alike(other)) {
+            Some((_, alike)) => (alike.released.clone(), alike.held.clone()),
+            None => (hub.released.iter().map(|unit| label(*unit)).collect(), held_units(hub, label)),
+        };
+        let carrier = match carriage(hub) {
             Some(Carriage::Audience) => "audience",
             Some(Carriage::Direct) => "direct",
             None => "nothing",
-        }
-        .to_owned(),
+        };
+        let (country, domain) = (hub.country.to_string(), hub.domain.clone());
+        releases.push(HubRelease { country, domain, released, held, carrier: carrier.to_owned() });
     }
+    releases
+}
+
+fn held_units(hub: &HubPlan, label: &dyn Fn(u32) -> UnitLabel) -> Arc<[HeldUnit]> {
+    let mut texts = BTreeMap::new();
+    let held = hub.held.iter().map(|held| {
+        let shared = held.rules.first().map(|rule| {
+            texts.entry(&rule.id).or_insert_with(|| (SmolStr::new(&rule.id), SmolStr::new(&rule.words))).clone()
+        });
+        let (rule, words) = shared.unwrap_or_default();
+        HeldUnit { unit: label(held.unit), rule, words }
+    });
+    held.collect()
 }
 
 fn label(index: u32, kind: UnitKind, type_name: &str, tlp: Tlp) -> UnitLabel {
     let kind = cresset_policy::render::kind_name(kind);
-    UnitLabel { position: index as usize, label: format!("{kind} {type_name}"), tlp: tlp.to_string() }
+    UnitLabel { position: index as usize, label: format_smolstr!("{kind} {type_name}"), tlp: tlp.to_smolstr() }
 }
 
 fn unknown(index: u32) -> UnitLabel {
-    UnitLabel { position: index as usize, label: String::new(), tlp: String::new() }
+    UnitLabel { position: index as usize, label: SmolStr::default(), tlp: SmolStr::default() }
 }
 
 /// The answer for one object, or its plan and why it was not published.
@@ -135,18 +153,15 @@ pub(super) fn outcome_answer(
 ) -> Result<PublishedObject, (Box<PublishedObject>, HubError)> {
     let (planned, error) = match outcome {
         Outcome::Refused(planned, error) => (planned, error.into()),
-        Outcome::Published(published) => {
-            let planned = published.planned.clone();
-            match published_answer(parts, *published) {
-                Ok(answer) => return Ok(answer),
-                Err(error) => (Box::new(planned), error),
-            }
-        }
+        Outcome::Published(published) => match published_answer(parts, &published) {
+            Ok(answer) => return Ok(answer),
+            Err(error) => (Box::new(published.planned), error),
+        },
     };
     Err((Box::new(planned_answer(parts, &planned, Vec::new(), None)), error))
 }
 
-fn published_answer(parts: &Parts, published: Published) -> Result<PublishedObject, HubError> {
+fn published_answer(parts: &Parts, published: &Published) -> Result<PublishedObject, HubError> {
     let (first, size, state) = match published.answer {
         AppendAnswer::Signed { first, size } => (Some(first), Some(size), "signed"),
         AppendAnswer::Pending { first } => (Some(first), None, "pending"),
@@ -165,7 +180,7 @@ fn published_answer(parts: &Parts, published: Published) -> Result<PublishedObje
             // The log had no answer in time; the disk may.
             return Err(parts.store.try_writing().err().map_or_else(unknown, HubError::from));
         }
-        AppendAnswer::Refused(error) => return Err(HubError::from(&*error)),
+        AppendAnswer::Refused(ref error) => return Err(HubError::from(&**error)),
     };
     let repeated = state == "repeated";
     let position = |offset: usize| LeafPosition {

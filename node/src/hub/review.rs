@@ -26,7 +26,7 @@ use crate::publish;
 use crate::receive::{contradiction, format_fault, refusal};
 use crate::review::{self, Answer, AnswerError, Case, OwnCase, ReceivedCase, by_source};
 use crate::sightings;
-use crate::stored_view::StoredView;
+use crate::stored_view;
 
 /// What a person needs to decide on a case.
 struct Details {
@@ -105,7 +105,7 @@ impl Hub {
             });
         }
         let terms = Terms::Order(own.order.clone());
-        let publish = Request { native: corrected.native, terms, publisher: caller.uid, hold_s: None };
+        let publish = Request { native: corrected.native.into(), terms, publisher: caller.uid, hold_s: None };
         let published = self.release(publish).await?;
         self.record_case(uid, reason, &said(&request), &case);
         Ok(AnsweredCase { at_the_source: corrected.at_the_source, document: None, published: Some(published) })
@@ -209,9 +209,7 @@ impl Hub {
     }
 
     fn stored(&self, case: &ReceivedCase) -> Result<cresset_protocol::object::view::VerifiedView, HubError> {
-        let payload = self.parts.store.payload(&case.object)?.ok_or_else(|| HubError::not_found("the object"))?;
-        let view = StoredView::from_bytes(&payload).and_then(|stored| stored.verify());
-        view.map_err(|error| HubError::integrity(error.to_string()))
+        stored_view::open(&self.parts, &case.object)?.ok_or_else(|| HubError::not_found("the object"))
     }
 
     fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<Details, HubError> {
@@ -219,7 +217,7 @@ impl Hub {
         let rule = case.reason.code();
         let units = view.units().iter().enumerate();
         let units =
-            units.map(|(at, unit)| CaseUnit { unit: label(at, unit), value: value(unit), rule: rule.to_owned() });
+            units.map(|(at, unit)| CaseUnit { unit: label(at, &unit), value: value(&unit), rule: rule.to_owned() });
         let mut advice = match case.reason.remedy() {
             Some(remedy) => vec![remedy.to_owned()],
             None => vec![format!("`cresset review release {id} --reason ...` takes it as it is")],
@@ -281,19 +279,21 @@ impl Hub {
 }
 
 fn asked_units(own: &OwnCase, object: &CtiObject) -> Vec<CaseUnit> {
-    let asked = own.questions.iter().flat_map(|question| question.units.iter().map(|unit| (*unit, &question.rule)));
-    let unit = |(position, rule): (u32, &String)| {
-        let unit = object.units.get(position as usize)?;
-        Some(CaseUnit { unit: label(position as usize, unit), value: value(unit), rule: rule.clone() })
-    };
-    asked.filter_map(unit).collect()
+    let asked = own.questions.iter().flat_map(|question| {
+        object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
+            unit: label(position as usize, &unit),
+            value: value(&unit),
+            rule: question.rule.clone(),
+        })
+    });
+    asked.collect()
 }
 
 fn own_advice(id: u64, own: &OwnCase, object: &CtiObject) -> Vec<String> {
     let is_unlabelled = |unit: &Unit| unit.marking.tlp_is_default;
     let is_unread = |unit: &Unit| unit.marking.held.is_some();
     let asked = own.units();
-    let any = |what: &dyn Fn(&Unit) -> bool| asked.iter().any(|at| object.units.get(*at as usize).is_some_and(what));
+    let any = |what: &dyn Fn(&Unit) -> bool| object.units.numbered(&asked).any(|(_, unit)| what(&unit));
     let mut advice = Vec::new();
     if any(&is_unlabelled) || any(&is_unread) {
         advice.push(format!("`cresset review answer {id} --label green --reason ...` says how it is marked"));

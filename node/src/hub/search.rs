@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_interop::observable::{Observable, Sought, of_value, values};
 use cresset_protocol::ids::ObjectVersion;
-use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectRecord;
 
@@ -12,7 +12,7 @@ use super::{Hub, label};
 use crate::api::search::{FoundObject, FoundUnit, SearchAnswer, SearchOrder, SoughtValue};
 use crate::hub_error::HubError;
 use crate::observables::{self, candidates};
-use crate::stored_view::StoredView;
+use crate::stored_view::{self, StoredViewError};
 
 /// Values of one question.
 pub(crate) const VALUES_MAX: usize = 1_000;
@@ -92,14 +92,10 @@ impl Hub {
 
     /// An object's content; `None` if it was destroyed or cannot be opened: others are found all the same.
     fn open(&self, record: &ObjectRecord) -> Result<Option<VerifiedView>, HubError> {
-        let payload = match self.parts.store.payload(&record.object) {
-            Ok(Some(payload)) => payload,
-            Ok(None) => return Ok(None),
-            Err(error) if error.is_of_one_payload() => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
-        let view = StoredView::from_bytes(&payload).and_then(|stored| stored.verify_once(&self.parts.proven));
-        view.map(Some).map_err(|error| HubError::integrity(format!("a stored object does not verify: {error}")))
+        match stored_view::open(&self.parts, &record.object) {
+            Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
+            view => Ok(view?),
+        }
     }
 }
 
@@ -110,14 +106,15 @@ struct HeldValue {
 }
 
 /// Read once for all values that are looked for.
-fn held_values(units: &[Unit]) -> Vec<HeldValue> {
-    let of_unit = |(position, unit)| {
-        values(unit).map(move |value| HeldValue {
+fn held_values(units: &Units) -> Vec<HeldValue> {
+    let mut held = Vec::new();
+    for (position, unit) in units.iter().enumerate() {
+        held.extend(values(&unit).map(|value| HeldValue {
             observables: of_value(&unit.type_name, &value),
-            found: FoundUnit { unit: label(position, unit), value },
-        })
-    };
-    units.iter().enumerate().flat_map(of_unit).collect()
+            found: FoundUnit { unit: label(position, &unit), value },
+        }));
+    }
+    held
 }
 
 /// The units that hold what is sought.

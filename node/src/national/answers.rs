@@ -1,28 +1,29 @@
-//! Answers on their way. All of one is in memory until its client has read it, so that nobody may take long over one or leave many unread.
+//! Answers on their way. Most are in memory until their client has read them, large events while they are written, so that nobody may take
+//! long over one or leave many unread.
 
-use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Bytes, HttpBody, to_bytes};
 use axum::http::header::CONTENT_LENGTH;
 use axum::response::Response;
 use cresset_protocol::ids::ObjectUuid;
-use futures::channel::mpsc;
-use futures::{SinkExt, StreamExt, stream};
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use futures::{Stream, StreamExt, stream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{Instant, timeout};
 
 use super::authenticate::Caller;
 use super::pace::Pace;
 use super::places::Places;
+use super::slices::{SLICE_BYTES, Slice, body};
 
-/// What a connection gets at a time: it takes more when its client has read.
-const SLICE_BYTES: usize = 64 << 10;
 /// Unread octets of all answers together.
 const UNREAD_BYTES_MAX: usize = 512 << 20;
 /// The same for one organisation, however many accounts it has: three of the largest answers.
 const UNREAD_BYTES_EACH: usize = 192 << 20;
+/// What an answer counts for that is still being written: in memory are the event, packed, and the part under way.
+const UNFINISHED_BYTES: usize = 64 << 20;
 /// Whoever reads more slowly does not get to the end.
 const PACE: Pace = Pace { grace: Duration::from_secs(30), bytes_per_s: 256 << 10 };
 
@@ -33,6 +34,10 @@ pub(super) struct Answers {
     pace: Pace,
 }
 
+/// Marks a response whose body is still being written.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Unfinished;
+
 impl Answers {
     pub(super) fn new() -> Self {
         let (all, of_organisations) = (Semaphore::new(UNREAD_BYTES_MAX), Places::new(UNREAD_BYTES_EACH));
@@ -41,49 +46,61 @@ impl Answers {
 
     /// Gives an answer out as its client reads it, and keeps the caller's place for as long. `None` if too much is unread already.
     pub(super) async fn give_out(&self, response: Response, caller: Caller) -> Option<Response> {
-        let (mut parts, body) = response.into_parts();
+        let (mut parts, answer) = response.into_parts();
+        let (pace, (connection, slices)) = (self.pace, mpsc::channel(1));
+        // A task of its own: nobody asks a connection that waits for its client whether there is still time.
+        if parts.extensions.remove::<Unfinished>().is_some() && !answer.is_end_stream() {
+            let kept = (self.room(UNFINISHED_BYTES, &caller)?, caller);
+            tokio::spawn(async move {
+                pass_on(answer.into_data_stream(), connection, |sent| pace.time_for(sent)).await;
+                drop(kept);
+            });
+            return Some(Response::from_parts(parts, body(slices, ())));
+        }
         // It was made as a whole.
-        let answer = to_bytes(body, usize::MAX).await.ok()?;
+        let answer = to_bytes(answer, usize::MAX).await.ok()?;
         if answer.len() <= SLICE_BYTES {
             return Some(Response::from_parts(parts, answer.into()));
         }
-        let length = u32::try_from(answer.len()).ok()?;
-        let of_organisation = self.of_organisations.of(caller.0.organisation.uuid);
-        let room = (
-            of_organisation.try_acquire_many_owned(length).ok()?,
-            self.all.clone().try_acquire_many_owned(length).ok()?,
-        );
+        let length = answer.len();
+        let kept = (self.room(length, &caller)?, caller);
         parts.headers.insert(CONTENT_LENGTH, length.into());
-        let (mut connection, slices) = mpsc::channel(0);
-        let sending = async move {
-            let _kept = (room, caller);
-            for slice in answer.chunks(SLICE_BYTES) {
-                // A copy: whoever has a part of the answer itself keeps all of it in memory.
-                if connection.send(Bytes::copy_from_slice(slice)).await.is_err() {
-                    return;
-                }
-            }
-        };
-        // A task of its own: nobody asks a connection that waits for its client whether there is still time.
-        tokio::spawn(timeout(self.pace.time_for(length as usize), sending));
-        Some(Response::from_parts(parts, whole(slices, length as usize)))
+        tokio::spawn(async move {
+            // Copies: whoever has a part of the answer itself keeps all of it in memory.
+            let slices = answer.chunks(SLICE_BYTES).map(|slice| Ok(Bytes::copy_from_slice(slice)));
+            pass_on(stream::iter(slices), connection, |_| pace.time_for(length)).await;
+            drop(kept);
+        });
+        Some(Response::from_parts(parts, body(slices, ())))
+    }
+
+    fn room(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {
+        let (bytes, of_organisation) =
+            (u32::try_from(bytes).ok()?, self.of_organisations.of(caller.0.organisation.uuid));
+        let own = of_organisation.try_acquire_many_owned(bytes).ok()?;
+        Some([own, self.all.clone().try_acquire_many_owned(bytes).ok()?])
     }
 }
 
-/// A body that ends with an error if anything is missing: packed, a part would look like the whole.
-fn whole(slices: mpsc::Receiver<Bytes>, length: usize) -> Body {
-    let next = |(mut slices, left): (mpsc::Receiver<Bytes>, usize)| async move {
-        match slices.next().await {
-            Some(slice) => {
-                let left = left.saturating_sub(slice.len());
-                Some((Ok(slice), (slices, left)))
-            }
-            None if left > 0 => Some((Err(io::Error::from(io::ErrorKind::TimedOut)), (slices, 0))),
-            None => None,
+/// Passes slices on as their client takes them, with their end if they come to it. `time_for` says how long it may take over so many octets;
+/// what is still being written is not its fault.
+async fn pass_on(
+    slices: impl Stream<Item = Result<Bytes, axum::Error>>,
+    connection: mpsc::Sender<Slice>,
+    time_for: impl Fn(usize) -> Duration,
+) {
+    let (mut slices, mut sent, mut waited) = (pin!(slices), 0, Duration::ZERO);
+    while let Some(slice) = slices.next().await {
+        let Ok(slice) = slice else { return };
+        sent += slice.len();
+        let began = Instant::now();
+        match timeout(time_for(sent).saturating_sub(waited), connection.send(Some(slice))).await {
+            Ok(Ok(())) => waited += began.elapsed(),
+            _ => return,
         }
-    };
-    // Whoever packs a body asks again after its end.
-    Body::from_stream(stream::unfold((slices, length), next).fuse())
+    }
+    // Whoever is too slow or gone does not hear of the end either.
+    let _ = timeout(time_for(sent).saturating_sub(waited), connection.send(None)).await;
 }
 
 #[cfg(test)]
@@ -91,6 +108,7 @@ mod tests {
     use std::io::Read;
 
     use axum::Router;
+    use axum::body::Body;
     use axum::extract::{Request, State};
     use axum::routing::get;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -151,6 +169,54 @@ mod tests {
         assert!(places.of(0).try_acquire().is_err());
         assert!(timeout(PACE.grace, places.of(0).acquire()).await.is_ok(), "the place is taken for ever");
         assert!(to_bytes(response.into_body(), usize::MAX).await.is_err(), "a part looks like the whole");
+    }
+
+    /// An answer that is being written, with whoever writes it.
+    fn unfinished() -> (mpsc::Sender<Slice>, Response) {
+        let (writer, slices) = mpsc::channel(1);
+        let mut response = Response::new(body(slices, ()));
+        response.extensions_mut().insert(Unfinished);
+        (writer, response)
+    }
+
+    #[tokio::test]
+    async fn what_is_still_written_arrives_whole_or_ends_with_an_error() {
+        let (answers, places) = (Answers::new(), Places::new(1));
+        for is_whole in [true, false] {
+            let (writer, response) = unfinished();
+            let caller = caller(places.of(0).acquire_owned().await.unwrap());
+            let response = answers.give_out(response, caller).await.unwrap();
+            let write = async move {
+                for _ in 0..9 {
+                    writer.send(Some(Bytes::from_static(b"abc"))).await.unwrap();
+                }
+                if is_whole {
+                    writer.send(None).await.unwrap();
+                }
+            };
+            let (read, ()) = tokio::join!(to_bytes(response.into_body(), usize::MAX), write);
+            assert_eq!(read.map(|read| read.len()).ok(), is_whole.then_some(27));
+        }
+        drop(places.of(0).acquire().await);
+    }
+
+    #[tokio::test]
+    async fn who_reads_no_further_ends_the_writing() {
+        let pace = Pace { grace: Duration::from_millis(100), bytes_per_s: u64::MAX };
+        let (answers, places) = (Answers { pace, ..Answers::new() }, Places::new(2));
+        for hangs_up in [false, true] {
+            let (writer, response) = unfinished();
+            let caller = caller(places.of(0).acquire_owned().await.unwrap());
+            let mut unread = answers.give_out(response, caller).await;
+            assert!(unread.is_some());
+            if hangs_up {
+                unread = None;
+            }
+            let write = async { while writer.send(Some(Bytes::from_static(b"abc"))).await.is_ok() {} };
+            assert!(timeout(PACE.grace, write).await.is_ok(), "it is written for ever: {hangs_up}");
+            assert!(timeout(PACE.grace, places.of(0).acquire_many(2)).await.is_ok(), "the place is taken for ever");
+            drop(unread);
+        }
     }
 
     #[tokio::test]

@@ -29,6 +29,7 @@ mod records;
 mod refused;
 mod routes;
 mod shelf;
+mod slices;
 pub(crate) mod taxonomies;
 pub(crate) mod tokens;
 

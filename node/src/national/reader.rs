@@ -3,7 +3,9 @@
 //! Nothing outside this module opens a stored object for the national side.
 
 mod ahead;
+mod extent;
 mod holders;
+mod shown;
 mod sightings;
 
 use std::collections::BTreeSet;
@@ -11,7 +13,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{EventName, IndexEntry, Organisation, ServedEvent, Shelf as Place, first_uuid};
+use cresset_interop::misp::server::{EventName, IndexEntry, Organisation, Portions, Shelf as Place, first_uuid};
 use cresset_policy::input::OriginHub;
 use cresset_policy::{
     Client, ClientKind, DecisionInput, Engine, MarkingClass, ObjectFacts, Obligation, Situation, Surface,
@@ -29,9 +31,12 @@ use super::shelf::{Card, Shelf};
 use super::{Side, host};
 use crate::parts::Parts;
 use crate::publish;
-use crate::stored_view::StoredView;
+use crate::stored_view::{self, StoredViewError};
 
 pub(crate) use ahead::look_ahead;
+pub(super) use extent::{Closed, Extent, Known};
+pub(super) use shown::Shown;
+use shown::unmade;
 
 /// What policy says about each marking class of an object: what has to be done before it is shown, or that it is not.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +74,11 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// The same under the policy that is in force now.
+    pub(super) fn anew(&self) -> Self {
+        Self::new(self.side, self.account, self.surface, self.asker.clone())
+    }
+
     /// Who asks.
     pub(super) fn account(&self) -> &Account {
         self.account
@@ -96,7 +106,7 @@ impl<'a> Reader<'a> {
     }
 
     /// One event; `None` where there is none for this caller.
-    pub(super) fn event(&self, name: EventName) -> Result<Option<ServedEvent>, StoreError> {
+    pub(super) fn event(&self, name: EventName) -> Result<Option<Shown>, StoreError> {
         let from = match name {
             EventName::Uuid(uuid) => Some(uuid),
             EventName::Number(number) => first_uuid(number),
@@ -114,6 +124,18 @@ impl<'a> Reader<'a> {
         Ok(found)
     }
 
+    /// Whether an event is out that the caller would get.
+    pub(super) fn sees(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+        let mut sees = false;
+        self.each_served(uuid, &mut |record| {
+            if record.object.uuid == *uuid {
+                sees = self.card(&record)?.is_some_and(|card| self.verdict(&record, &card).is_some());
+            }
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(sees)
+    }
+
     /// Whether that is clear without opening the object: what is hidden should take no longer than what is not there.
     fn is_known_hidden(&self, record: &ObjectRecord) -> bool {
         self.side.shelf.get(&record.object).is_some_and(|card| self.verdict(record, &card).is_none())
@@ -125,13 +147,10 @@ impl<'a> Reader<'a> {
     }
 
     /// The content of a served object, as far as the caller may see it.
-    pub(super) fn content(&self, record: &ObjectRecord) -> Result<Option<ServedEvent>, StoreError> {
+    pub(super) fn content(&self, record: &ObjectRecord) -> Result<Option<Shown>, StoreError> {
         let Some((view, card)) = self.side.open(record)? else { return Ok(None) };
         let event = self.show(record, view, &card)?;
-        Ok(event.map(|mut event| {
-            event.add_local_tags(self.local_tags(&record.object.uuid));
-            event
-        }))
+        Ok(event.map(|event| event.with_local_tags(self.local_tags(&record.object.uuid))))
     }
 
     /// What the caller's organisation has written on an event for itself.
@@ -145,10 +164,10 @@ impl<'a> Reader<'a> {
         record: &ObjectRecord,
         view: VerifiedView,
         card: &Card,
-    ) -> Result<Option<ServedEvent>, StoreError> {
+    ) -> Result<Option<Shown>, StoreError> {
         let Some(verdict) = self.verdict(record, card) else { return Ok(None) };
         let view = excerpt(view, card, &verdict);
-        if view.units().iter().any(|unit| unit.marking.tlp == Tlp::Red) {
+        if view.units().markings().any(|marking| marking.tlp == Tlp::Red) {
             self.note_reading(record)?;
         }
         Ok(self.served(record, view, &verdict))
@@ -181,8 +200,8 @@ impl<'a> Reader<'a> {
         let Some(verdict) = self.verdict(record, &card) else { return Ok(None) };
         self.note_if_red(record, &card)?;
         let event = self.served(record, excerpt(view, &card, &verdict), &verdict);
-        let Some(event) = event else { return Ok(None) };
-        let entry = Arc::new(IndexEntry::from(&event));
+        let Some(entry) = event.and_then(|event| event.entry()) else { return Ok(None) };
+        let entry = Arc::new(entry);
         card.add_entry(verdict, entry.clone());
         Ok(Some(entry))
     }
@@ -235,17 +254,12 @@ impl<'a> Reader<'a> {
     }
 
     /// The event that an excerpt makes.
-    fn served(&self, record: &ObjectRecord, excerpt: VerifiedView, verdict: &Verdict) -> Option<ServedEvent> {
+    fn served(&self, record: &ObjectRecord, excerpt: VerifiedView, verdict: &Verdict) -> Option<Shown> {
         let host = host(&self.side.parts);
         let is_named = !verdict.0.iter().flatten().any(|duties| duties.contains(&Obligation::StripAttribution));
         let creator = if is_named { self.organisation(&record.origin) } else { None };
         let place = Place { host: &host, creator: creator.as_ref().unwrap_or(&host), published: record.stored };
-        let event = ServedEvent::new(excerpt, place);
-        let event = event.inspect_err(|error| {
-            // One document that cannot be written must not take the others with it.
-            tracing::warn!(object = %record.object.uuid.hyphenated(), %error, "an object makes no MISP event: not served");
-        });
-        event.ok()
+        Portions::new(excerpt, place).and_then(Shown::of).map_err(|error| unmade(&record.object.uuid, error)).ok()
     }
 
     fn organisation(&self, hub: &HubId) -> Option<Organisation> {
@@ -283,9 +297,6 @@ impl<'a> Reader<'a> {
     /// for a newer one that is marked more strictly, nor for one that its owner took back.
     fn each_served(&self, from: &ObjectUuid, visit: &mut dyn FnMut(ObjectRecord) -> Step) -> Result<(), StoreError> {
         let is_withdrawn = |record: &ObjectRecord| record.standing == ObjectStanding::Withdrawn;
-        // After a restore an own object may be here as the views that others had of it: the fullest one counts.
-        let rank =
-            |record: &ObjectRecord| (record.object.version, is_withdrawn(record), record.units, record.object.index);
         let mut serve = |record: ObjectRecord| {
             if self.asker.strong_count() == 0 {
                 return Ok(ControlFlow::Break(()));
@@ -325,14 +336,13 @@ impl<'a> Reader<'a> {
 impl Side {
     /// Opens a stored object, with its card. What is erased or damaged is not there; the disk's own checks report it.
     fn open(&self, record: &ObjectRecord) -> Result<Option<Opened>, StoreError> {
-        let payload = match self.parts.store.payload(&record.object) {
-            Ok(Some(payload)) => payload,
-            Ok(None) => return Ok(None),
-            Err(error) if error.is_of_one_payload() => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        match StoredView::from_bytes(&payload).and_then(|stored| stored.verify_once(&self.parts.proven)) {
-            Ok(view) => Ok(Card::of(&view).map(|card| (view, self.shelf.keep(record.object, card)))),
+        match stored_view::open(&self.parts, &record.object) {
+            Ok(view) => Ok(view.and_then(|view| {
+                let card = Card::of(&view)?;
+                Some((view, self.shelf.keep(record.object, card)))
+            })),
+            Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
+            Err(StoredViewError::Store(error)) => Err(error),
             Err(error) => {
                 tracing::error!(object = %record.object.uuid.hyphenated(), %error, "a stored object does not verify: not served");
                 Ok(None)
@@ -341,8 +351,18 @@ impl Side {
     }
 }
 
+/// Which of an event's records counts: the newest, and if its owner took that one back, that it is gone. After a restore an own object may be
+/// here as the views that others had of it: the fullest one counts.
+fn rank(record: &ObjectRecord) -> impl Ord + use<> {
+    let is_withdrawn = record.standing == ObjectStanding::Withdrawn;
+    (record.object.version, is_withdrawn, record.units, record.object.index)
+}
+
 /// What the caller may see of an object, with all that has to be done to it done.
 fn excerpt(view: VerifiedView, card: &Card, verdict: &Verdict) -> VerifiedView {
+    if verdict.0.iter().all(|duties| duties.as_ref().is_some_and(BTreeSet::is_empty)) {
+        return view;
+    }
     let duties = |unit: usize| verdict.0.get(*card.by_unit.get(unit)?)?.as_ref();
     view.only(|number, unit, attribute| {
         duties(number).is_some_and(|duties| !duties.iter().any(|duty| duty.drops(unit, attribute)))

@@ -57,6 +57,11 @@ impl Shelf {
         card
     }
 
+    /// Whether nothing more is remembered.
+    pub(super) fn is_full(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).len() >= CARDS_MAX
+    }
+
     /// Forgets what is destroyed in the store.
     pub(super) fn forget(&self, object: &ObjectUuid) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(object);
@@ -68,21 +73,24 @@ impl Card {
     pub(super) fn of(view: &VerifiedView) -> Option<Self> {
         let units = view.units();
         let container = units.iter().position(|unit| unit.kind == UnitKind::Container)?;
-        let outer = &units.get(container)?.marking;
+        let outer = units.get(container)?.marking.clone();
         let victims = Victims::of(units);
         let (mut numbers, mut classes) = (HashMap::<MarkingClass, usize>::new(), Vec::new());
         let mut number = |unit: &Unit| {
             // Nothing is weaker than its container, whatever the parser said.
-            let class = MarkingClass::of_unit(unit, &unit.marking.merge(outer), &victims);
+            let class = MarkingClass::of_unit(unit, &unit.marking.merge(&outer), &victims);
             *numbers.entry(class).or_insert_with_key(|class| {
                 classes.push(class.clone());
                 classes.len() - 1
             })
         };
-        let by_unit: Vec<usize> = units.iter().map(&mut number).collect();
+        let (mut by_unit, mut attributes) = (Vec::with_capacity(units.len()), Vec::new());
+        for unit in units.iter() {
+            let class = number(&unit);
+            by_unit.push(class);
+            attributes.extend(unit.uuid.filter(|_| unit.kind == UnitKind::Attribute).map(|uuid| (uuid, class)));
+        }
         let container = by_unit.get(container).copied()?;
-        let attributes = units.iter().zip(&by_unit).filter(|(unit, _)| unit.kind == UnitKind::Attribute);
-        let mut attributes: Vec<_> = attributes.filter_map(|(unit, class)| Some((unit.uuid?, *class))).collect();
         attributes.sort_unstable();
         Some(Self { classes, container, by_unit, attributes: attributes.into(), entries: Mutex::default() })
     }

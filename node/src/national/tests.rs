@@ -3,7 +3,9 @@
 mod described;
 mod feed;
 mod find;
+mod formats;
 mod hostile;
+mod large;
 mod matrix;
 mod principals;
 mod sightings;
@@ -181,7 +183,7 @@ fn questions() -> Vec<(&'static str, String, Value)> {
         questions.push(("POST", format!("/events/view/{uuid}/deleted[]:0/deleted[]:1"), Value::Null));
     }
     for scope in ["events", "attributes", "objects"] {
-        for format in ["json", "csv", "text", "xml"] {
+        for format in ["json", "csv", "text", "suricata", "stix2", "xml"] {
             let target = format!("/{scope}/restSearch");
             let context = json!({ "returnFormat": format, "includeContext": 1, "deleted": [0, 1] });
             questions.push(("POST", target.clone(), context));

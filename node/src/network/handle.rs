@@ -10,6 +10,7 @@ use cresset_protocol::sync::comparison::{Comparison, Stretch, WantedNote};
 use cresset_protocol::sync::engine::{MessageId, Verdict};
 use libp2p::{Multiaddr, Stream};
 use libp2p_stream::Control;
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -267,31 +268,33 @@ impl NetworkHandle {
         Ok(answers)
     }
 
-    /// Fetches one whole envelope of at most `bytes_max` bytes, range by range.
+    /// Fetches one whole envelope of at most `bytes_max` bytes, range by range, and writes it.
     ///
     /// # Errors
-    /// As every request to a peer; a larger envelope is [`RequestError::TooLarge`].
+    /// As every request to a peer; a larger envelope is [`RequestError::TooLarge`]. What was written until then is to be thrown away.
     pub async fn fetch_envelope(
         &self,
         hub: HubId,
         header: cresset_protocol::ids::HeaderDigest,
         bytes_max: u64,
-    ) -> Result<Vec<u8>, RequestError> {
-        let mut envelope = Vec::new();
+        out: &mut (dyn Write + Send),
+    ) -> Result<(), RequestError> {
+        let mut offset = 0;
         loop {
-            let offset = envelope.len() as u64;
             let range = EnvelopeRange { header, offset, length: ENVELOPE_RANGE_BYTES_MAX };
             let mut answers = self.fetch_envelopes(hub, vec![range]).await?;
             let part = answers.pop().ok_or(RequestError::UnexpectedAnswer)?.map_err(RequestError::Refused)?;
             if part.total > bytes_max {
                 return Err(RequestError::TooLarge);
             }
-            if part.bytes.is_empty() && offset < part.total {
+            // Only the last part may be shorter: a peer that gives octet by octet keeps others from being asked.
+            if part.bytes.len() as u64 != ENVELOPE_RANGE_BYTES_MAX.min(part.total.saturating_sub(offset)) {
                 return Err(RequestError::UnexpectedAnswer);
             }
-            envelope.extend_from_slice(&part.bytes);
-            if envelope.len() as u64 >= part.total {
-                return Ok(envelope);
+            tokio::task::block_in_place(|| out.write_all(&part.bytes)).map_err(RequestError::NotKept)?;
+            offset += part.bytes.len() as u64;
+            if offset >= part.total {
+                return Ok(());
             }
         }
     }
@@ -384,6 +387,9 @@ pub enum RequestError {
     /// The peer says no.
     #[error(transparent)]
     Refused(Refusal),
+    /// The disk does not take the answer.
+    #[error("the hub's answer cannot be stored")]
+    NotKept(#[source] io::Error),
     /// The stream failed.
     #[error("the exchange with the hub failed")]
     Stream(#[source] FrameError),

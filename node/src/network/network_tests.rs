@@ -196,9 +196,11 @@ async fn two_hubs_connect_and_every_protocol_answers() {
     assert_eq!(answers[0].as_ref().unwrap().bytes, [8; 1_000]);
     assert_eq!(answers[1], Err(Refusal::NotAllowed));
     assert!(answers[2].is_ok());
-    let whole = me.fetch_envelope(other, HeaderDigest([3; 32]), 8 << 20).await.unwrap();
+    let mut whole = Vec::new();
+    me.fetch_envelope(other, HeaderDigest([3; 32]), 8 << 20, &mut whole).await.unwrap();
     assert_eq!(whole.len(), 5 << 20);
-    assert!(matches!(me.fetch_envelope(other, HeaderDigest([3; 32]), 1 << 20).await, Err(RequestError::TooLarge)));
+    let too_large = me.fetch_envelope(other, HeaderDigest([3; 32]), 1 << 20, &mut Vec::new()).await;
+    assert!(matches!(too_large, Err(RequestError::TooLarge)));
 
     let sent = delivery(vec![6; 3 << 20]);
     assert_eq!(me.deliver(other, &sent).await.unwrap(), DeliveryAck::Stored);

@@ -8,7 +8,7 @@ use cresset_provenance::{Store, StoreError};
 
 use super::of;
 use crate::parts::Parts;
-use crate::stored_view::StoredView;
+use crate::stored_view::{self, StoredViewError};
 
 /// Where the store says in which form the keys are.
 pub(super) const CURSOR: &str = "observables";
@@ -49,18 +49,15 @@ async fn bring_up_to_date(parts: &Parts) -> Result<(), StoreError> {
 }
 
 fn index(parts: &Parts, object: &ObjectRef) -> Result<(), StoreError> {
-    let payload = match parts.store.payload(object) {
-        Ok(Some(payload)) => payload,
+    match stored_view::open(parts, object) {
+        Ok(Some(view)) => parts.store.index_anew(object, &of(view.units())),
         // Nobody finds what is not there any more, and what cannot be opened keeps nobody from finding the rest.
-        Ok(None) => return Ok(()),
-        Err(error) if error.is_of_one_payload() => {
+        Ok(None) => Ok(()),
+        Err(StoredViewError::Store(error)) if error.is_of_one_payload() => {
             tracing::warn!(object = %object.uuid.hyphenated(), %error, "a stored object cannot be opened: search does not find it");
-            return Ok(());
+            Ok(())
         }
-        Err(error) => return Err(error),
-    };
-    match StoredView::from_bytes(&payload).and_then(|stored| stored.verify()) {
-        Ok(view) => parts.store.index_anew(object, &of(view.units())),
+        Err(StoredViewError::Store(error)) => Err(error),
         Err(error) => {
             tracing::error!(object = %object.uuid.hyphenated(), %error, "a stored object does not verify: search does not find it");
             Ok(())

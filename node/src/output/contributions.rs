@@ -11,19 +11,23 @@ pub(crate) fn list(answer: &ContributionsAnswer) -> String {
     }
     let mut table = Table::headed(0, &["id", "since", "organisation", "account", "event"]);
     for line in &answer.contributions {
-        table.row([&line.id.to_string(), &time(line.since), &line.organisation, &line.account, &line.title]);
+        let title = if line.taken { format!("{} (UUID taken)", line.title) } else { line.title.clone() };
+        table.row([&line.id.to_string(), &time(line.since), &line.organisation, &line.account, &title]);
     }
     format!("{}\n`cresset contribution show ID` has the rest.\n", table.render())
 }
 
 /// One of them: what is in it, and what can be done.
 pub(crate) fn one(answer: &ContributionAnswer) -> String {
-    let ContributionLine { id, event, version, title, account, organisation, since } = &answer.summary;
+    let ContributionLine { id, event, version, title, account, organisation, since, taken } = &answer.summary;
     let mut facts = Table::new(0);
     facts.row(["event", &format!("{event} version {version}")]);
     facts.row(["title", title]);
     facts.row(["from", &format!("{account}, {organisation}")]);
     facts.row(["since", &time(*since)]);
+    if *taken {
+        facts.row(["UUID", "taken by an event of somebody else: refuse this one. Its author may not see the other, so do not tell of it"]);
+    }
     let mut units = Table::headed(0, &["unit", "tlp", "what", "value"]);
     for one in &answer.units {
         units.row([&format!("#{}", one.unit.position), &one.unit.tlp, &one.unit.label, &one.value]);

@@ -40,8 +40,12 @@ pub(crate) fn object(object: &PublishedObject) -> String {
         out.push_str(&heading(&hubs, released.len(), object.units, carrier));
         out.push_str(&fates(&released, &held));
     }
-    let rules: BTreeMap<&str, &str> =
-        object.hubs.iter().flat_map(|hub| &hub.held).map(|held| (held.rule.as_str(), held.words.as_str())).collect();
+    let rules: BTreeMap<&str, &str> = object
+        .hubs
+        .iter()
+        .flat_map(|hub| hub.held.iter())
+        .map(|held| (held.rule.as_str(), held.words.as_str()))
+        .collect();
     if !rules.is_empty() {
         out.push_str("\n  Rules that held units back\n");
         let mut table = Table::new(4);
@@ -213,10 +217,10 @@ mod tests {
         HubRelease {
             country: country.into(),
             domain: format!("{}.hub.example", country.to_lowercase()),
-            released: released.to_vec(),
+            released: released.into(),
             held: held
                 .iter()
-                .map(|(unit, rule)| HeldUnit { unit: unit.clone(), rule: (*rule).into(), words: words(rule) })
+                .map(|(unit, rule)| HeldUnit { unit: unit.clone(), rule: (*rule).into(), words: words(rule).into() })
                 .collect(),
             carrier: if released.is_empty() { "nothing".into() } else { "audience".into() },
         }

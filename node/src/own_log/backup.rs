@@ -1,6 +1,6 @@
 //! Opening backups: making one for each slot leaf, keeping those of others, reading one's own again.
 
-use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, EncryptedEnvelope, RosterTerms, encrypt_direct};
+use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, RosterTerms, encrypt_direct};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, Relay};
 use cresset_protocol::ids::{HeaderDigest, HubId, KeyPeriod, LeafIndex, LogId, TreeSize};
@@ -24,8 +24,10 @@ const FRAMING_BYTES: usize = 1 << 10;
 
 /// The next backup, encrypted for a slot leaf.
 pub(crate) struct NextBackup {
-    /// The envelope; its header's digest is X of the slot leaf.
-    pub(crate) envelope: EncryptedEnvelope,
+    /// Header of its envelope: the digest is X of the slot leaf.
+    pub(crate) header: EnvelopeHeader,
+    /// Body of its envelope.
+    pub(crate) body: Vec<u8>,
     /// Who keeps it.
     pub(crate) keepers: Vec<HubId>,
     /// Size of the log up to which it covers.
@@ -58,8 +60,9 @@ pub(crate) fn next(parts: &Parts, slot: &Opening) -> Result<NextBackup, BackupFa
     let auditors = snapshot.associates.iter().filter(|associate| associate.role.may_read(Matter::Openings));
     let keys: Vec<_> =
         std::iter::once(&own.recovery_key).chain(auditors.map(|auditor| &auditor.encryption)).cloned().collect();
-    let envelope = encrypt_direct(&draft, &roster, DirectRecipients::Named(&keys))?;
-    Ok(NextBackup { envelope, keepers: keepers_of(parts, &parts.log), to: backup.to, more })
+    let mut body = Vec::new();
+    let header = encrypt_direct(&draft, &roster, DirectRecipients::Named(&keys), &mut body)?;
+    Ok(NextBackup { header, body, keepers: keepers_of(parts, &parts.log), to: backup.to, more })
 }
 
 /// Notes that a backup is durably in the log. Losing the note only makes the next backup longer.

@@ -15,8 +15,9 @@ use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::{Store, StoreError};
 use serde::Serialize;
 
+use crate::envelopes::fetch_envelope;
 use crate::parts::Parts;
-use crate::receive::{self, Received, Way};
+use crate::receive::{self, Body, Received, Way};
 
 /// Name of the cursor that holds the range of leaves still to be looked at.
 const RANGE: &str = "own-log/envelopes";
@@ -97,14 +98,22 @@ async fn pass(parts: &Arc<Parts>, leaves: Range<u64>, asked: &BTreeSet<HubId>) -
                 back += 1;
                 continue;
             }
-            let Some(body) = envelope(parts, &header).await? else {
+            if !take_back(parts, &header).await? {
                 missing.push(index);
                 continue;
-            };
-            back += 1;
+            }
+            let body = Body::Kept(header.digest(), header.terms().layout().body_bytes());
             let received = Received { log: parts.log, index, leaf: entry.leaf, header, body, way: Way::Stored };
-            if let Err(error) = tokio::task::block_in_place(|| receive::take(parts, received)) {
-                tracing::warn!(%index, %error, "an envelope of this log does not open here");
+            match tokio::task::block_in_place(|| receive::take(parts, received)) {
+                Err(error) if error.is_of_bytes() => {
+                    tracing::warn!(%index, %error, "an envelope of this log is damaged here");
+                    missing.push(index);
+                }
+                Err(error) => {
+                    tracing::warn!(%index, %error, "an envelope of this log does not open here");
+                    back += 1;
+                }
+                Ok(_) => back += 1,
             }
         }
         at += entries.len() as u64;
@@ -134,30 +143,31 @@ fn is_whole(parts: &Parts, index: LeafIndex, header: &EnvelopeHeader) -> Result<
     Ok(opening.is_some_and(|opening| receive::is_held(parts, index, header, &opening)))
 }
 
-/// From this disk, or from the first hub that gives it.
-async fn envelope(parts: &Arc<Parts>, header: &EnvelopeHeader) -> Result<Option<Vec<u8>>, StoreError> {
+/// Whether an envelope is on this disk, or came back from the first hub that gives it.
+async fn take_back(parts: &Arc<Parts>, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
-    if let Some(body) = parts.store.envelope(&digest)? {
-        if parts.store.envelope_standing(&digest)?.is_none() {
-            parts.store.take_back_envelope(&digest, &body)?;
+    if parts.store.holds_envelope(&digest)? {
+        if parts.store.envelope_standing(&digest)?.is_none()
+            && let Some(body) = parts.store.envelope(&digest)?
+        {
+            parts.store.take_back_envelope(&digest, body.into())?;
         }
-        return Ok(Some(body));
+        return Ok(true);
     }
-    let bytes_max = header.terms().layout().body_bytes();
     for peer in parts.network.peers().into_iter().filter(|peer| !peer.limited) {
-        match parts.network.fetch_envelope(peer.hub, digest, bytes_max).await {
-            Ok(body) if header.check_body(&body).is_ok() => {
-                return match tokio::task::block_in_place(|| parts.store.take_back_envelope(&digest, &body)) {
-                    Ok(()) => Ok(Some(body)),
-                    Err(StoreError::Erased) => Ok(None),
+        match fetch_envelope(parts, peer.hub, header).await {
+            Ok(Some(body)) => {
+                return match tokio::task::block_in_place(|| parts.store.take_back_envelope(&digest, body)) {
+                    Ok(()) => Ok(true),
+                    Err(StoreError::Erased) => Ok(false),
                     Err(error) => Err(error),
                 };
             }
-            Ok(_) => tracing::warn!(hub = %peer.hub, "a hub gave another envelope than it was asked for"),
+            Ok(None) => tracing::warn!(hub = %peer.hub, "a hub gave another envelope than it was asked for"),
             Err(error) => tracing::debug!(hub = %peer.hub, %error, "an envelope was not given"),
         }
     }
-    Ok(None)
+    Ok(false)
 }
 
 fn range(store: &Store) -> Result<Option<(u64, u64)>, StoreError> {

@@ -1,5 +1,6 @@
 //! After the data directory is gone: private openings come back from the backups that other hubs keep.
 
+use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -141,25 +142,24 @@ async fn take(
     recovery: &EncryptionKeyPair,
 ) -> Result<bool, StoreError> {
     let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
-    let kept = match parts.network.fetch_envelope(hub, candidate.header, bytes_max).await {
-        Ok(kept) => kept,
-        Err(error) => {
-            tracing::warn!(%hub, index = %candidate.index, %error, "a hub did not give a backup that it keeps");
-            return Ok(false);
-        }
-    };
+    let mut kept = Vec::new();
+    if let Err(error) = parts.network.fetch_envelope(hub, candidate.header, bytes_max, &mut kept).await {
+        tracing::warn!(%hub, index = %candidate.index, %error, "a hub did not give a backup that it keeps");
+        return Ok(false);
+    }
     let Some((header, body)) = backup::from_kept(parts, &candidate.header, &kept) else {
         tracing::warn!(%hub, index = %candidate.index, "a hub gave something else than the backup");
         return Ok(false);
     };
-    let opened = match open_direct(&header, &candidate.leaf, &body, StanzaChoice::Search, recovery) {
+    let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery);
+    let (opening, payload) = match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
         Ok(opened) => opened,
         Err(error) => {
             tracing::warn!(index = %candidate.index, %error, "a backup does not open with this recovery key");
             return Ok(false);
         }
     };
-    let backup = match Backup::from_payload(&opened.payload) {
+    let backup = match Backup::from_payload(&payload) {
         Ok(backup) => backup,
         Err(error) => {
             tracing::warn!(index = %candidate.index, %error, "a backup is damaged");
@@ -174,7 +174,7 @@ async fn take(
             _ => tracing::warn!(index = %leaf.index, "an opening in a backup is not its leaf's"),
         }
     }
-    leaves.push(BackedUpLeaf { index: candidate.index, opening: opened.opening, audit: None });
+    leaves.push(BackedUpLeaf { index: candidate.index, opening, audit: None });
     parts.store.put_backed_up(&parts.log, &leaves)?;
     Ok(true)
 }

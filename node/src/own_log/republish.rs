@@ -17,7 +17,7 @@ use cresset_provenance::restored::ClosedPublish;
 
 use crate::parts::Parts;
 use crate::publish::{self, Outcome, PublishError, PublishOrder};
-use crate::stored_view::StoredView;
+use crate::stored_view;
 
 /// How often it is looked whether the gate is open.
 const GATE_PERIOD: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ fn pass(parts: &Parts) -> Result<usize, StoreError> {
 }
 
 fn again(parts: &Parts, closed: &ClosedPublish) -> Result<(), Refused> {
-    let Asked { mut object, order, seed, approval } = read(closed).map_err(Refused::ForGood)?;
+    let Asked { mut object, order, seed, approval } = read(parts, closed).map_err(Refused::ForGood)?;
     // Another TLP may have been agreed since for what nobody labelled.
     parts.policy.current().label(&mut object);
     let parsed = Parsed { object, warnings: Vec::new() };
@@ -117,10 +117,9 @@ struct Asked {
     approval: Option<Approval>,
 }
 
-fn read(closed: &ClosedPublish) -> Result<Asked, String> {
+fn read(parts: &Parts, closed: &ClosedPublish) -> Result<Asked, String> {
     let words = |error: &dyn std::error::Error| error.to_string();
-    let stored = StoredView::from_bytes(&closed.object).map_err(|error| words(&error))?;
-    let view = stored.verify().map_err(|error| words(&error))?;
+    let view = stored_view::read(parts, &closed.object).map_err(|error| words(&error))?;
     let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| words(&error))?;
     let container = view.units().first().ok_or("the object has no container")?;
     let object = CtiObject {
@@ -130,8 +129,8 @@ fn read(closed: &ClosedPublish) -> Result<Asked, String> {
         kind: asked.situation.object.kind,
         source: source_of(view.units()),
         marking: container.marking.clone(),
-        units: view.units().to_vec(),
+        units: view.units().clone(),
         native_digest: *view.native_digest().ok_or("the object is not complete")?,
     };
-    Ok(Asked { object, order: PublishOrder::of(&asked), seed: stored.seed(), approval: asked.approval })
+    Ok(Asked { object, order: PublishOrder::of(&asked), seed: view.seed().cloned(), approval: asked.approval })
 }

@@ -2,14 +2,15 @@
 
 use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::EncryptError;
-use cresset_interop::{ParseError, RebuildError};
+use cresset_interop::ParseError;
 use cresset_policy::detectors::DetectorError;
 use cresset_policy::plan::PlanError;
 use cresset_policy::plan::approval::ApprovalError;
 use cresset_policy::plan::file::{Changed, PlanFileError};
 use cresset_policy::release::ReleaseError;
-use cresset_protocol::codec::CodecError;
+use cresset_protocol::envelope::ContentError;
 use cresset_protocol::ids::ObjectVersion;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::layout::ObjectError;
 use cresset_protocol::object::view::ViewError;
 use cresset_provenance::StoreError;
@@ -32,9 +33,6 @@ pub(crate) enum PublishError {
     /// No plan.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// An object that makes no document of its own.
-    #[error(transparent)]
-    Rebuild(RebuildError),
     /// The decision table.
     #[error(transparent)]
     Release(#[from] ReleaseError),
@@ -49,7 +47,7 @@ pub(crate) enum PublishError {
     Audience(#[from] AudienceError),
     /// Encryption.
     #[error(transparent)]
-    Encrypt(#[from] EncryptError),
+    Encrypt(EncryptError),
     /// No randomness.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
@@ -57,8 +55,8 @@ pub(crate) enum PublishError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// More than a recipient reads.
-    #[error("other hubs could not read it: {0}\nhint: publish it in parts")]
-    Unreadable(CodecError),
+    #[error("a view of it has {0} bytes, an envelope takes {OBJECT_BYTES_MAX}\nhint: publish it in parts")]
+    TooLarge(u64),
     /// Direct deliveries carry their envelope.
     #[error(
         "a view with TLP:RED makes an envelope of {0} bytes, a delivery takes {DELIVERY_BYTES_MAX}\nhint: publish it in parts"
@@ -143,6 +141,15 @@ pub(crate) enum PublishError {
     },
 }
 
+impl From<EncryptError> for PublishError {
+    fn from(error: EncryptError) -> Self {
+        match error {
+            EncryptError::Content(ContentError::TooLarge(bytes)) => Self::TooLarge(bytes),
+            error => Self::Encrypt(error),
+        }
+    }
+}
+
 impl From<Changed> for PublishError {
     fn from(changed: Changed) -> Self {
         Self::Changed(changed)
@@ -162,6 +169,8 @@ impl PublishError {
                 | Self::Store(_)
                 | Self::Audience(_)
                 | Self::Randomness(_)
+                // The disk was full, or the bytes could not be read.
+                | Self::Encrypt(EncryptError::Stream(_) | EncryptError::Randomness(_))
         )
     }
 }

@@ -13,11 +13,11 @@ use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::desk::{Desk, NewEntry};
+use cresset_provenance::large::NewPayload;
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 use tokio::sync::Notify;
-use zeroize::Zeroizing;
 
 use super::{ApprovedPlan, Outcome, Planned, PublishError, execute, is_kept, plan_again};
 use crate::first_contact;
@@ -90,7 +90,7 @@ pub(crate) fn put(
     let objects = tables().map(|table| (table.object, table.version)).collect();
     let hubs = tables().flat_map(|table| table.groups_of_recipients().into_values().flatten()).collect();
     let held = HeldPublish { objects, hubs, since, due, publisher, approvers, refused: None };
-    let entry = NewEntry { entry: codec::encode(&held), document: pack(&file.to_bytes()?, native) };
+    let entry = NewEntry { entry: codec::encode(&held), document: pack(parts, &file.to_bytes()?, native)? };
     let numbers = parts.store.put_on_desk(Desk::Hold, vec![entry])?;
     parts.holds.changed.notify_one();
     let number = numbers.first().copied().ok_or(StoreError::Inconsistent { what: "hold" })?;
@@ -98,9 +98,9 @@ pub(crate) fn put(
 }
 
 /// The plan's length, the plan and the document, encrypted as one.
-fn pack(plan: &[u8], native: &[u8]) -> Zeroizing<Vec<u8>> {
+fn pack(parts: &Parts, plan: &[u8], native: &[u8]) -> Result<NewPayload, StoreError> {
     let length = (plan.len() as u64).to_be_bytes();
-    Zeroizing::new([length.as_slice(), plan, native].concat())
+    parts.store.new_document(Desk::Hold, &[&length, plan, native])
 }
 
 fn unpack(packed: &[u8]) -> Option<(PlanFile, &[u8])> {
@@ -217,7 +217,7 @@ fn go_out(parts: &Parts, number: QueueNumber, held: &HeldPublish) -> Result<(), 
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
     let (mut plans, order) = plan_again(parts, native, &approved).map_err(fault)?;
     // Not before: whoever takes a publish back has answered nothing by it, and asked nothing.
-    let settled = review::note(parts, &plans, &order).map_err(fault)?;
+    let settled = review::note(parts, native, &plans, &order).map_err(fault)?;
     plans.retain(|planned: &Planned| !planned.plan.releases_nothing());
     for outcome in execute(parts, &parts.audiences, plans, &order) {
         match outcome {

@@ -2,12 +2,11 @@
 //! begins, the grant of its key.
 
 use std::collections::BTreeSet;
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use cresset_crypto::envelope::{
-    AudienceKey, DirectRecipients, Draft, EncryptedEnvelope, encrypt_direct, encrypt_for_audience,
-};
+use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Draft, Payload, encrypt_direct, encrypt_for_audience};
 use cresset_crypto::random_bytes;
 use cresset_policy::ReleasePlan;
 use cresset_policy::plan::{Carriage, PlannedView};
@@ -15,6 +14,7 @@ use cresset_protocol::codec;
 use cresset_protocol::domain;
 use cresset_protocol::envelope::Relay;
 use cresset_protocol::ids::{Binding, HubId, LeafIndex, ObjectRoot};
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
@@ -22,12 +22,12 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::view::View;
 use cresset_protocol::suite::Suite;
-use cresset_provenance::NewLeaf;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::Delivery;
-use zeroize::Zeroizing;
+use cresset_provenance::{Bulk, NewLeaf, StoreError};
 
 use super::{Planned, PublishError, PublishedViewLeaf, versions_taken};
 use crate::audiences::{Audiences, named_keys, roster_terms};
@@ -35,7 +35,7 @@ use crate::membership::Snapshot;
 use crate::observables;
 use crate::parts::Parts;
 use crate::records::{LeafMaker, record};
-use crate::stored_view::StoredView;
+use crate::stored_view::{self, StoredViewError};
 
 /// Largest envelope that a direct delivery carries.
 pub(super) const DELIVERY_BYTES_MAX: u64 = 16 << 20;
@@ -52,9 +52,9 @@ pub(super) struct Made {
 
 impl Made {
     /// Bytes of the envelopes and own copies that wait for the append.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> u64 {
         let of = |leaf: &NewLeaf| {
-            leaf.envelope.as_ref().map_or(0, Vec::len) + leaf.object.as_ref().map_or(0, |object| object.payload.len())
+            leaf.envelope.as_ref().map_or(0, Bulk::len) + leaf.object.as_ref().map_or(0, |object| object.payload.len())
         };
         self.leaves.iter().map(of).sum()
     }
@@ -80,17 +80,18 @@ pub(super) fn make(
     let release = release_leaf(maker, snapshot, &planned.plan)?;
     let release_commitment = release.entry.leaf.commitment;
     let own_share = PublishShare::new(Suite::Hybrid2026, published(), strictest.clone());
-    let own_copy = own_object(parts, object, &own_share, &tree, &strictest);
+    let own_copy = own_object(parts, object, &own_share, &tree, &strictest)?;
     let mut leaves = vec![NewLeaf { object: Some(own_copy), ..release }];
     let mut granted = Vec::new();
     let mut views = Vec::new();
     for (number, view) in planned.plan.views.iter().enumerate() {
         let payload = tree.view_attributes(&|number, unit, attribute| view.discloses(number, unit, attribute))?;
+        if payload.bytes() > OBJECT_BYTES_MAX {
+            return Err(PublishError::TooLarge(payload.bytes()));
+        }
         let share = PublishShare::new(Suite::Hybrid2026, published(), view.marking.clone());
         let audit = PublishAudit { release: release_commitment, strictest: strictest.clone() };
-        let content = ViewContent { share: share.to_bytes(), audit: audit.to_bytes(), payload: payload.to_bytes() };
-        // A recipient would refuse it, and nobody here would hear of that.
-        codec::check_canonical(&content.payload).map_err(PublishError::Unreadable)?;
+        let content = ViewContent { share: share.to_bytes(), audit: audit.to_bytes(), payload: Sent(&payload) };
         let leaf = match view.carriage {
             Carriage::Audience => {
                 let grant = audiences.key_for(&parts.store, maker, snapshot, parts.me, &view.hubs)?;
@@ -98,11 +99,11 @@ pub(super) fn make(
                     granted.push(grant.key.clone());
                     leaves.push(leaf);
                 }
-                announced_view(maker, view, content, &grant.key)?
+                announced_view(parts, maker, view, content, &grant.key)?
             }
             Carriage::Direct => direct_view(maker, snapshot, view, content)?,
         };
-        let bytes = leaf.envelope.as_ref().map_or(0, Vec::len) as u64;
+        let bytes = leaf.envelope.as_ref().map_or(0, Bulk::len);
         views.push(PublishedViewLeaf { view: number, position: leaves.len(), bytes });
         let key = publish_key(object, view);
         leaves.push(NewLeaf { publish_key: Some(key), ..leaf });
@@ -110,16 +111,30 @@ pub(super) fn make(
     Ok(Made { leaves, views, granted })
 }
 
-struct ViewContent {
+struct ViewContent<'v> {
     share: Vec<u8>,
     audit: Vec<u8>,
-    payload: Vec<u8>,
+    payload: Sent<'v>,
+}
+
+/// A view on its way into an envelope.
+struct Sent<'v>(&'v View<'v>);
+
+impl Payload for Sent<'_> {
+    fn payload_bytes(&self) -> u64 {
+        self.0.bytes()
+    }
+
+    fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        self.0.write_to(out)
+    }
 }
 
 fn announced_view(
+    parts: &Parts,
     maker: &LeafMaker<'_>,
     view: &PlannedView,
-    content: ViewContent,
+    content: ViewContent<'_>,
     key: &AudienceKey,
 ) -> Result<NewLeaf, PublishError> {
     let record = record(content.share, content.audit)?;
@@ -130,8 +145,9 @@ fn announced_view(
         opening: &record.opening,
         payload: &content.payload,
     };
-    let EncryptedEnvelope { header, body } = encrypt_for_audience(&draft, key)?;
-    Ok(maker.with_envelope(LeafKind::Publish, record, &header, body))
+    let mut body = parts.store.spool()?;
+    let header = encrypt_for_audience(&draft, key, &mut body)?;
+    Ok(maker.with_envelope(LeafKind::Publish, record, &header, body.finish()?))
 }
 
 /// A view with TLP:RED in it: a PRIVATE leaf, and one delivery per named hub.
@@ -139,7 +155,7 @@ fn direct_view(
     maker: &LeafMaker<'_>,
     snapshot: &Snapshot,
     view: &PlannedView,
-    content: ViewContent,
+    content: ViewContent<'_>,
 ) -> Result<NewLeaf, PublishError> {
     let record = record(content.share, content.audit)?;
     let (period, keys) = named_keys(snapshot, &view.hubs, maker.time)?;
@@ -150,8 +166,8 @@ fn direct_view(
         opening: &record.opening,
         payload: &content.payload,
     };
-    let EncryptedEnvelope { header, body } =
-        encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys))?;
+    let mut body = Vec::new();
+    let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
     if body.len() as u64 > DELIVERY_BYTES_MAX {
         return Err(PublishError::DirectTooLarge(body.len()));
     }
@@ -159,7 +175,7 @@ fn direct_view(
     let delivery =
         |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: maker.time };
     let deliveries = view.hubs.iter().map(delivery).collect();
-    Ok(NewLeaf { envelope: Some(body), deliveries, ..leaf })
+    Ok(NewLeaf { envelope: Some(body.into()), deliveries, ..leaf })
 }
 
 fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, plan: &ReleasePlan) -> Result<NewLeaf, PublishError> {
@@ -191,11 +207,18 @@ fn own_object(
     share: &PublishShare,
     tree: &AttributeTree<'_>,
     strictest: &Marking,
-) -> NewObject {
-    let stored = StoredView { share: share.to_bytes(), payload: parts.proven.full_copy(tree, share) };
-    NewObject {
+) -> Result<NewObject, PublishError> {
+    let name = ObjectRef { uuid: object.uuid, version: object.version, log: parts.log, index: LeafIndex(0) };
+    let (full, mut payload) = (tree.full_view(), parts.store.payload_writer(&name)?);
+    if full.bytes() > OBJECT_BYTES_MAX {
+        return Err(PublishError::TooLarge(full.bytes()));
+    }
+    let written = stored_view::write_front(&share.to_bytes(), full.bytes(), &mut payload);
+    written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
+    parts.proven.note(&full, share);
+    Ok(NewObject {
         record: ObjectRecord {
-            object: ObjectRef { uuid: object.uuid, version: object.version, log: parts.log, index: LeafIndex(0) },
+            object: name,
             origin: parts.me,
             standing: ObjectStanding::Own,
             stored: parts.now(),
@@ -209,9 +232,9 @@ fn own_object(
             observables: Vec::new(),
             retain_until: strictest.destroy_by,
         },
-        payload: Zeroizing::new(stored.to_bytes()),
+        payload: payload.finish()?,
         observables: observables::of(&object.units),
-    }
+    })
 }
 
 /// The seed of this version: the same document published to further hubs has the same root everywhere.
@@ -219,9 +242,15 @@ fn seed_of(parts: &Parts, object: &CtiObject) -> Result<AttributeSeed, PublishEr
     let published = parts.store.object_versions(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == parts.me && record.object.version == object.version;
     for record in published.iter().filter(is_it) {
-        let stored = parts.store.payload(&record.object)?;
-        if let Some(seed) = stored.and_then(|bytes| StoredView::from_bytes(&bytes).ok()?.seed()) {
-            return Ok(seed);
+        match stored_view::open(parts, &record.object) {
+            Ok(view) => {
+                if let Some(seed) = view.and_then(|view| view.seed().cloned()) {
+                    return Ok(seed);
+                }
+            }
+            // With a fresh seed it would look like another content.
+            Err(StoredViewError::Store(error)) => return Err(error.into()),
+            Err(error) => tracing::warn!(%error, object = ?record.object, "an own copy cannot be read"),
         }
     }
     Ok(AttributeSeed::new(random_bytes()?))

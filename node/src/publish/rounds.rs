@@ -21,7 +21,7 @@ use crate::records::LeafMaker;
 /// Leaves handed to the writer together.
 const ROUND_LEAVES: usize = 1_024;
 /// Bytes handed to the writer together; a larger object goes alone.
-const ROUND_BYTES: usize = 16 << 20;
+const ROUND_BYTES: u64 = 16 << 20;
 /// Rounds whose answers are awaited at once: more leaves than one flush takes, fewer than the writer refuses.
 const ROUNDS_UNDER_WAY: usize = 4;
 
@@ -158,7 +158,7 @@ struct Rounds<'a> {
     is_stuck: bool,
     next: Vec<(usize, Planned, Made)>,
     next_leaves: usize,
-    next_bytes: usize,
+    next_bytes: u64,
     under_way: VecDeque<Vec<(usize, Published, Receiver<AppendAnswer>)>>,
     /// By the object's place in the document.
     done: BTreeMap<usize, Outcome>,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::units::Units;
 use serde::Deserialize;
 
 use super::indicator::{is_dated, is_for_detection, place};
@@ -80,7 +81,7 @@ impl Demands {
     }
 }
 
-fn title(units: &[Unit]) -> Option<Lack> {
+fn title(units: &Units) -> Option<Lack> {
     let advice = "say in `info` what it is about".to_owned();
     observables::title(units).trim().is_empty().then(|| Lack { what: "a title".to_owned(), advice, units: Vec::new() })
 }
@@ -102,7 +103,7 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<Lack> {
 }
 
 /// Labels of the event itself, in small letters.
-fn labels_of(units: &[Unit]) -> BTreeSet<String> {
+fn labels_of(units: &Units) -> BTreeSet<String> {
     let name = |attribute: &Attribute| {
         let path = match attribute.path.split_first() {
             Some((PathStep::Key(wrapper), inner)) if wrapper == "Event" => inner,
@@ -115,16 +116,18 @@ fn labels_of(units: &[Unit]) -> BTreeSet<String> {
             .flatten()
             .map(|name| name.to_lowercase())
     };
-    units.iter().flat_map(|unit| &unit.attributes).filter_map(name).collect()
+    units.iter().flat_map(|unit| unit.attributes.iter().filter_map(name).collect::<Vec<_>>()).collect()
 }
 
 /// Indicators that do not say when they were seen, nor does the object that they stand in.
-fn seen(units: &[Unit]) -> Option<Lack> {
-    let dated: HashSet<&[PathStep]> =
-        units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(unit)).filter_map(place).collect();
+fn seen(units: &Units) -> Option<Lack> {
+    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(unit));
+    let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| place(&unit).map(<[_]>::to_vec)).collect();
     // Behind the object's own place come the list and the attribute in it.
-    let object_of = |unit| place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
-    let is_in_dated = |unit| object_of(unit).is_some_and(|object| dated.contains(object));
+    let is_in_dated = |unit: &Unit| {
+        let object = place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
+        object.is_some_and(|object| dated.contains(object))
+    };
     let undated =
         units.iter().enumerate().filter(|(_, unit)| is_for_detection(unit) && !is_dated(unit) && !is_in_dated(unit));
     let undated: Vec<usize> = undated.map(|(position, _)| position).collect();

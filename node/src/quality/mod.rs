@@ -46,20 +46,18 @@ impl Checks {
 
     /// What is to be said of an object with this plan. Values that go to nobody harm nobody.
     pub(crate) fn examine(&self, object: &CtiObject, plan: &ReleasePlan) -> Quality {
-        let mut released: Vec<u32> = plan.views.iter().flat_map(|view| view.units.iter().copied()).collect();
+        let views = plan.views.iter().filter(|_| !self.lists.is_empty());
+        let mut released: Vec<u32> = views.flat_map(|view| view.units.iter().copied()).collect();
         released.sort_unstable();
         released.dedup();
-        let units = released.into_iter().filter_map(|unit| {
-            let position = usize::try_from(unit).ok()?;
-            Some((position, object.units.get(position)?))
-        });
-        let listed = units.flat_map(|(position, unit)| self.listed(position, unit)).take(LISTED_MAX);
+        let units = object.units.numbered(&released);
+        let listed = units.flat_map(|(at, unit)| self.listed(at as usize, &unit)).take(LISTED_MAX);
         Quality { listed: listed.collect(), lacks: self.demands.lacks(object) }
     }
 
     /// Context may name what is harmless; what detection is to act on may not.
     fn listed(&self, position: usize, unit: &Unit) -> Vec<ListedValue> {
-        if self.lists.is_empty() || !indicator::is_for_detection(unit) {
+        if !indicator::is_for_detection(unit) {
             return Vec::new();
         }
         let label = || format!("{} {}", kind_name(unit.kind), unit.type_name);

@@ -9,12 +9,12 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectRoot};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
-use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::publish_share::PublishShare;
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::large::NewPayload;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
 use cresset_provenance::{Reception, StoreError};
-use zeroize::Zeroizing;
 
 use super::open::OpenedView;
 use super::{Fate, Intake, NotTaken, ReceiveError, Received, checks};
@@ -23,7 +23,6 @@ use crate::parts::Parts;
 use crate::publish;
 use crate::review::{Case, ReceivedCase};
 use crate::sightings;
-use crate::stored_view::StoredView;
 
 /// Different markings in one object: each costs a decision, and nothing else comes in meanwhile.
 const CLASSES_MAX: usize = 1 << 12;
@@ -48,7 +47,7 @@ impl Intake<'_> {
         if origin == self.parts.me {
             // An own view that another hub kept: it was decided on when it was published.
             self.sightings.extend(sightings::received(origin, self.parts.now(), &view));
-            reception.object = Some(object_of(self.parts, received, origin, ObjectStanding::Own, &view, &stored));
+            reception.object = Some(object_of(self.parts, received, origin, ObjectStanding::Own, &view, stored));
             reception.opening = Some(opening);
             return Ok(Fate::Admitted);
         }
@@ -88,7 +87,7 @@ impl Intake<'_> {
         if standing == ObjectStanding::Admitted {
             self.sightings.extend(sightings::received(origin, self.parts.now(), &view));
         }
-        let object = object_of(self.parts, received, origin, standing, &view, &stored);
+        let object = object_of(self.parts, received, origin, standing, &view, stored);
         let (outcome, fate) = match &held {
             Some(_) => (Outcome::Held, Fate::Held),
             None => (Outcome::Admitted, Fate::Admitted),
@@ -175,11 +174,11 @@ fn by_policy(parts: &Parts, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> 
 
 /// Asks about each class of units, as its owner's hub did: a merged marking is none that anybody stated, and rules may miss it. One unit
 /// that may not come in keeps the object out, for nothing can be taken out of it.
-fn ask(engine: &Engine, units: &[Unit], principal: &HubPrincipal, situation: &Situation) -> Decision {
+fn ask(engine: &Engine, units: &Units, principal: &HubPrincipal, situation: &Situation) -> Decision {
     let victims = Victims::of(units);
     let mut classes = BTreeSet::new();
-    for unit in units {
-        classes.insert(MarkingClass::of_unit(unit, &unit.marking, &victims));
+    for unit in units.iter() {
+        classes.insert(MarkingClass::of_unit(&unit, &unit.marking, &victims));
         if classes.len() > CLASSES_MAX {
             return Decision::Refuse(NotTaken::Marking, format!("more than {CLASSES_MAX} different markings"));
         }
@@ -234,7 +233,7 @@ fn object_of(
     origin: HubId,
     standing: ObjectStanding,
     view: &VerifiedView,
-    stored: &StoredView,
+    stored: NewPayload,
 ) -> NewObject {
     let share = view.share();
     NewObject {
@@ -253,7 +252,7 @@ fn object_of(
             observables: Vec::new(),
             retain_until: share.retention,
         },
-        payload: Zeroizing::new(stored.to_bytes()),
+        payload: stored,
         observables: observables::of(view.units()),
     }
 }

@@ -1,6 +1,6 @@
 //! What policy cannot see of another hub's object: whether its marking makes sense, and whether this program can use it.
 
-use cresset_interop::{RebuildError, rebuild};
+use cresset_interop::{RebuildError, check};
 use cresset_policy::detectors::{DetectorError, refuse_classified};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::{Handling, HeldReason};
@@ -32,8 +32,8 @@ pub(super) fn classification(view: &VerifiedView) -> Option<String> {
 
 /// Why this program could not give the object back.
 pub(crate) fn format_fault(view: &VerifiedView) -> Option<String> {
-    match rebuild(view) {
-        Ok(_) => None,
+    match check(view) {
+        Ok(()) => None,
         Err(RebuildError::MediaType(media_type)) => Some(format!("this version does not know `{media_type}`")),
         Err(error) => Some(error.to_string()),
     }

@@ -44,6 +44,11 @@ pub(crate) enum ReceiveError {
 impl ReceiveError {
     /// Whether another try can never succeed. A roster, a key file or the disk may still come right.
     pub(crate) const fn is_final(&self) -> bool {
-        matches!(self, Self::NoHeader | Self::LeafKind(_) | Self::Open(_))
+        matches!(self, Self::NoHeader | Self::LeafKind(_) | Self::Open(_)) && !self.is_of_bytes()
+    }
+
+    /// Whether the bytes could not be read as they are named: that says nothing about the envelope, which other hubs may give whole.
+    pub(crate) const fn is_of_bytes(&self) -> bool {
+        matches!(self, Self::Store(_) | Self::Open(OpenError::Read(_) | OpenError::Layout(_)))
     }
 }

@@ -9,7 +9,7 @@ use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::{Awaits, InboxEntry};
 
 use super::open::is_excluded;
-use super::{Intake, PENDING_BYTES_MAX, ReceiveError, Received, Way};
+use super::{Body, Intake, PENDING_BYTES_MAX, ReceiveError, Received, Way};
 use crate::parts::Parts;
 
 /// Rows of one log looked at in one round.
@@ -97,7 +97,8 @@ fn load(parts: &Parts, log: &LogId, index: LeafIndex) -> Result<Received, Receiv
     let entry = parts.store.entry(log, index)?;
     let wire = entry.header.as_ref().ok_or(ReceiveError::NoHeader)?;
     let header = EnvelopeHeader::from_wire(wire, &parts.consortium, log).map_err(|_| ReceiveError::NoHeader)?;
-    let body = parts.store.envelope(&HeaderDigest(entry.leaf.binding.0))?.ok_or(ReceiveError::Body)?;
+    let digest = HeaderDigest(entry.leaf.binding.0);
+    let body = Body::Kept(digest, header.terms().layout().body_bytes());
     Ok(Received { log: *log, index, leaf: entry.leaf, header, body, way: Way::Stored })
 }
 

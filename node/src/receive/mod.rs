@@ -14,13 +14,15 @@ mod parallel;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{MutexGuard, PoisonError};
 
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::slot::Outcome;
-use cresset_provenance::queues::Awaits;
+use cresset_provenance::large::{Bulk, BulkReader};
+use cresset_provenance::queues::{Awaits, InboxEntry};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{Reception, StoreError};
 
@@ -39,7 +41,9 @@ use open::{Opened, ReceivedContacts};
 /// Leaves whose outcome waits for one write.
 const PENDING_MAX: usize = 1_024;
 /// Bytes of their envelopes; a larger one is written by itself.
-const PENDING_BYTES_MAX: usize = 16 << 20;
+const PENDING_BYTES_MAX: u64 = 16 << 20;
+/// Memory for views that are opened side by side; the rest of a batch is opened one by one. A short envelope can hold a large view.
+const OPENED_BYTES_MAX: u64 = 48 << 20;
 
 /// A leaf of another hub with the envelope that it binds.
 pub(crate) struct Received {
@@ -52,7 +56,7 @@ pub(crate) struct Received {
     /// Its header.
     pub(crate) header: EnvelopeHeader,
     /// The envelope's bytes.
-    pub(crate) body: Vec<u8>,
+    pub(crate) body: Body,
     /// How it got here.
     pub(crate) way: Way,
 }
@@ -61,6 +65,37 @@ impl Received {
     /// Digest of the header: the leaf binds it, and the entry was checked.
     pub(crate) fn digest(&self) -> HeaderDigest {
         HeaderDigest(self.leaf.binding.0)
+    }
+}
+
+/// The bytes of an envelope: brought, or in the store already.
+#[derive(Debug)]
+pub(crate) enum Body {
+    /// In memory, or on their way into the store.
+    Brought(Bulk),
+    /// Kept under this digest.
+    Kept(HeaderDigest, u64),
+}
+
+impl Body {
+    pub(crate) fn len(&self) -> u64 {
+        match self {
+            Self::Brought(bytes) => bytes.len(),
+            Self::Kept(_, len) => *len,
+        }
+    }
+
+    fn reader(&self, parts: &Parts) -> Result<BulkReader<'_>, ReceiveError> {
+        match self {
+            Self::Brought(bytes) => Ok(parts.store.read_bulk(bytes)),
+            Self::Kept(digest, _) => parts.store.envelope_reader(digest)?.ok_or(ReceiveError::Body),
+        }
+    }
+}
+
+impl From<Vec<u8>> for Body {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self::Brought(bytes.into())
     }
 }
 
@@ -92,6 +127,8 @@ pub(crate) enum Fate {
     KeyLearnt,
     /// The audience's grant is not here yet.
     AwaitsKey,
+    /// Stored for others; the inbox has it opened next.
+    KeptFirst,
     /// It was dealt with before.
     Known,
 }
@@ -102,7 +139,7 @@ pub(crate) struct Intake<'a> {
     /// One batch at a time decides: two hubs' objects with one uuid must see each other.
     _turn: MutexGuard<'a, ()>,
     pending: Vec<Reception>,
-    pending_bytes: usize,
+    pending_bytes: u64,
     /// Objects in `pending`: a second version of one is decided on only when the first is stored.
     uuids: BTreeSet<ObjectUuid>,
     /// Whether a grant came in this batch: then what had no key may have one now.
@@ -136,8 +173,20 @@ impl<'a> Intake<'a> {
             return batch.iter().map(|_| Ok(Fate::NotForUs)).collect();
         }
         let keys = open::AudienceKeys::of(self.parts, &batch);
-        let opened = parallel::map(&batch, |received| open::open(self.parts, &keys, received));
-        batch.into_iter().zip(opened).map(|(received, opened)| self.take_one(received, opened)).collect()
+        let (parts, held) = (self.parts, AtomicU64::new(0));
+        let open = |received: &Received| open::open(parts, &keys, received);
+        let ahead = parallel::map(&batch, |received| {
+            let opened = (held.load(Ordering::Relaxed) < OPENED_BYTES_MAX).then(|| open(received));
+            if let Some(Ok(Opened::View(opened))) = &opened {
+                held.fetch_add(opened.view.units().octets(), Ordering::Relaxed);
+            }
+            opened
+        });
+        let taken = batch.into_iter().zip(ahead).map(|(received, ahead)| {
+            let opened = ahead.unwrap_or_else(|| open(&received));
+            self.take_one(received, opened)
+        });
+        taken.collect()
     }
 
     fn take_one(&mut self, received: Received, opened: Result<Opened, ReceiveError>) -> Result<Fate, ReceiveError> {
@@ -160,6 +209,11 @@ impl<'a> Intake<'a> {
             Err(error) if !error.is_final() => Some(Awaits::Opening),
             _ => None,
         };
+        let is_doubtful = matches!(&outcome, Err(error) if error.is_of_bytes());
+        if is_doubtful && received.way == Way::Stored && matches!(outcome, Err(ReceiveError::Open(_))) {
+            // The inbox then finds it missing, and has it fetched again.
+            self.parts.store.drop_damaged_envelope(&received.digest())?;
+        }
         if let Some(awaits) = awaits {
             reception.awaits = Some(inbox::postponed(self.parts, &received.log, received.index, awaits)?);
         }
@@ -169,11 +223,12 @@ impl<'a> Intake<'a> {
         }
         self.pending_bytes += received.body.len();
         // What was erased or must not be here stays away, here and for others.
-        let is_unwanted = is_erased || reception.destroyed.is_some();
-        if matches!(received.way, Way::Fetched | Way::Inline) && !is_unwanted {
+        let is_unwanted = is_erased || reception.destroyed.is_some() || is_doubtful;
+        let is_relayed = matches!(received.way, Way::Fetched | Way::Inline) && !is_unwanted;
+        let digest = received.digest();
+        if let (true, Body::Brought(bytes)) = (is_relayed, received.body) {
             let expires = UnixSeconds(self.parts.now().0.saturating_add(self.parts.relay_retention_s));
-            let digest = received.digest();
-            reception.envelope = Some(ForeignEnvelope { digest, bytes: received.body, expires });
+            reception.envelope = Some(ForeignEnvelope { digest, bytes, expires });
         }
         self.pending.push(reception);
         let is_full = self.pending.len() >= PENDING_MAX || self.pending_bytes >= PENDING_BYTES_MAX;
@@ -216,6 +271,11 @@ impl<'a> Intake<'a> {
             }
             Opened::NotForUs => Fate::NotForUs,
             Opened::AwaitsKey => Fate::AwaitsKey,
+            Opened::KeptFirst => {
+                let later = inbox::postponed(self.parts, &received.log, received.index, Awaits::Opening)?;
+                reception.awaits = Some(InboxEntry { next_try: self.parts.now(), ..later });
+                Fate::KeptFirst
+            }
             Opened::Known | Opened::Erased => Fate::Known,
         })
     }

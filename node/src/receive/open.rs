@@ -1,6 +1,7 @@
 //! Opening: which key an envelope needs, whether this hub has it, and what comes out. Reads the store, writes nothing.
 
 use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
@@ -10,23 +11,28 @@ use cresset_crypto::envelope::{
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, StanzaTerms};
 use cresset_protocol::ids::{AudienceId, HubId, LeafIndex, LogId, UnixSeconds};
-use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::limits::{CONTACTS_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::contacts::{ContactCard, ContactError, ContactsShare};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::object::publish_share::PublishShare;
-use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::object::view::{ReadError, VerifiedView};
 use cresset_provenance::StoreError;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::keys::AudienceKeyInfo;
+use cresset_provenance::large::{NewPayload, PayloadWriter};
+use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
 use super::{ReceiveError, Received, Way, checks};
 use crate::parts::Parts;
-use crate::stored_view::StoredView;
+use crate::stored_view;
+
+/// Largest envelope that is opened before it is stored.
+const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
 
 /// What opening an envelope gives.
 pub(super) enum Opened {
@@ -44,6 +50,8 @@ pub(super) enum Opened {
     NotForUs,
     /// For an audience whose grant is not here yet.
     AwaitsKey,
+    /// So large that opening takes seconds: hubs that get it from this one are not to wait for that.
+    KeptFirst,
     /// It was opened before.
     Known,
     /// A WITHDRAW or ERASE named it.
@@ -53,7 +61,8 @@ pub(super) enum Opened {
 /// A verified view with what proves it.
 pub(super) struct OpenedView {
     pub(super) view: VerifiedView,
-    pub(super) stored: StoredView,
+    /// Share and payload, on their way into the store.
+    pub(super) stored: NewPayload,
     pub(super) opening: Opening,
     /// Why this program could not give it back. Found out here, where many are opened at once.
     pub(super) format_fault: Option<String>,
@@ -86,7 +95,7 @@ impl AudienceKeys {
 
 /// Opens an envelope if it is for this hub.
 pub(super) fn open(parts: &Parts, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
-    if received.way == Way::Fetched && received.header.check_body(&received.body).is_err() {
+    if received.way == Way::Fetched && !is_whole(parts, received)? {
         return Err(ReceiveError::Body);
     }
     let standing = parts.store.envelope_standing(&received.digest())?;
@@ -103,12 +112,16 @@ pub(super) fn open(parts: &Parts, keys: &AudienceKeys, received: &Received) -> R
             return Ok(Opened::Known);
         }
     }
+    if received.way == Way::Fetched && received.log != parts.log && received.body.len() > OPENED_AT_ONCE_BYTES_MAX {
+        return Ok(Opened::KeptFirst);
+    }
     match &received.header.terms().addressing {
         Addressing::Grant { stanzas, audience, .. } => grant(parts, received, stanzas, audience),
         Addressing::Audience { audience } if received.leaf.kind == LeafKind::Publish => {
             match keys.0.get(&(received.log, *audience)) {
                 Some(Ok(Some(key))) => {
-                    verified(parts, open_for_audience(&received.header, &received.leaf, &received.body, key)?)
+                    let body = received.body.reader(parts)?;
+                    verified(parts, received, open_for_audience(&received.header, &received.leaf, body, key)?)
                 }
                 Some(Err(_)) => Err(ReceiveError::AudienceKey),
                 Some(Ok(None)) | None if is_excluded(parts, &received.log, audience)? => Ok(Opened::NotForUs),
@@ -143,15 +156,55 @@ fn own_object(parts: &Parts, index: LeafIndex, opening: &Opening) -> Result<bool
     Ok(false)
 }
 
-fn verified(parts: &Parts, opened: OpenedEnvelope) -> Result<Opened, ReceiveError> {
-    let stored = StoredView { share: opened.opening.share.clone(), payload: opened.payload.to_vec() };
-    Ok(match stored.verify_once(&parts.proven) {
+/// Whether the body is the one that the header names.
+fn is_whole(parts: &Parts, received: &Received) -> Result<bool, ReceiveError> {
+    let mut digester = received.header.terms().layout().digester();
+    io::copy(&mut received.body.reader(parts)?, &mut digester).map_err(StoreError::of_stream)?;
+    Ok(received.header.check_digested(digester).is_ok())
+}
+
+/// Reads the payload once: what is verified goes to the store at the same time, and is gone again if it is not taken.
+fn verified(parts: &Parts, received: &Received, opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
+    let OpenedEnvelope { opening, payload } = opened;
+    let share = match PublishShare::from_bytes(&opening.share) {
+        Ok(share) => share,
+        Err(error) => return Ok(Opened::Invalid(format!("does not verify: {error}"), opening)),
+    };
+    let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+    let mut stored = parts.store.payload_writer(&name)?;
+    stored_view::write_front(&opening.share, payload.len(), &mut stored).map_err(StoreError::of_stream)?;
+    let mut copied = Copied { from: payload, to: &mut stored, fault: None };
+    let view = parts.proven.read_new(&mut copied, &share);
+    if let Some(fault) = copied.fault {
+        return Err(fault.into());
+    }
+    Ok(match view {
         Ok(view) => {
             let (format_fault, classified) = (checks::format_fault(&view), checks::classification(&view));
-            Opened::View(Box::new(OpenedView { view, stored, opening: opened.opening, format_fault, classified }))
+            let stored = stored.finish()?;
+            Opened::View(Box::new(OpenedView { view, stored, opening, format_fault, classified }))
         }
-        Err(error) => Opened::Invalid(format!("does not verify: {error}"), opened.opening),
+        Err(ReadError::View(error)) => Opened::Invalid(format!("does not verify: {error}"), opening),
+        Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
     })
+}
+
+/// Copies what is read. A disk that does not take it is no fault of the payload.
+struct Copied<'w, R> {
+    from: R,
+    to: &'w mut PayloadWriter,
+    fault: Option<StoreError>,
+}
+
+impl<R: Read> Read for Copied<'_, R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(out)?;
+        if let Err(error) = self.to.write_all(out.get(..read).unwrap_or_default()) {
+            self.fault = Some(StoreError::of_stream(error));
+            return Err(io::ErrorKind::Other.into());
+        }
+        Ok(read)
+    }
 }
 
 fn grant(
@@ -163,7 +216,7 @@ fn grant(
     let roster = roster_of(parts, stanzas)?;
     let hubs = active_ids(&roster);
     let Some(pair) = own_key(parts, &roster, received.leaf.time)? else { return Ok(Opened::Outside(*audience)) };
-    match open_grant(&received.header, &received.leaf, &received.body, &hubs, &parts.me, &pair) {
+    match open_grant(&received.header, &received.leaf, received.body.reader(parts)?, &hubs, &parts.me, &pair) {
         Ok(granted) => {
             let key = &granted.audience;
             let info = AudienceKeyInfo { serial: key.serial(), granted: received.leaf.time, destroy_after: None };
@@ -184,27 +237,30 @@ fn direct(parts: &Parts, received: &Received, stanzas: &StanzaTerms) -> Result<O
         LeafKind::Private => StanzaChoice::Search,
         _ => StanzaChoice::Roster { hubs: &hubs, me: &parts.me },
     };
-    match open_direct(&received.header, &received.leaf, &received.body, choice, &pair) {
-        Ok(opened) if is_contacts(&received.leaf, &opened) => Ok(contacts(opened)),
-        Ok(opened) => verified(parts, opened),
+    match open_direct(&received.header, &received.leaf, received.body.reader(parts)?, choice, &pair) {
+        Ok(opened) if is_contacts(&received.leaf, &opened.opening) => contacts(opened),
+        Ok(opened) => verified(parts, received, opened),
         Err(OpenError::NotAddressed) => Ok(Opened::NotForUs),
         Err(error) => Err(error.into()),
     }
 }
 
 /// Behind any other leaf a card would be announced and relayed: there it is no object that verifies.
-fn is_contacts(leaf: &Leaf, opened: &OpenedEnvelope) -> bool {
-    leaf.kind == LeafKind::Private && RecordKind::of_share(&opened.opening.share) == Some(RecordKind::Contacts)
+fn is_contacts(leaf: &Leaf, opening: &Opening) -> bool {
+    leaf.kind == LeafKind::Private && RecordKind::of_share(&opening.share) == Some(RecordKind::Contacts)
 }
 
 /// What is wrong with a card is said without its texts.
-fn contacts(opened: OpenedEnvelope) -> Opened {
-    let OpenedEnvelope { opening, payload } = opened;
-    let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
-    match share.and_then(|share| ContactCard::from_bytes(&payload).map(|_| share.issued)) {
-        Ok(issued) => Opened::Contacts(ReceivedContacts { issued, card: payload, opening }),
-        Err(error) => Opened::Invalid(error.to_string(), opening),
+fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
+    if opened.payload.len() > CONTACTS_BYTES_MAX as u64 {
+        return Ok(Opened::Invalid(format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"), opened.opening));
     }
+    let (opening, card) = (opened.opening, opened.payload.into_vec()?);
+    let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
+    Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
+        Ok(issued) => Opened::Contacts(ReceivedContacts { issued, card, opening }),
+        Err(error) => Opened::Invalid(error.to_string(), opening),
+    })
 }
 
 fn audience_key(parts: &Parts, log: &LogId, audience: &AudienceId) -> Result<Option<AudienceKey>, ReceiveError> {

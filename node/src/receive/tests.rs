@@ -8,9 +8,10 @@ use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::keys::AudienceKeyInfo;
 
+use std::io::Read;
+
 use super::*;
 use crate::startup::fixture::{TestNode, view_of};
-use crate::stored_view::StoredView;
 
 /// An event with this title in an envelope for all, as Estonia's hub would publish it if it had no detectors.
 fn published(parts: &Parts, index: u64, title: &str) -> Received {
@@ -21,7 +22,7 @@ fn published(parts: &Parts, index: u64, title: &str) -> Received {
     let event = format!(
         r#"{{"Event":{{"uuid":"00000000-0000-4000-8000-{index:012x}","info":"{title}","timestamp":"1","Tag":[{{"name":"tlp:green"}}]}}}}"#
     );
-    let StoredView { share, payload } = view_of(event.as_bytes());
+    let (share, payload) = view_of(event.as_bytes());
     let inner_mac = empty_audit(Blinding::new([4; 32])).inner_mac();
     let opening = Opening { r: Blinding::new([3; 32]), share, inner_mac };
     let serial = GrantSerial(index);
@@ -30,16 +31,17 @@ fn published(parts: &Parts, index: u64, title: &str) -> Received {
     parts.store.put_audience_key(&log, key.id(), key.secret_bytes(), info).unwrap();
     let draft =
         Draft { consortium: &parts.consortium, log: &log, relay: Relay::Europe, opening: &opening, payload: &payload };
-    let envelope = encrypt_for_audience(&draft, &key).unwrap();
+    let mut body = Vec::new();
+    let header = encrypt_for_audience(&draft, &key, &mut body).unwrap();
     let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
     let leaf = Leaf {
         kind: LeafKind::Publish,
         flags,
         time: parts.now(),
         commitment: opening.commitment(&parts.consortium, &log, LeafKind::Publish, flags),
-        binding: cresset_protocol::ids::Binding(envelope.header.digest().0),
+        binding: cresset_protocol::ids::Binding(header.digest().0),
     };
-    Received { log, index: LeafIndex(index), leaf, header: envelope.header, body: envelope.body, way: Way::Fetched }
+    Received { log, index: LeafIndex(index), leaf, header, body: body.into(), way: Way::Fetched }
 }
 
 /// Neither stored, nor kept for others to fetch, nor taken when it comes again; and what is written down repeats nothing.
@@ -49,7 +51,9 @@ async fn of_something_classified_only_the_refusal_stays() {
     let parts = &alone.node.parts;
     let (ordinary, classified) = (published(parts, 1, "Lage am Montag"), published(parts, 2, "VS-NfD: Lage am Montag"));
     let (kept, gone, log) = (ordinary.digest(), classified.digest(), ordinary.log);
-    let again = Received { header: classified.header.clone(), body: classified.body.clone(), ..classified };
+    let mut body = Vec::new();
+    classified.body.reader(parts).unwrap().read_to_end(&mut body).unwrap();
+    let again = Received { header: classified.header.clone(), body: body.into(), ..classified };
     assert_eq!(take(parts, ordinary).unwrap(), Fate::Admitted);
     assert!(parts.store.envelope(&kept).unwrap().is_some());
 

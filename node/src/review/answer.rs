@@ -47,32 +47,40 @@ pub(crate) fn correct(
 
 /// The elements whose tags answer for these units.
 fn elements(object: &CtiObject, units: &BTreeSet<u32>) -> Result<BTreeSet<ObjectUuid>, AnswerError> {
-    let element = |position: &u32| {
-        let unit = object.units.get(*position as usize).ok_or(AnswerError::NoUnit(*position))?;
-        element_of(object, unit).ok_or(AnswerError::NoElement(*position))
-    };
-    units.iter().map(element).collect()
+    if let Some(beyond) = units.iter().find(|position| **position as usize >= object.units.len()) {
+        return Err(AnswerError::NoUnit(*beyond));
+    }
+    let elements = Elements::of(object);
+    object.units.numbered(units).map(|(at, unit)| elements.around(&unit).ok_or(AnswerError::NoElement(at))).collect()
 }
 
-/// What takes a tag that says whose identifiers a unit holds: an attribute for itself and for its texts, the event for its own texts.
-pub(super) fn element_of(object: &CtiObject, unit: &Unit) -> Option<ObjectUuid> {
-    match unit.kind {
-        UnitKind::Container => Some(object.uuid),
-        UnitKind::Attribute => unit.uuid,
-        // A text that detectors cut out of its element.
-        UnitKind::Other if unit.uuid.is_none() => {
-            let path = &unit.attributes.first()?.path;
-            match path.iter().rfind(|step| !matches!(step, PathStep::Key(_))) {
-                None => Some(object.uuid),
-                Some(PathStep::Uuid(uuid)) => {
-                    let uuid = ObjectUuid(*uuid);
-                    let is_it = |unit: &Unit| unit.kind == UnitKind::Attribute && unit.uuid == Some(uuid);
-                    object.units.iter().any(is_it).then_some(uuid)
+/// What in an object takes a tag that says whose identifiers a unit holds.
+pub(super) struct Elements {
+    event: ObjectUuid,
+    attributes: BTreeSet<ObjectUuid>,
+}
+
+impl Elements {
+    pub(super) fn of(object: &CtiObject) -> Self {
+        let attributes = object.units.of_kind(UnitKind::Attribute).filter_map(|unit| unit.uuid).collect();
+        Self { event: object.uuid, attributes }
+    }
+
+    /// An attribute answers for itself and for its texts, the event for its own texts.
+    pub(super) fn around(&self, unit: &Unit) -> Option<ObjectUuid> {
+        match unit.kind {
+            UnitKind::Container => Some(self.event),
+            UnitKind::Attribute => unit.uuid,
+            // A text that detectors cut out of its element.
+            UnitKind::Other if unit.uuid.is_none() => {
+                match unit.attributes.first()?.path.iter().rfind(|step| !matches!(step, PathStep::Key(_))) {
+                    None => Some(self.event),
+                    Some(PathStep::Uuid(uuid)) => self.attributes.get(&ObjectUuid(*uuid)).copied(),
+                    Some(_) => None,
                 }
-                Some(_) => None,
             }
+            _ => None,
         }
-        _ => None,
     }
 }
 

@@ -2,17 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_interop::json::DocumentBuilder;
+use cresset_interop::misp::texts_of;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_protocol::object::cti::{CtiObject, Unit};
-use cresset_protocol::object::marking::{HeldReason, IdentifierRole};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use cresset_provenance::StoreError;
 use cresset_provenance::desk::{Desk, NewEntry};
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
-use zeroize::Zeroizing;
 
-use super::answer::element_of;
+use super::answer::Elements;
 use super::{CASES_MAX, Case, PublishOrder};
 use crate::observables;
 use crate::parts::Parts;
@@ -68,13 +67,11 @@ impl OwnCase {
 
     /// The units that wait to hear whose they are, and can be told. What stands inside an attribute follows it.
     pub(crate) fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
-        let is_open = |position: &u32| {
-            let unit = object.units.get(*position as usize);
-            unit.is_some_and(|unit| {
-                unit.marking.identifier_role == Some(IdentifierRole::Unknown) && element_of(object, unit).is_some()
-            })
-        };
-        self.units().into_iter().filter(is_open).collect()
+        let (asked, elements) = (self.units(), Elements::of(object));
+        let open = object.units.numbered(&asked).filter(|(_, unit)| {
+            unit.marking.identifier_role == Some(IdentifierRole::Unknown) && elements.around(unit).is_some()
+        });
+        open.map(|(position, _)| position).collect()
     }
 }
 
@@ -136,8 +133,13 @@ impl Settled {
     }
 }
 
-/// Notes what of these objects waits for an answer; gives the entries that they settle.
-pub(crate) fn note(parts: &Parts, plans: &[Planned], order: &PublishOrder) -> Result<Settled, PublishError> {
+/// Notes what of the objects of a document waits for an answer; gives the entries that they settle.
+pub(crate) fn note(
+    parts: &Parts,
+    native: &[u8],
+    plans: &[Planned],
+    order: &PublishOrder,
+) -> Result<Settled, PublishError> {
     // By object: of two versions in one document the later one counts.
     let (mut new, mut settled) = (BTreeMap::new(), Settled::default());
     for planned in plans {
@@ -155,17 +157,19 @@ pub(crate) fn note(parts: &Parts, plans: &[Planned], order: &PublishOrder) -> Re
             let version = (before.version < version).then_some(before.version);
             settled.0.push(Answered { uuid, number, version });
         }
-        if let Some(case) = case {
-            let document = document(&planned.parsed.object)?;
-            new.insert(uuid, NewEntry { entry: Case::Own(case).to_bytes(), document });
-        }
+        new.extend(case.map(|case| (uuid, (case, &planned.parsed.object))));
     }
-    put(parts, new, settled.0.len())?;
+    put(parts, native, new, settled.0.len())?;
     Ok(settled)
 }
 
 /// `leaving` entries go as soon as these are there.
-fn put(parts: &Parts, new: BTreeMap<ObjectUuid, NewEntry>, leaving: usize) -> Result<(), StoreError> {
+fn put(
+    parts: &Parts,
+    native: &[u8],
+    new: BTreeMap<ObjectUuid, (OwnCase, &CtiObject)>,
+    leaving: usize,
+) -> Result<(), PublishError> {
     if new.is_empty() {
         return Ok(());
     }
@@ -175,7 +179,15 @@ fn put(parts: &Parts, new: BTreeMap<ObjectUuid, NewEntry>, leaving: usize) -> Re
         tracing::error!(objects, "the review queue is full: what waits for an answer stands in the publisher's alone");
         return Ok(());
     }
-    let (uuids, entries): (Vec<ObjectUuid>, Vec<NewEntry>) = new.into_iter().unzip();
+    // The publisher's document may hold other objects beside each.
+    let texts = texts_of(native).map_err(PublishError::Parse)?;
+    let (mut uuids, mut entries) = (Vec::new(), Vec::new());
+    for (uuid, (case, object)) in new {
+        let text = texts.get(&object.native_digest).ok_or(StoreError::Inconsistent { what: "document for review" })?;
+        let document = parts.store.new_document(Desk::Review, &[text.as_bytes()])?;
+        uuids.push(uuid);
+        entries.push(NewEntry { entry: Case::Own(case).to_bytes(), document });
+    }
     for (uuid, number) in uuids.iter().zip(parts.store.put_on_desk(Desk::Review, entries)?) {
         parts.store.set_cursor(&open_key(uuid), &number.0.to_be_bytes())?;
     }
@@ -192,8 +204,8 @@ fn case(parts: &Parts, planned: &Planned, order: &PublishOrder, since: Option<Un
     let object = &planned.parsed.object;
     // What is classified is copied nowhere, not even for whoever could answer.
     let is_classified =
-        |unit: &Unit| unit.marking.held == Some(HeldReason::Classified) || !unit.marking.classifications.is_empty();
-    let is_open = !questions.is_empty() && !object.units.iter().any(is_classified);
+        |marking: &Marking| marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty();
+    let is_open = !questions.is_empty() && !object.units.markings().any(is_classified);
     is_open.then(|| OwnCase {
         uuid: object.uuid,
         version: object.version,
@@ -203,13 +215,4 @@ fn case(parts: &Parts, planned: &Planned, order: &PublishOrder, since: Option<Un
         order: order.clone(),
         since: since.unwrap_or_else(|| parts.now()),
     })
-}
-
-/// The object's native document, token by token; the publisher's may have held others beside it.
-fn document(object: &CtiObject) -> Result<Zeroizing<Vec<u8>>, PublishError> {
-    let mut document = DocumentBuilder::default();
-    for attribute in object.units.iter().flat_map(|unit| &unit.attributes) {
-        document.insert(&attribute.path, &attribute.value).map_err(PublishError::Rebuild)?;
-    }
-    Ok(Zeroizing::new(document.finish().unwrap_or_default()))
 }

@@ -13,8 +13,9 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::sightings::{BATCH_MAX, MarkedSighting, batch};
 use cresset_policy::Addressing;
 use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
-use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
 use cresset_provenance::sightings::SightingName;
 use tokio::time::MissedTickBehavior;
@@ -25,7 +26,7 @@ use crate::hub::Published;
 use crate::hub_error::HubError;
 use crate::parts::Parts;
 use crate::publish::{self, Outcome, PublishOrder};
-use crate::stored_view::StoredView;
+use crate::stored_view;
 
 /// How long sightings gather before they go out together.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -182,9 +183,7 @@ impl Reach {
 
     /// The owner alone hears of it: who else has the attribute is not for this hub to know.
     fn of_others(parts: &Parts, record: &ObjectRecord) -> Result<Self, HubError> {
-        let payload = parts.store.payload(&record.object)?.ok_or_else(|| HubError::not_found("the event"))?;
-        let view = StoredView::from_bytes(&payload).and_then(|stored| stored.verify());
-        let view = view.map_err(|error| HubError::integrity(error.to_string()))?;
+        let view = stored_view::open(parts, &record.object)?.ok_or_else(|| HubError::not_found("the event"))?;
         Ok(Self { is_own: false, attributes: attributes(view.units(), |_| [record.origin].into()) })
     }
 
@@ -208,11 +207,8 @@ impl Reach {
     }
 }
 
-fn attributes(
-    units: &[Unit],
-    hubs: impl Fn(u32) -> BTreeSet<HubId>,
-) -> HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)> {
+fn attributes(units: &Units, hubs: impl Fn(u32) -> BTreeSet<HubId>) -> HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)> {
     let Some(container) = units.iter().find(|unit| unit.kind == UnitKind::Container) else { return HashMap::new() };
-    let attributes = (0u32..).zip(units).filter(|(_, unit)| unit.kind == UnitKind::Attribute);
+    let attributes = (0u32..).zip(units.iter()).filter(|(_, unit)| unit.kind == UnitKind::Attribute);
     attributes.filter_map(|(at, unit)| Some((unit.uuid?, (unit.marking.merge(&container.marking), hubs(at))))).collect()
 }

@@ -20,12 +20,14 @@ use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyStore, KeyStoreConfig};
 
 use super::Node;
+use zeroize::Zeroizing;
+
 use crate::config::{
     Api, Certificate, Config, Log, Metrics, National, Network as NetworkConfig, Policy, Publish, Review, Storage,
 };
 use crate::enrol::request::{Order, designation, make};
 use crate::home::Home;
-use crate::stored_view::StoredView;
+use crate::stored_view;
 use crate::transport::fixture::{Consortium, NOW, hub_params, name};
 
 /// A running hub, AT, in a consortium with EE and LU.
@@ -184,12 +186,20 @@ fn sign(officer: &FileKeyStore, founding: &RosterBody, body: &RosterBody) -> Sig
     SignedRoster::new(bytes, vec![RosterSignature { role: "officer-1".into(), signatures }])
 }
 
-/// An event as its owner sees it, whole.
-pub(crate) fn view_of(event: &[u8]) -> StoredView {
+/// An event as its owner sees it, whole: share and payload.
+pub(crate) fn view_of(event: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let object = MispFormat.parse(event).unwrap();
     let tree = AttributeTree::build(&object, AttributeSeed::new([7; 32])).unwrap();
     let of_object = PublishedObject::new(&object, &tree);
     let strictest = object.strictest_marking();
     let share = PublishShare::new(Suite::Hybrid2026, of_object, strictest).to_bytes();
-    StoredView { share, payload: tree.full_view().to_bytes() }
+    (share, tree.full_view().to_bytes())
+}
+
+/// The same as the store keeps it.
+pub(crate) fn stored_view_of(event: &[u8]) -> Zeroizing<Vec<u8>> {
+    let ((share, payload), mut stored) = (view_of(event), Vec::new());
+    stored_view::write_front(&share, payload.len() as u64, &mut stored).unwrap();
+    stored.extend(payload);
+    Zeroizing::new(stored)
 }

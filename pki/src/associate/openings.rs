@@ -2,6 +2,7 @@
 //! have exported. `cresset-audit` replays it, so that nothing here has to be believed.
 
 use std::collections::BTreeMap;
+use std::io::Cursor;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -149,8 +150,8 @@ impl Bundle {
         let (length, rest) = kept.split_first_chunk::<2>()?;
         let (wire, body) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
         let header = EnvelopeHeader::from_wire(wire, &self.manifest.consortium, log).ok()?;
-        let opened = open_direct(&header, leaf, body, StanzaChoice::Search, pair).ok()?;
-        Some((opened.opening, Backup::from_payload(&opened.payload).ok()?))
+        let opened = open_direct(&header, leaf, Cursor::new(body), StanzaChoice::Search, pair).ok()?;
+        Some((opened.opening, Backup::from_payload(&opened.payload.into_vec().ok()?).ok()?))
     }
 
     /// Writes the bundle as the owner of a log would: with its openings, and without those of whoever exported it.

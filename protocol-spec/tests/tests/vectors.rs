@@ -24,7 +24,7 @@ use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::{ViewPayload, verify};
+use cresset_protocol::object::view::verify;
 use cresset_protocol::signing::{LogKeys, LogSignatures, MlDsa65PublicKey, P384PublicKey};
 use cresset_protocol::suite::Suite;
 use cresset_spec_tests::{check_vectors, hex, text, unhex};
@@ -253,11 +253,11 @@ fn object() -> CtiObject {
         attributes: (0..attributes)
             .map(|i| Attribute {
                 path: match number {
-                    0 => vec![PathStep::Key(format!("f{i}"))],
+                    0 => vec![PathStep::Key(format!("f{i}").into())],
                     _ => vec![
                         PathStep::Key("Attribute".into()),
                         PathStep::Uuid([number; 16]),
-                        PathStep::Key(format!("f{i}")),
+                        PathStep::Key(format!("f{i}").into()),
                     ],
                 },
                 value: format!("\"v{number}-{i}\""),
@@ -271,12 +271,14 @@ fn object() -> CtiObject {
         kind: ObjectKind::Intelligence,
         source: None,
         marking: Marking::new(Tlp::Clear),
-        units: vec![
+        units: [
             unit(0, UnitKind::Container, Tlp::Clear, 2),
             unit(1, UnitKind::Attribute, Tlp::Clear, 3),
             unit(2, UnitKind::Attribute, Tlp::Red, 2),
             unit(3, UnitKind::Attribute, Tlp::Green, 4),
-        ],
+        ]
+        .into_iter()
+        .collect(),
         native_digest: [9; 32],
     }
 }
@@ -331,8 +333,7 @@ fn attribute_trees_and_views() {
         .map(|(name, payload, tlp)| {
             let share = share(tlp);
             let bytes = payload.to_bytes();
-            let again = ViewPayload::from_bytes(&bytes).unwrap();
-            let verified = verify(&again, &share).unwrap();
+            let verified = verify(&bytes, &share).unwrap();
             json!({
                 "name": name, "share": hex(share.to_bytes()), "payload": hex(bytes), "units": verified.units().len(),
                 "full": verified.is_full(),

@@ -59,7 +59,6 @@ pub(crate) fn run(directory: &Path, amount: Amount) -> Result<Figures> {
     network.wait_until_connected()?;
     let runtime = Runtime::new().context("no threads for the clients")?;
     let limits = story.step("Measure this machine's limits", || limits::measure(directory))?;
-    // Before the others: memory is measured from the start.
     let national = story.step("MISP clients hand in, pull and search events", || {
         national::measure(&runtime, &network, (PUBLISHER, READER), amount)
     })?;
@@ -76,12 +75,11 @@ pub(crate) fn run(directory: &Path, amount: Amount) -> Result<Figures> {
 
 fn tell(story: &Story, figures: &Figures) {
     let Figures { latency, throughput, national, limits } = figures;
-    let large = &national.large;
     let row = |cells: [String; 4]| cells.to_vec();
     let per_second = |rate: f64| format!("{rate:.0}/s");
     let ms = |ms: f64| format!("{ms:.1} ms");
     println!("\nFigures");
-    story.table(&[
+    let rows = [
         row(["what".into(), "figure".into(), "limit in this run".into(), "ratio".into()]),
         row([
             "urgent: call to stored elsewhere, p50".into(),
@@ -109,15 +107,9 @@ fn tell(story: &Story, figures: &Figures) {
             format!("{:.1}", throughput.received_per_s / limits.verifications_per_s),
         ]),
         row([
-            "MISP client: hand in events of 50 attributes".into(),
-            format!("{:.0} attributes/s", national.added_per_s),
-            format!("{:.0} parsed and written as JSON", national.json_per_s),
-            format!("{:.2}", national.added_per_s / national.json_per_s),
-        ]),
-        row([
             "MISP client: search all attributes".into(),
             format!("{:.0} attributes/s", national.searched_per_s),
-            "the same".into(),
+            format!("{:.0} parsed and written as JSON", national.json_per_s),
             format!("{:.2}", national.searched_per_s / national.json_per_s),
         ]),
         row([
@@ -127,10 +119,10 @@ fn tell(story: &Story, figures: &Figures) {
             String::new(),
         ]),
         row([
-            format!("one event of {} attributes, in at one hub and out at another", large.attributes),
-            format!("{:.1} s", large.seconds),
-            format!("{} and {} MiB resident at most", large.writer_peak_mib, large.reader_peak_mib),
-            String::new(),
+            "MISP client: one large event, to signed and answered".into(),
+            format!("{:.0} ms/MiB", national.large_ms_per_mib),
+            format!("{:.0} ms/MiB for good JSON", national.json_ms_per_mib),
+            format!("{:.1}", national.large_ms_per_mib / national.json_ms_per_mib),
         ]),
         row([
             "hostile documents: the slowest refusal".into(),
@@ -138,5 +130,14 @@ fn tell(story: &Story, figures: &Figures) {
             format!("{:.0} ms/MiB for good JSON", national.json_ms_per_mib),
             format!("{:.1}", national.refused_ms_per_mib / national.json_ms_per_mib),
         ]),
-    ]);
+    ];
+    let added = national.added_per_s.iter().map(|(way, rate)| {
+        row([
+            format!("MISP client: hand in events of {} attributes, {} at a time", way.attributes, way.at_a_time),
+            format!("{rate:.0} attributes/s"),
+            format!("{:.0} parsed and written as JSON", national.json_per_s),
+            format!("{:.2}", rate / national.json_per_s),
+        ])
+    });
+    story.table(&rows.into_iter().chain(added).collect::<Vec<_>>());
 }

@@ -3,11 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use reqwest::{Client, Method, StatusCode};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
-use serde::{Deserialize, Serialize};
+use futures::{StreamExt, TryStreamExt, stream};
+use reqwest::{Method, StatusCode};
+use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -15,25 +13,35 @@ use super::{Amount, hostile};
 use crate::answers::Published;
 use crate::control::Control;
 use crate::eventually::eventually;
-use crate::figures;
 use crate::fixture;
-use crate::hub::Hub;
+use crate::misp::client::Client;
 use crate::network::Network;
 
 /// Attributes of an ordinary event.
 const ATTRIBUTES: usize = 50;
-/// Events handed in one after the other.
-const ADDED: usize = 100;
+/// How events are handed in. A call ends with a signature, and the log makes 50 a second: a single small event after the other cannot go faster.
+const WAYS_IN: [WayIn; 3] = [
+    WayIn { events: 300, attributes: ATTRIBUTES, at_a_time: 3 },
+    WayIn { events: 100, attributes: ATTRIBUTES, at_a_time: 1 },
+    WayIn { events: 20, attributes: 500, at_a_time: 1 },
+];
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(600);
-/// What a MISP 2.5 server asks for with each event that it pulls, as recorded.
-const PULLED: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
-                      includeWarninglistHits:0/excludeLocalTags:1";
+
+/// One way to hand in events.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct WayIn {
+    events: usize,
+    /// Of each event.
+    pub(crate) attributes: usize,
+    /// Calls under way.
+    pub(crate) at_a_time: usize,
+}
 
 /// What MISP's clients get out of a hub.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct National {
-    /// Attributes a second in events that are handed in one after the other.
-    pub(crate) added_per_s: f64,
+    /// Attributes a second in events that are handed in, signed and answered.
+    pub(crate) added_per_s: Vec<(WayIn, f64)>,
     /// Events pulled, each by a call of its own.
     pub(crate) pulled: usize,
     /// How long that took, in seconds.
@@ -46,21 +54,8 @@ pub(crate) struct National {
     pub(crate) json_ms_per_mib: f64,
     /// The slowest refusal of a hostile document, likewise.
     pub(crate) refused_ms_per_mib: f64,
-    /// The one large event.
-    pub(crate) large: Large,
-}
-
-/// One event with many attributes, from a client of one hub to a client of another.
-#[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Large {
-    /// Its attributes.
-    pub(crate) attributes: usize,
-    /// From the first octet in to the last one out, in seconds.
-    pub(crate) seconds: f64,
-    /// Most resident memory of the hub that took it in, in MiB.
-    pub(crate) writer_peak_mib: u64,
-    /// The same of the hub that gave it out.
-    pub(crate) reader_peak_mib: u64,
+    /// An event of many attributes until it is signed and answered, likewise.
+    pub(crate) large_ms_per_mib: f64,
 }
 
 pub(super) fn measure(
@@ -69,43 +64,36 @@ pub(super) fn measure(
     (writer, reader): (usize, usize),
     amount: Amount,
 ) -> Result<National> {
-    let (here, there) = (Misp::of(&network.hub(writer))?, Misp::of(&network.hub(reader))?);
-    let peaks = || [writer, reader].map(|hub| network.pid(hub).and_then(figures::peak_mib).unwrap_or_default());
+    let (here, there) = (Client::of(&network.hub(writer))?, Client::of(&network.hub(reader))?);
     runtime.block_on(async {
-        here.add("national warm-up", 1).await?;
-        // First, because the system tells the most memory that a process ever had.
-        let began = Instant::now();
-        let uuid = here.add("large", amount.large).await?;
-        there.wait_for(&uuid).await?;
-        let whole: Value =
-            serde_json::from_slice(&there.call(Method::GET, &format!("events/view/{uuid}"), None).await?)?;
-        let seconds = began.elapsed().as_secs_f64();
-        let came = whole["Event"]["Attribute"].as_array().map_or(0, Vec::len);
-        ensure!(came == amount.large, "{came} of {} attributes came through", amount.large);
-        let [writer_peak_mib, reader_peak_mib] = peaks();
+        here.push(event("national warm-up", 1).to_string()).await?;
+        let large = event("large", amount.large).to_string();
+        let (length, began) = (large.len(), Instant::now());
+        here.push(large).await?;
+        let large_ms_per_mib = ms_per_mib(began.elapsed().as_secs_f64(), length);
+        there.pull(&fixture::uuid_of("large")).await?;
 
-        let began = Instant::now();
-        for n in 0..ADDED {
-            here.add(&format!("national {n}"), ATTRIBUTES).await?;
+        let mut added_per_s = Vec::new();
+        for way in WAYS_IN {
+            added_per_s.push((way, add_all(&here, way).await?));
         }
-        let added_per_s = (ADDED * ATTRIBUTES) as f64 / began.elapsed().as_secs_f64();
 
         let events = (0..amount.pulled).map(|n| event(&format!("pulled {n}"), ATTRIBUTES));
         let feed = serde_json::to_vec(&json!({ "response": events.collect::<Vec<Value>>() }))?;
         let _: Published = Control::connect(network.hub(writer).site).await?.post("/v1/publish", feed).await?;
-        let all = amount.pulled + ADDED + 2;
+        let all = amount.pulled + WAYS_IN.iter().map(|way| way.events).sum::<usize>() + 2;
         tokio::task::block_in_place(|| {
             eventually("every event", ARRIVAL_DEADLINE, || {
                 Ok((network.hub(reader).status()?.objects >= all as u64).then_some(()))
             })
         })?;
         let began = Instant::now();
-        let pulled = there.pull().await?;
+        let pulled = pull_all(&there).await?;
         let pull_s = began.elapsed().as_secs_f64();
         ensure!(pulled >= all, "{pulled} of {all} events were pulled");
 
         let began = Instant::now();
-        let found = there.call(Method::POST, "attributes/restSearch", Some(json!({ "type": "domain" }))).await?;
+        let found = there.post("attributes/restSearch", json!({ "type": "domain" }).to_string()).await?;
         let search_s = began.elapsed().as_secs_f64();
         let began = Instant::now();
         let answer: Value = serde_json::from_slice(&found)?;
@@ -121,8 +109,8 @@ pub(super) fn measure(
             searched_per_s: attributes as f64 / search_s,
             json_per_s: attributes as f64 / json_s,
             json_ms_per_mib: ms_per_mib(json_s, found.len()),
-            refused_ms_per_mib: here.slowest_refusal().await?,
-            large: Large { attributes: came, seconds, writer_peak_mib, reader_peak_mib },
+            refused_ms_per_mib: slowest_refusal(&here).await?,
+            large_ms_per_mib,
         })
     })
 }
@@ -131,79 +119,37 @@ fn ms_per_mib(seconds: f64, bytes: usize) -> f64 {
     seconds * 1e3 / (bytes as f64 / f64::from(1 << 20))
 }
 
-/// A client of a hub's national side.
-struct Misp {
-    url: String,
-    key: String,
-    http: Client,
+/// Hands in events as PyMISP does; gives attributes a second.
+async fn add_all(client: &Client, way: WayIn) -> Result<f64> {
+    let name = |n| format!("{n} of {}", way.events);
+    let documents: Vec<String> = (0..way.events).map(|n| event(&name(n), way.attributes).to_string()).collect();
+    let began = Instant::now();
+    let calls = stream::iter(documents).map(|document| client.post("events/add", document));
+    calls.buffer_unordered(way.at_a_time).map_ok(drop).try_collect::<()>().await?;
+    Ok((way.events * way.attributes) as f64 / began.elapsed().as_secs_f64())
 }
 
-#[derive(Deserialize)]
-struct Added {
-    key: String,
+/// What a MISP server does that has none of the events; gives how many there were.
+async fn pull_all(client: &Client) -> Result<usize> {
+    client.get("servers/getVersion").await?;
+    let asked = json!({ "minimal": 1, "published": 1 }).to_string();
+    let lines: Vec<Value> = serde_json::from_slice(&client.post("events/index", asked).await?)?;
+    for line in &lines {
+        client.pull(line["uuid"].as_str().context("an event without a UUID")?).await?;
+    }
+    Ok(lines.len())
 }
 
-impl Misp {
-    fn of(hub: &Hub<'_>) -> Result<Self> {
-        let options = ["--kind", "organisation", "--publishes", "--organisation", "CERT Example"];
-        let arguments: Vec<&str> = ["--json", "account", "add", "misp.example"].into_iter().chain(options).collect();
-        let added: Added = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(hub.site.data().join("national/certificate.pem"))?)?;
-        let provider = rustls::crypto::aws_lc_rs::default_provider();
-        let tls = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
-        let tls = tls.with_root_certificates(roots).with_no_client_auth();
-        let http = Client::builder().use_preconfigured_tls(tls).no_proxy().build()?;
-        Ok(Self { url: format!("https://127.0.0.1:{}", hub.site.national_port), key: added.key, http })
+/// Milliseconds for each MiB of a document that is made to cost much.
+async fn slowest_refusal(client: &Client) -> Result<f64> {
+    let mut slowest = 0.0_f64;
+    for document in hostile::documents() {
+        let (length, began) = (document.len(), Instant::now());
+        let answer = client.request(Method::POST, "events/add").body(document).send().await?;
+        ensure!(answer.status() == StatusCode::BAD_REQUEST, "a hostile document: {}", answer.status());
+        slowest = slowest.max(ms_per_mib(began.elapsed().as_secs_f64(), length));
     }
-
-    async fn call(&self, method: Method, target: &str, body: Option<Value>) -> Result<Vec<u8>> {
-        let request = self.http.request(method, format!("{}/{target}", self.url)).header("Authorization", &self.key);
-        let request = if let Some(body) = body { request.json(&body) } else { request };
-        let answer = request.send().await?.error_for_status().with_context(|| target.to_owned())?;
-        Ok(answer.bytes().await?.to_vec())
-    }
-
-    /// Hands in an event; gives its UUID.
-    async fn add(&self, name: &str, attributes: usize) -> Result<String> {
-        self.call(Method::POST, "events/add/metadata:1", Some(event(name, attributes))).await?;
-        Ok(fixture::uuid_of(name))
-    }
-
-    /// What a MISP server does that has none of the events; gives how many there were.
-    async fn pull(&self) -> Result<usize> {
-        self.call(Method::GET, "servers/getVersion", None).await?;
-        let asked = json!({ "minimal": 1, "published": 1 });
-        let lines: Vec<Value> = serde_json::from_slice(&self.call(Method::POST, "events/index", Some(asked)).await?)?;
-        for line in &lines {
-            let uuid = line["uuid"].as_str().context("an event without a UUID")?;
-            self.call(Method::GET, &format!("events/view/{uuid}/{PULLED}"), None).await?;
-        }
-        Ok(lines.len())
-    }
-
-    /// Milliseconds for each MiB of a document that is made to cost much.
-    async fn slowest_refusal(&self) -> Result<f64> {
-        let mut slowest = 0.0_f64;
-        for document in hostile::documents() {
-            let (length, began) = (document.len(), Instant::now());
-            let request = self.http.post(format!("{}/events/add", self.url)).header("Authorization", &self.key);
-            let answer = request.body(document).send().await?;
-            ensure!(answer.status() == StatusCode::BAD_REQUEST, "a hostile document: {}", answer.status());
-            slowest = slowest.max(ms_per_mib(began.elapsed().as_secs_f64(), length));
-        }
-        Ok(slowest)
-    }
-
-    async fn wait_for(&self, uuid: &str) -> Result<()> {
-        let target = format!("events/view/{uuid}/metadata:1");
-        let began = Instant::now();
-        // The hub itself takes a moment to say that there is none.
-        while self.call(Method::GET, &target, None).await.is_err() {
-            ensure!(began.elapsed() < ARRIVAL_DEADLINE, "the event {uuid} does not arrive");
-        }
-        Ok(())
-    }
+    Ok(slowest)
 }
 
 /// An event with the fields that MISP itself writes.

@@ -27,6 +27,10 @@ pub(super) fn routes(misp: Arc<Misp>) -> Router {
         .route("/events/filterEventIdsForPush", post(wanted))
         .route("/events/add/{*named}", post(add))
         .route("/events/edit/{event}/{*named}", post(edit))
+        .route("/events/delete/{event}", post(delete))
+        .route("/sightings/restSearch/event", post(sightings))
+        .route("/sightings/filterSightingUuidsForPush/{event}", post(known_sightings))
+        .route("/sightings/bulkSaveSightings/{event}", post(add_sightings))
         .layer(from_fn_with_state(misp.clone(), count))
         .with_state(misp)
 }
@@ -66,13 +70,16 @@ async fn organisations(State(misp): State<Arc<Misp>>) -> Json<Value> {
 }
 
 async fn index(State(misp): State<Arc<Misp>>, headers: HeaderMap) -> Response {
+    let shelf = misp.shelf();
     let line = |event: &Value| {
+        // A time in real servers. That it changes with each sighting is what counts.
+        let sighted = shelf.sightings(event["uuid"].as_str().unwrap_or_default()).count();
         json!({
-            "id": "1", "timestamp": saved(event).to_string(), "sighting_timestamp": "0", "published": true, "uuid": event["uuid"],
-            "orgc_uuid": event["Orgc"]["uuid"],
+            "id": "1", "timestamp": saved(event).to_string(), "sighting_timestamp": sighted.to_string(), "published": true,
+            "uuid": event["uuid"], "orgc_uuid": event["Orgc"]["uuid"],
         })
     };
-    let lines: Vec<Value> = misp.shelf().events().map(line).collect();
+    let lines: Vec<Value> = shelf.events().map(line).collect();
     let body = json!(lines).to_string();
     let etag = format!("\"{}\"", data_encoding::HEXLOWER.encode(&Sha256::digest(&body)[..20]));
     if headers.get(IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == etag.as_bytes()) {
@@ -115,6 +122,44 @@ async fn edit(State(misp): State<Arc<Misp>>, Path(path): Path<Vec<(String, Strin
         Some(event) => save(&misp, event),
         None => refuse(StatusCode::BAD_REQUEST, "Event could not be saved."),
     }
+}
+
+async fn delete(State(misp): State<Arc<Misp>>, Path(event): Path<String>) -> Response {
+    match misp.shelf().delete_foreign(&event) {
+        true => Json(json!({ "saved": true, "success": true, "message": "Event deleted." })).into_response(),
+        false => refuse(StatusCode::FORBIDDEN, "You do not have permission to do that."),
+    }
+}
+
+async fn sightings(State(misp): State<Arc<Misp>>, Json(asked): Json<Value>) -> Json<Value> {
+    let shelf = misp.shelf();
+    let events = asked["uuid"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let found = events.flat_map(|event| shelf.sightings(event)).map(|sighting| json!({ "Sighting": sighting }));
+    Json(json!({ "response": found.collect::<Vec<_>>() }))
+}
+
+/// Those of the offered ones that are here.
+async fn known_sightings(
+    State(misp): State<Arc<Misp>>,
+    Path(event): Path<String>,
+    Json(offered): Json<Vec<Value>>,
+) -> Json<Vec<Value>> {
+    let shelf = misp.shelf();
+    let is_here = |uuid: &Value| shelf.sightings(&event).any(|known| known["uuid"] == *uuid);
+    Json(offered.into_iter().filter(is_here).collect())
+}
+
+async fn add_sightings(
+    State(misp): State<Arc<Misp>>,
+    Path(event): Path<String>,
+    Json(sightings): Json<Vec<Value>>,
+) -> Json<Value> {
+    let mut shelf = misp.shelf();
+    let added = sightings.into_iter().filter(|sighting| shelf.see(&event, sighting.clone())).count();
+    Json(match added {
+        0 => json!({ "saved": false, "success": "No sightings added." }),
+        added => json!({ "saved": true, "success": format!("{added} sightings added.") }),
+    })
 }
 
 fn save(misp: &Misp, event: Value) -> Response {

@@ -5,15 +5,18 @@
 //! rings of servers come to rest, or do not, by that.
 
 mod answers;
+pub(crate) mod client;
 mod neighbour;
 mod shelf;
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use axum::extract::DefaultBodyLimit;
 use axum_server::tls_rustls::RustlsConfig;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use rustls::ServerConfig;
@@ -23,8 +26,10 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use crate::fixture::uuid_of;
+use crate::topology::HubSite;
 use shelf::Shelf;
 
+const BODY_BYTES_MAX: usize = 128 << 20;
 /// Who calls with which key.
 const HUB: &str = "hub";
 const NEIGHBOUR: &str = "neighbour";
@@ -94,13 +99,37 @@ impl Misp {
         // The listener registers with the runtime that it is made in.
         let _inside = runtime.enter();
         let server = axum_server::from_tcp_rustls(socket, RustlsConfig::from_config(tls.into()))?;
-        runtime.spawn(server.serve(answers::routes(misp.clone()).into_make_service()));
+        runtime.spawn(
+            server
+                .serve(answers::routes(misp.clone()).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).into_make_service()),
+        );
         Ok(misp)
+    }
+
+    /// Puts this server into a hub's configuration as `national`, to be called `every` so often.
+    pub(crate) fn connect(&self, site: &HubSite, every: &str) -> Result<()> {
+        let text = format!(
+            "\n[[misp]]\nname = \"national\"\nurl = \"{}\"\nkey_file = {:?}\nca = {:?}\nnetworks = [\"127.0.0.0/8\"]\nevery = \"{every}\"\n",
+            self.url, self.key_file, self.certificate_file
+        );
+        let mut file = std::fs::File::options().append(true).open(site.config())?;
+        file.write_all(text.as_bytes()).context("cannot write the hub's configuration")
     }
 
     /// An analyst saves and publishes an event.
     pub(crate) fn publish(&self, event: Value) -> Result<()> {
         self.shelf().save_own(event).context("that is no event")
+    }
+
+    /// A sensor of the organisation sees an attribute of an event.
+    pub(crate) fn see(&self, event: &str, sighting: Value) -> Result<()> {
+        ensure!(self.shelf().see_own(event, sighting), "no sighting was added to {event}");
+        Ok(())
+    }
+
+    /// What was seen of an event.
+    pub(crate) fn sightings(&self, event: &str) -> Vec<Value> {
+        self.shelf().sightings(event).cloned().collect()
     }
 
     /// The event of a UUID, as it stands there.

@@ -72,6 +72,13 @@ async fn pull(own: &Misp, remote: &Remote, etag: &mut String) -> Result<()> {
                 own.shelf().save_foreign(event);
             }
         }
+        if line["sighting_timestamp"] != "0" && own.event(uuid).is_some() {
+            let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [uuid] });
+            let seen = remote.call(Method::POST, "sightings/restSearch/event", "", Some(asked)).await?;
+            let mut seen: Value = seen.json().await?;
+            let seen = seen["response"].as_array_mut().into_iter().flatten().map(|line| line["Sighting"].take());
+            seen.for_each(|sighting| _ = own.shelf().see(uuid, sighting));
+        }
     }
     *etag = listed;
     Ok(())

@@ -4,6 +4,7 @@ pub(crate) mod desk;
 pub(crate) mod first_light;
 pub(crate) mod fork;
 pub(crate) mod handshake;
+pub(crate) mod large;
 pub(crate) mod members;
 pub(crate) mod national;
 pub(crate) mod policy;

@@ -5,6 +5,7 @@ mod described;
 mod intelmq;
 mod round_trip;
 mod sightings;
+mod stix;
 mod writes;
 
 use std::io::Write;
@@ -42,6 +43,8 @@ const PYTHON: &str = "CRESSET_PYMISP";
 const SCHEMATHESIS: &str = "CRESSET_SCHEMATHESIS";
 /// Python with IntelMQ, where `make test-clients` asks for it.
 const INTELMQ: &str = "CRESSET_INTELMQ";
+/// Python with PyMISP and OASIS's programs for STIX, likewise.
+const STIX: &str = "CRESSET_STIX";
 const READS: (&str, &str) = ("pymisp_reads.py", include_str!("../../clients/pymisp_reads.py"));
 const PUBLISHES: (&str, &str) = ("pymisp_publishes.py", include_str!("../../clients/pymisp_publishes.py"));
 const PULLS: (&str, &str) = ("misp_server_pulls.py", include_str!("../../clients/misp_server_pulls.py"));
@@ -95,6 +98,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     if let Some(python) = python(INTELMQ) {
         let client = Client { python, hub: luxembourg, directory };
         story.step("IntelMQ collects events", || intelmq::collect(&story, &client, &events))?;
+    }
+    if let Some(python) = python(STIX) {
+        let client = Client { python, hub: luxembourg, directory };
+        story.step("Programs of OASIS read STIX bundles", || stix::read(&story, &client, &events))?;
     }
     match python(SCHEMATHESIS) {
         Some(python) => story.step("Whatever the API's description allows is tried", || {

@@ -2,11 +2,10 @@
 //! ways. Each arrives everywhere, once, and then there is silence.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 
 use crate::eventually::eventually;
@@ -17,7 +16,7 @@ use crate::misp::{Misp, Servers};
 use crate::network::Network;
 use crate::process::{Lifetime, Programs};
 use crate::story::Story;
-use crate::topology::{HubSite, Topology};
+use crate::topology::Topology;
 
 const HUBS: usize = 5;
 const OFFICERS: usize = 3;
@@ -39,7 +38,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let countries: Vec<String> = topology.hubs.iter().map(|site| site.country.clone()).collect();
     let servers = story.step("Start the MISP servers", || {
         let servers = Servers::start(directory, &countries)?;
-        topology.hubs.iter().zip(&servers.all).try_for_each(|(site, misp)| connect(site, misp))?;
+        topology.hubs.iter().zip(&servers.all).try_for_each(|(site, misp)| misp.connect(site, "1s"))?;
         Ok(servers)
     })?;
     let mut network = story.step("Start the hubs", || {
@@ -52,6 +51,18 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         servers.all[0].publish(event)?;
         network.hub(0).run(&["misp", "test", "national"], &[0])?;
         servers.all.iter().try_for_each(|misp| arrives(misp, &uuid))
+    })?;
+    story.step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || {
+        let (uuid, mut event) = event("AT", "first");
+        let first = event["Event"]["Attribute"][0].take();
+        let second = json!({ "uuid": fixture::uuid_of("second of first"), "value": "second.example.org" });
+        let second = merge(first.clone(), second);
+        let next = |time: &str, attributes: [&Value; 2]| {
+            event["Event"]["timestamp"] = json!(time);
+            event["Event"]["Attribute"] = json!(attributes);
+            servers.all[0].publish(event.clone())
+        };
+        take_back(&servers, &uuid, [&first, &second], next)
     })?;
     story.step("Link the MISPs in a ring, and publish everywhere", || {
         servers.link_in_a_ring()?;
@@ -103,17 +114,64 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         }
         Ok(())
     })?;
+    story.step("What a sensor in Luxembourg sees is heard once everywhere", || {
+        let (uuid, event) = event("AT", "0");
+        let sighting = json!({
+            "uuid": fixture::uuid_of("sighting"), "attribute_uuid": event["Event"]["Attribute"][0]["uuid"], "date_sighting": "1790000500",
+            "type": "0", "source": "sensor",
+        });
+        servers.all[1].see(&uuid, sighting)?;
+        for misp in &servers.all {
+            eventually(&format!("the sighting at {}", misp.url), ARRIVAL_DEADLINE, || {
+                Ok((!misp.sightings(&uuid).is_empty()).then_some(()))
+            })?;
+        }
+        quiet(&network, &servers)?;
+        ensure!(servers.all.iter().all(|misp| misp.sightings(&uuid).len() == 1), "a MISP has the sighting twice");
+        Ok(())
+    })?;
     network.stop_all()
 }
 
-/// Names a MISP in the configuration of its hub.
-fn connect(site: &HubSite, misp: &Misp) -> Result<()> {
-    let text = format!(
-        "\n[[misp]]\nname = \"national\"\nurl = \"{}\"\nkey_file = {:?}\nca = {:?}\nnetworks = [\"127.0.0.0/8\"]\nevery = \"1s\"\n",
-        misp.url, misp.key_file, misp.certificate_file
-    );
-    let mut file = std::fs::File::options().append(true).open(site.config())?;
-    file.write_all(text.as_bytes()).context("cannot write the hub's configuration")
+/// An attribute becomes TLP:RED, then the other one is deleted: no other server has what they say any more.
+fn take_back(
+    servers: &Servers,
+    uuid: &str,
+    [first, second]: [&Value; 2],
+    mut next: impl FnMut(&str, [&Value; 2]) -> Result<()>,
+) -> Result<()> {
+    let others = &servers.all[1..];
+    let gone = |attribute: &Value, value: &Value| {
+        let is_gone = |misp: &Misp| {
+            let event = misp.event(uuid)?;
+            let held = event["Attribute"].as_array()?.iter().find(|held| held["uuid"] == attribute["uuid"])?;
+            let says_it = event.to_string().contains(value.as_str()?);
+            (held["deleted"] == true && !says_it).then_some(())
+        };
+        others.iter().try_for_each(|misp| {
+            eventually(&format!("{value} gone from {}", misp.url), ARRIVAL_DEADLINE, || Ok(is_gone(misp)))
+        })
+    };
+    next("1790000100", [first, second])?;
+    for misp in others {
+        eventually("the second attribute", ARRIVAL_DEADLINE, || {
+            Ok(misp.event(uuid).filter(|event| event.to_string().contains("second.example.org")).map(drop))
+        })?;
+    }
+    let red = merge(second.clone(), json!({ "Tag": [{ "name": "tlp:red" }] }));
+    next("1790000200", [first, &red])?;
+    gone(second, &second["value"])?;
+    let deleted = merge(first.clone(), json!({ "deleted": true, "timestamp": "1790000300" }));
+    next("1790000300", [&deleted, &red])?;
+    gone(first, &first["value"])
+}
+
+/// An element with other fields.
+fn merge(mut element: Value, fields: Value) -> Value {
+    for (key, value) in fields.as_object().into_iter().flatten() {
+        element[key] = value.clone();
+    }
+    element
 }
 
 /// An event under TLP:GREEN, with its UUID.
@@ -174,8 +232,8 @@ fn picture(network: &Network<'_>, servers: &Servers) -> Result<Picture> {
     })
 }
 
-/// Waits until several rounds of every hub change nothing, then counts what there is.
-fn silence(story: &Story, network: &Network<'_>, servers: &Servers) -> Result<()> {
+/// Waits until several rounds of every hub change nothing.
+fn quiet(network: &Network<'_>, servers: &Servers) -> Result<()> {
     let rounds = || {
         let of =
             |misp: &std::sync::Arc<Misp>| misp.calls().get(&("hub", UNCHANGED.to_owned())).copied().unwrap_or_default();
@@ -191,11 +249,16 @@ fn silence(story: &Story, network: &Network<'_>, servers: &Servers) -> Result<()
             bail!("something still moves: {before:?} became {after:?}");
         }
         Ok(Some(()))
-    })?;
+    })
+}
+
+/// Waits for silence, then counts what there is.
+fn silence(story: &Story, network: &Network<'_>, servers: &Servers) -> Result<()> {
+    quiet(network, servers)?;
     let all = HUBS * EVENTS + 1;
     let found = picture(network, servers)?;
-    // Two events more of the first country, and one version more of the second.
-    let expected = [EVENTS + 2, EVENTS + 1, EVENTS, EVENTS, EVENTS];
+    // Of the first country two events and three versions more, and one version more of the second.
+    let expected = [EVENTS + 5, EVENTS + 1, EVENTS, EVENTS, EVENTS];
     ensure!(found.published == expected, "hubs published {:?} versions, not {expected:?}", found.published);
     for (n, misp) in servers.all.iter().enumerate() {
         // Its own secret, and the one that Austria and Luxembourg share.

@@ -138,7 +138,7 @@ fn object(dice: &mut Dice, number: u64) -> CtiObject {
         kind: ObjectKind::Intelligence,
         source: None,
         marking: container,
-        units,
+        units: units.into(),
         native_digest: [2; 32],
     }
 }

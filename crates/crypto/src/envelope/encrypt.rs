@@ -1,11 +1,13 @@
 //! Making envelopes.
 
-use aws_lc_rs::digest::{SHA256, digest};
+use std::io::{self, Write};
+use std::mem;
+
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::domain;
 use cresset_protocol::envelope::{
-    Addressing, Content, ContentError, EnvelopeHeader, HeaderError, HeaderTerms, KeyGrantShare, LayoutError, Plaintext,
-    Relay, STANZA_KEY_BYTES, SegmentDigests, Stanza, StanzaTerms, direct_context, grant_context,
+    Addressing, ContentError, EnvelopeHeader, HeaderError, HeaderTerms, KeyGrantShare, LayoutError, Relay,
+    STANZA_KEY_BYTES, Stanza, StanzaTerms, direct_context, grant_context,
 };
 use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, LogId, RosterDigest, RosterVersion};
 use cresset_protocol::limits::STANZAS_MAX;
@@ -14,8 +16,10 @@ use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_protocol::suite::Suite;
 use thiserror::Error;
 
-use super::cipher::encrypt_segments;
+use super::cipher::SegmentCipher;
 use super::keys::{AudienceKey, KeyDerivationError, ObjectKey};
+use super::payload::{Payload, Plaintext};
+use super::stream::StreamError;
 use crate::kem::{HpkeError, encrypt_stanza};
 use crate::random::{RandomnessError, random_secret};
 
@@ -31,16 +35,7 @@ pub struct Draft<'a> {
     /// Opening of the leaf: share, blinding and inner MAC travel inside.
     pub opening: &'a Opening,
     /// The view; empty for a grant.
-    pub payload: &'a [u8],
-}
-
-/// An envelope ready for its leaf: X is `header.digest()`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EncryptedEnvelope {
-    /// The header.
-    pub header: EnvelopeHeader,
-    /// Stanzas if any, then segments.
-    pub body: Vec<u8>,
+    pub payload: &'a dyn Payload,
 }
 
 /// A hub of the roster, and whether it gets the key or zeros.
@@ -74,58 +69,67 @@ pub enum DirectRecipients<'a> {
     Named(&'a [EncryptionPublicKey]),
 }
 
-/// Encrypts a view under an audience key.
+/// Encrypts a view under an audience key and writes the body.
 ///
 /// # Errors
-/// [`EncryptError`].
-pub fn encrypt_for_audience(draft: &Draft<'_>, audience: &AudienceKey) -> Result<EncryptedEnvelope, EncryptError> {
+/// [`EncryptError`]; what was written until then is to be thrown away.
+pub fn encrypt_for_audience(
+    draft: &Draft<'_>,
+    audience: &AudienceKey,
+    body: &mut dyn Write,
+) -> Result<EnvelopeHeader, EncryptError> {
     let addressing = Addressing::Audience { audience: *audience.id() };
-    encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, |_| Ok(Vec::new()))
+    encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |_| Ok(Vec::new()))
 }
 
-/// Encrypts an audience key to its members, and the share of the grant under it.
+/// Encrypts an audience key to its members, and the share of the grant under it, and writes the body.
 ///
 /// `draft.opening.share` is the encoded [`KeyGrantShare`]; `recipients` holds every active hub in ascending id.
 ///
 /// # Errors
-/// [`EncryptError`].
+/// [`EncryptError`]; what was written until then is to be thrown away.
 pub fn encrypt_grant(
     draft: &Draft<'_>,
     roster: &RosterTerms,
     recipients: &[Recipient<'_>],
     audience: &AudienceKey,
-) -> Result<EncryptedEnvelope, EncryptError> {
+    body: &mut dyn Write,
+) -> Result<EnvelopeHeader, EncryptError> {
     let stanzas = stanza_terms(roster, recipients.len())?;
     check_order(recipients)?;
     let serial = audience.serial();
     let addressing = Addressing::Grant { audience: *audience.id(), serial, stanzas };
     let share: KeyGrantShare = codec::decode(&draft.opening.share, KeyGrantShare::BYTES_MAX)?;
     let members = recipients.iter().filter(|recipient| recipient.member).map(|recipient| recipient.hub);
+    if draft.payload.payload_bytes() != 0 {
+        return Err(EncryptError::GrantPayload);
+    }
     if !grant_share_fits(&share, &addressing, Suite::Hybrid2026.code()) || !share.members.iter().copied().eq(members) {
         return Err(EncryptError::GrantShare);
     }
-    encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, |terms| {
+    encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |terms| {
         let context = |recipient: &Recipient<'_>| grant_context(terms, &stanzas, serial, &recipient.hub);
         padded_stanzas(recipients, audience.secret_bytes(), context)
     })
 }
 
-/// Encrypts a view under a key of its own to the recipients.
+/// Encrypts a view under a key of its own to the recipients and writes the body.
 ///
 /// # Errors
-/// [`EncryptError`].
+/// [`EncryptError`]; what was written until then is to be thrown away.
 pub fn encrypt_direct(
     draft: &Draft<'_>,
     roster: &RosterTerms,
     recipients: DirectRecipients<'_>,
-) -> Result<EncryptedEnvelope, EncryptError> {
+    body: &mut dyn Write,
+) -> Result<EnvelopeHeader, EncryptError> {
     let count = match recipients {
         DirectRecipients::Padded(hubs) => hubs.len(),
         DirectRecipients::Named(keys) => keys.len(),
     };
     let stanzas = stanza_terms(roster, count)?;
     let key = random_secret::<STANZA_KEY_BYTES>()?;
-    encrypt(draft, Addressing::Direct { stanzas }, &key, &*random_secret::<32>()?, |terms| match recipients {
+    encrypt(draft, Addressing::Direct { stanzas }, &key, &*random_secret::<32>()?, body, |terms| match recipients {
         DirectRecipients::Padded(hubs) => {
             check_order(hubs)?;
             padded_stanzas(hubs, &key, |recipient| direct_context(terms, &stanzas, recipient.key))
@@ -143,46 +147,46 @@ pub(super) fn encrypt(
     addressing: Addressing,
     key: &[u8; 32],
     random: &[u8; 32],
+    body: &mut dyn Write,
     make_stanzas: impl FnOnce(&HeaderTerms) -> Result<Vec<Stanza>, EncryptError>,
-) -> Result<EncryptedEnvelope, EncryptError> {
-    let plaintext = plaintext(draft)?;
+) -> Result<EnvelopeHeader, EncryptError> {
+    let mut plaintext = Plaintext::new(draft.opening, draft.payload)?;
+    let content = plaintext.write(&mut |_| Ok(()))?;
     let terms = HeaderTerms {
         consortium: *draft.consortium,
         log: *draft.log,
         suite: Suite::Hybrid2026.code(),
         relay: draft.relay,
         addressing,
-        salt: salt(random, key, &plaintext),
-        padded_bytes: plaintext.padded().len() as u64,
+        // Fresh randomness, the key and the content together: even a generator that repeats itself (a virtual machine
+        // restored from a snapshot) gives two contents two salts, and so two keys.
+        salt: domain::SALT.digest(&[random, key, content.as_ref()]),
+        padded_bytes: plaintext.padded_bytes(),
     };
     let prefix = terms.prefix();
     let keys = ObjectKey::derive(key, &terms.salt, &prefix)?.envelope_keys()?;
     let layout = terms.layout();
-    let stanzas = make_stanzas(&terms)?;
-    let mut body = Vec::with_capacity(usize::try_from(layout.body_bytes()).map_err(|_| EncryptError::Cipher)?);
-    for stanza in &stanzas {
-        body.extend_from_slice(stanza.as_bytes());
+    let mut cipher = SegmentCipher::new(&keys.key, prefix, layout.segments()).ok_or(EncryptError::Cipher)?;
+    let mut digester = layout.digester();
+    // Digested once it is written, so that a body with a gap gets no header.
+    let mut write = |piece: &[u8]| body.write_all(piece).map(|()| digester.update(piece));
+    for stanza in make_stanzas(&terms)? {
+        write(stanza.as_bytes())?;
     }
-    encrypt_segments(&keys.key, &prefix, plaintext.padded(), &mut body).ok_or(EncryptError::Cipher)?;
-    let root = SegmentDigests::of_body(&layout, &body)?.root();
-    Ok(EncryptedEnvelope { header: terms.complete(keys.commitment, root)?, body })
-}
-
-fn plaintext(draft: &Draft<'_>) -> Result<Plaintext, EncryptError> {
-    let content = Content {
-        share: &draft.opening.share,
-        blinding: draft.opening.r.as_bytes(),
-        inner_mac: &draft.opening.inner_mac,
-        payload: draft.payload,
+    let mut write_segment = |segment: &mut [u8]| {
+        cipher.encrypt(segment).ok_or_else(|| io::Error::other(EncryptError::Cipher))?;
+        write(segment)
     };
-    Ok(content.to_plaintext()?)
-}
-
-/// Fresh randomness, the key and the content together: even a generator that repeats itself (a virtual machine restored
-/// from a snapshot) gives two contents two salts, and so two keys.
-fn salt(random: &[u8; 32], key: &[u8; 32], plaintext: &Plaintext) -> [u8; 32] {
-    let content = digest(&SHA256, plaintext.content());
-    domain::SALT.digest(&[random, key, content.as_ref()])
+    // A plaintext of one segment is still there.
+    if layout.segments() > 1 && plaintext.write(&mut write_segment)?.as_ref() != content.as_ref() {
+        return Err(EncryptError::Payload);
+    }
+    let mut last = plaintext.into_last_segment();
+    write_segment(&mut last)?;
+    // Only ciphertext is left in it, which need not be wiped: that takes long for a small envelope.
+    drop(mem::take(&mut *last));
+    let root = digester.finish()?.root();
+    Ok(terms.complete(keys.commitment, root)?)
 }
 
 fn padded_stanzas(
@@ -243,6 +247,12 @@ pub enum EncryptError {
     /// The share of a grant is not one.
     #[error("share of the grant cannot be decoded")]
     Codec(#[from] CodecError),
+    /// A grant carries nothing but its record.
+    #[error("a grant has no payload")]
+    GrantPayload,
+    /// Another length than announced, or other octets the second time.
+    #[error("payload changed while it was encrypted")]
+    Payload,
     /// Too large.
     #[error("content does not fit an envelope")]
     Content(#[from] ContentError),
@@ -264,4 +274,14 @@ pub enum EncryptError {
     /// No randomness.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
+    /// The payload cannot be read, or the body not written.
+    #[error("cannot read the payload or write the envelope body")]
+    Stream(#[source] StreamError),
+}
+
+/// Gives back what was put into an [`io::Error`] on its way through a [`Payload`].
+impl From<io::Error> for EncryptError {
+    fn from(error: io::Error) -> Self {
+        error.downcast().unwrap_or_else(|error| Self::Stream(error.into()))
+    }
 }

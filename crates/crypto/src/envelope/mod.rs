@@ -6,22 +6,29 @@
 //!
 //! Opening refuses in a fixed order: suite, X, body length, digests, then key, key commitment, and only then decrypts;
 //! the record is checked against C before anything is returned.
+//!
+//! Bodies are written and read as streams, and so are payloads: whatever their size, one segment of each is in memory.
 
 mod cipher;
 mod complaint;
 mod encrypt;
 mod keys;
 mod open;
+mod payload;
+mod reader;
+mod stream;
 
 pub use complaint::{Finding, examine};
 pub use encrypt::{
-    DirectRecipients, Draft, EncryptError, EncryptedEnvelope, Recipient, RosterTerms, encrypt_direct,
-    encrypt_for_audience, encrypt_grant,
+    DirectRecipients, Draft, EncryptError, Recipient, RosterTerms, encrypt_direct, encrypt_for_audience, encrypt_grant,
 };
 pub use keys::{AudienceKey, KeyDerivationError, ObjectKey};
 pub use open::{
     OpenError, OpenedEnvelope, OpenedGrant, StanzaChoice, direct_object_key, open_direct, open_for_audience, open_grant,
 };
+pub use payload::Payload;
+pub use reader::PayloadReader;
+pub use stream::StreamError;
 
 #[cfg(test)]
 mod tests;

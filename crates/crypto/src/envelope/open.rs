@@ -1,27 +1,31 @@
 //! Opening envelopes. Everything that can be refused without a key is refused without a key.
 
+use std::io::{self, Read, Seek, SeekFrom};
+
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{
     Addressing, ContentError, EnvelopeHeader, EnvelopeKind, HeaderError, KeyGrantShare, LayoutError, STANZA_BYTES,
-    Stanza, StanzaTerms, direct_context, grant_context, parse_plaintext, stanza_position,
+    SegmentDigests, Stanza, StanzaTerms, direct_context, grant_context, parse_front, stanza_position,
 };
 use cresset_protocol::ids::{AudienceId, HubId};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
-use cresset_protocol::log::record::{Blinding, Opening};
+use cresset_protocol::log::record::Opening;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use super::cipher::decrypt_segments;
+use super::cipher::SegmentCipher;
 use super::encrypt::grant_share_fits;
 use super::keys::{AudienceKey, KeyDerivationError, ObjectKey};
+use super::reader::{LaterSegments, PayloadReader};
+use super::stream::StreamError;
 use crate::kem::{EncryptionKeyPair, open_stanza};
 
 /// What was inside, with its record checked against the leaf's C.
-pub struct OpenedEnvelope {
+pub struct OpenedEnvelope<R> {
     /// Opening of the leaf.
     pub opening: Opening,
-    /// The view; empty for a grant.
-    pub payload: Zeroizing<Vec<u8>>,
+    /// The view.
+    pub payload: PayloadReader<R>,
 }
 
 /// A grant that a member opened.
@@ -49,16 +53,16 @@ pub enum StanzaChoice<'a> {
     Search,
 }
 
-/// Opens an envelope under an audience key.
+/// Opens an envelope under an audience key. The body goes from where the reader stands to its end.
 ///
 /// # Errors
 /// [`OpenError`] names the first thing that is wrong.
-pub fn open_for_audience(
+pub fn open_for_audience<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,
-    body: &[u8],
+    body: R,
     audience: &AudienceKey,
-) -> Result<OpenedEnvelope, OpenError> {
+) -> Result<OpenedEnvelope<R>, OpenError> {
     let received = Received::check(header, leaf, body)?;
     match header.terms().addressing {
         Addressing::Audience { audience: id } if id == *audience.id() => received.open(&audience.object_key(header)?),
@@ -71,10 +75,10 @@ pub fn open_for_audience(
 ///
 /// # Errors
 /// [`OpenError::NotAddressed`] for a hub outside the audience; otherwise what is wrong with the grant.
-pub fn open_grant(
+pub fn open_grant<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,
-    body: &[u8],
+    body: R,
     hubs: &[HubId],
     me: &HubId,
     pair: &EncryptionKeyPair,
@@ -94,6 +98,9 @@ pub fn open_grant(
         return Err(OpenError::GrantedKey);
     }
     let opened = received.open(&audience.object_key(header)?)?;
+    if !opened.payload.is_empty() {
+        return Err(OpenError::GrantPayload);
+    }
     let share: KeyGrantShare =
         codec::decode(&opened.opening.share, KeyGrantShare::BYTES_MAX).map_err(|_| OpenError::GrantShare)?;
     if !grant_share_fits(&share, &terms.addressing, terms.suite) || !share.members.contains(me) {
@@ -106,25 +113,26 @@ pub fn open_grant(
 ///
 /// # Errors
 /// [`OpenError::NotAddressed`] if no stanza is for this key; otherwise what is wrong.
-pub fn open_direct(
+pub fn open_direct<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,
-    body: &[u8],
+    body: R,
     choice: StanzaChoice<'_>,
     pair: &EncryptionKeyPair,
-) -> Result<OpenedEnvelope, OpenError> {
+) -> Result<OpenedEnvelope<R>, OpenError> {
     let received = Received::check(header, leaf, body)?;
-    received.open(&received.direct_object_key(choice, pair)?)
+    let key = received.direct_object_key(choice, pair)?;
+    received.open(&key)
 }
 
 /// K_obj of a direct envelope, to be revealed in a complaint.
 ///
 /// # Errors
 /// As [`open_direct`], short of decryption.
-pub fn direct_object_key(
+pub fn direct_object_key<R: Read + Seek>(
     header: &EnvelopeHeader,
     leaf: &Leaf,
-    body: &[u8],
+    body: R,
     choice: StanzaChoice<'_>,
     pair: &EncryptionKeyPair,
 ) -> Result<ObjectKey, OpenError> {
@@ -132,37 +140,61 @@ pub fn direct_object_key(
 }
 
 /// An envelope whose suite, binding, length and digests are right.
-pub(super) struct Received<'a> {
+pub(super) struct Received<'a, R> {
     header: &'a EnvelopeHeader,
     leaf: &'a Leaf,
-    stanza_block: &'a [u8],
-    segments: &'a [u8],
+    stanza_block: Vec<u8>,
+    first_segment: Vec<u8>,
+    /// Stands behind the first segment.
+    body: R,
+    digests: SegmentDigests,
 }
 
-impl<'a> Received<'a> {
-    pub(super) fn check(header: &'a EnvelopeHeader, leaf: &'a Leaf, body: &'a [u8]) -> Result<Self, OpenError> {
+impl<'a, R: Read + Seek> Received<'a, R> {
+    pub(super) fn check(header: &'a EnvelopeHeader, leaf: &'a Leaf, mut body: R) -> Result<Self, OpenError> {
         header.suite()?;
         header.check_bound_by(leaf)?;
-        let (stanza_block, segments) = header.check_body(body)?;
-        Ok(Self { header, leaf, stanza_block, segments })
+        let layout = header.terms().layout();
+        let start = body.stream_position()?;
+        let (len, expected) = (body.seek(SeekFrom::End(0))?.saturating_sub(start), layout.body_bytes());
+        if len != expected {
+            return Err(LayoutError::Length { len, expected }.into());
+        }
+        body.seek(SeekFrom::Start(start))?;
+        let mut digester = layout.digester();
+        let first_segment = layout.piece(layout.first_segment()).unwrap_or_default();
+        let mut read = |bytes: u64| -> io::Result<Vec<u8>> {
+            let mut part = vec![0; bytes as usize];
+            body.read_exact(&mut part)?;
+            digester.update(&part);
+            Ok(part)
+        };
+        let stanza_block = read(first_segment.start)?;
+        let first = read(first_segment.end - first_segment.start)?;
+        io::copy(&mut body.by_ref().take(expected - first_segment.end), &mut digester)?;
+        let digests = header.check_digested(digester)?;
+        body.seek(SeekFrom::Start(start + first_segment.end))?;
+        Ok(Self { header, leaf, stanza_block, first_segment: first, body, digests })
     }
 
-    /// Decrypts and checks the record against C.
-    pub(super) fn open(&self, key: &ObjectKey) -> Result<OpenedEnvelope, OpenError> {
+    /// Decrypts the first segment and checks the record against C.
+    pub(super) fn open(self, key: &ObjectKey) -> Result<OpenedEnvelope<R>, OpenError> {
         let keys = key.envelope_keys()?;
         if !keys.fit(self.header) {
             return Err(OpenError::KeyCommitment);
         }
-        let padded = decrypt_segments(&keys.key, &self.header.prefix(), self.segments).ok_or(OpenError::Decrypt)?;
-        let content = parse_plaintext(&padded)?;
-        let opening = Opening {
-            r: Blinding::from(*content.blinding),
-            share: content.share.to_vec(),
-            inner_mac: *content.inner_mac,
-        };
         let terms = self.header.terms();
+        let layout = terms.layout();
+        let mut cipher =
+            SegmentCipher::new(&keys.key, self.header.prefix(), layout.segments()).ok_or(OpenError::Decrypt)?;
+        let mut segment = Zeroizing::new(self.first_segment);
+        let text = cipher.decrypt(&mut segment).ok_or(OpenError::Decrypt)?;
+        let (opening, payload) = parse_front(text, terms.padded_bytes)?;
+        let piece = layout.first_segment() + 1;
+        let later = LaterSegments { body: self.body, layout, digests: self.digests, piece, cipher };
+        let payload = PayloadReader::new(later, segment, payload)?;
         opening.check(&terms.consortium, &terms.log, self.leaf).map_err(|_| OpenError::Commitment)?;
-        Ok(OpenedEnvelope { opening, payload: Zeroizing::new(content.payload.to_vec()) })
+        Ok(OpenedEnvelope { opening, payload })
     }
 
     fn direct_object_key(&self, choice: StanzaChoice<'_>, pair: &EncryptionKeyPair) -> Result<ObjectKey, OpenError> {
@@ -204,9 +236,9 @@ fn addressed(pair: &EncryptionKeyPair, context: &[u8], stanza: &Stanza) -> Resul
     Ok(key)
 }
 
-impl std::fmt::Debug for OpenedEnvelope {
+impl<R> std::fmt::Debug for OpenedEnvelope<R> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("OpenedEnvelope").field("payload_bytes", &self.payload.len()).finish_non_exhaustive()
+        f.debug_struct("OpenedEnvelope").field("payload", &self.payload).finish_non_exhaustive()
     }
 }
 
@@ -249,6 +281,9 @@ pub enum OpenError {
     /// The share of the grant contradicts its header.
     #[error("share of the grant contradicts its header")]
     GrantShare,
+    /// A grant that carries more than its record.
+    #[error("grant carries a payload")]
+    GrantPayload,
     /// The key is not the one that the header commits to.
     #[error("key does not fit the key commitment")]
     KeyCommitment,
@@ -264,4 +299,14 @@ pub enum OpenError {
     /// Key derivation failed.
     #[error("cannot derive keys")]
     Keys(#[from] KeyDerivationError),
+    /// The body cannot be read.
+    #[error("cannot read the envelope body")]
+    Read(#[source] StreamError),
+}
+
+/// Gives back what a [`PayloadReader`] put into an [`io::Error`].
+impl From<io::Error> for OpenError {
+    fn from(error: io::Error) -> Self {
+        error.downcast().unwrap_or_else(|error| Self::Read(error.into()))
+    }
 }

@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::io::{self, Cursor};
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{
@@ -14,6 +15,8 @@ use cresset_protocol::log::record::{Blinding, Opening};
 use super::*;
 use crate::kem::EncryptionKeyPair;
 
+mod streams;
+
 const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
 const LOG: LogId = LogId([2; 32]);
 const SERIAL: GrantSerial = GrantSerial(5);
@@ -24,7 +27,7 @@ fn opening(share: &[u8]) -> Opening {
     Opening { r: Blinding::new([7; 32]), share: share.to_vec(), inner_mac: [8; 32] }
 }
 
-fn draft<'a>(opening: &'a Opening, payload: &'a [u8]) -> Draft<'a> {
+fn draft<'a>(opening: &'a Opening, payload: &'a dyn Payload) -> Draft<'a> {
     Draft { consortium: &CONSORTIUM, log: &LOG, relay: Relay::Europe, opening, payload }
 }
 
@@ -52,16 +55,15 @@ struct Sample {
 }
 
 fn sample(payload: &[u8]) -> Sample {
-    let audience = audience();
-    let opening = opening(b"share");
-    let EncryptedEnvelope { header, body } = encrypt_for_audience(&draft(&opening, payload), &audience).unwrap();
+    let (audience, opening, mut body) = (audience(), opening(b"share"), Vec::new());
+    let header = encrypt_for_audience(&draft(&opening, &payload), &audience, &mut body).unwrap();
     let leaf = leaf(LeafKind::Publish, &header, &opening);
     Sample { audience, header, body, leaf }
 }
 
 impl Sample {
-    fn open(&self) -> Result<OpenedEnvelope, OpenError> {
-        open_for_audience(&self.header, &self.leaf, &self.body, &self.audience)
+    fn open(&self) -> Result<OpenedEnvelope<Cursor<&[u8]>>, OpenError> {
+        open_for_audience(&self.header, &self.leaf, Cursor::new(&self.body), &self.audience)
     }
 
     /// Another header under a leaf that binds it.
@@ -77,8 +79,9 @@ fn an_audience_opens_what_was_encrypted_for_it() {
         let payload = vec![9; len];
         let sample = sample(&payload);
         let opened = sample.open().unwrap();
-        assert!(opened.payload.as_slice() == payload, "{len}");
         assert_eq!(opened.opening, opening(b"share"));
+        assert_eq!(opened.payload.len(), len as u64);
+        assert!(opened.payload.into_vec().unwrap().as_slice() == payload, "{len}");
         assert_eq!(sample.body.len() as u64, sample.header.terms().layout().body_bytes());
     }
 }
@@ -94,10 +97,12 @@ fn a_header_that_travelled_opens_the_same() {
 fn two_encryptions_of_one_content_share_nothing() {
     let audience = audience();
     let opening = opening(b"share");
-    let [a, b] = [0, 1].map(|_| encrypt_for_audience(&draft(&opening, b"payload"), &audience).unwrap());
-    assert_ne!(a.header.terms().salt, b.header.terms().salt);
-    assert_ne!(a.header.commitment(), b.header.commitment());
-    assert_ne!(a.body, b.body);
+    let mut bodies = [Vec::new(), Vec::new()];
+    let [a, b] =
+        bodies.each_mut().map(|body| encrypt_for_audience(&draft(&opening, b"payload"), &audience, body).unwrap());
+    assert_ne!(a.terms().salt, b.terms().salt);
+    assert_ne!(a.commitment(), b.commitment());
+    assert_ne!(bodies[0], bodies[1]);
 }
 
 #[test]
@@ -115,11 +120,12 @@ fn a_leaf_of_another_log_or_consortium_opens_nothing() {
     for (consortium, log) in [(ConsortiumId([9; 32]), LOG), (CONSORTIUM, LogId([9; 32]))] {
         // Leaf, header and body copied as they are.
         let header = EnvelopeHeader::from_wire(&original.header.to_wire(), &consortium, &log).unwrap();
-        let refused = open_for_audience(&header, &original.leaf, &original.body, &original.audience).unwrap_err();
+        let refused =
+            open_for_audience(&header, &original.leaf, Cursor::new(&original.body), &original.audience).unwrap_err();
         assert_eq!(refused, OpenError::Header(HeaderError::NotBound));
         // The thief writes a leaf of its own around the copied header and body.
         let leaf = Leaf { binding: Binding(header.digest().0), ..original.leaf };
-        let refused = open_for_audience(&header, &leaf, &original.body, &original.audience).unwrap_err();
+        let refused = open_for_audience(&header, &leaf, Cursor::new(&original.body), &original.audience).unwrap_err();
         assert_eq!(refused, OpenError::KeyCommitment);
     }
 }
@@ -132,7 +138,8 @@ fn a_foreign_record_under_an_own_leaf_is_refused() {
         Leaf { kind: LeafKind::Private, flags: LeafFlags::default(), ..sample.leaf },
         Leaf { flags: LeafFlags { urgent: true, ..sample.leaf.flags }, ..sample.leaf },
     ] {
-        let refused = open_for_audience(&sample.header, &leaf, &sample.body, &sample.audience).unwrap_err();
+        let refused =
+            open_for_audience(&sample.header, &leaf, Cursor::new(&sample.body), &sample.audience).unwrap_err();
         assert_eq!(refused, OpenError::Commitment);
     }
 }
@@ -264,17 +271,17 @@ struct Grant {
 }
 
 fn grant() -> Grant {
-    let (hubs, audience) = (Hubs::new(), audience());
+    let (hubs, audience, mut body) = (Hubs::new(), audience(), Vec::new());
     let opening = opening(&codec::encode(&grant_share(&audience)));
-    let EncryptedEnvelope { header, body } =
-        encrypt_grant(&draft(&opening, b""), &ROSTER, &hubs.recipients(), &audience).unwrap();
+    let header = encrypt_grant(&draft(&opening, b""), &ROSTER, &hubs.recipients(), &audience, &mut body).unwrap();
     let leaf = leaf(LeafKind::KeyGrant, &header, &opening);
     Grant { hubs, audience, header, body, leaf }
 }
 
 impl Grant {
     fn open(&self, n: usize) -> Result<OpenedGrant, OpenError> {
-        open_grant(&self.header, &self.leaf, &self.body, &self.hubs.ids, &self.hubs.ids[n], &self.hubs.pairs[n])
+        let (hubs, body) = (&self.hubs, Cursor::new(&self.body));
+        open_grant(&self.header, &self.leaf, body, &hubs.ids, &hubs.ids[n], &hubs.pairs[n])
     }
 }
 
@@ -289,16 +296,15 @@ fn members_get_the_key_and_nobody_else() {
     for outside in 2..4 {
         assert_eq!(grant.open(outside).unwrap_err(), OpenError::NotAddressed);
     }
-    let stranger =
-        open_grant(&grant.header, &grant.leaf, &grant.body, &grant.hubs.ids, &HubId([9; 16]), &grant.hubs.pairs[0]);
+    let (hubs, body) = (&grant.hubs, Cursor::new(&grant.body));
+    let stranger = open_grant(&grant.header, &grant.leaf, body, &hubs.ids, &HubId([9; 16]), &hubs.pairs[0]);
     assert_eq!(stranger.unwrap_err(), OpenError::NotAddressed);
 }
 
 #[test]
 fn all_stanzas_look_alike() {
     let grant = grant();
-    let (stanzas, _) = grant.header.check_body(&grant.body).unwrap();
-    assert_eq!(stanzas.len(), 4 * STANZA_BYTES);
+    assert_eq!(grant.header.terms().layout().stanza_block_bytes(), 4 * STANZA_BYTES as u64);
     assert_eq!(STANZA_BYTES, 1713);
 }
 
@@ -306,7 +312,9 @@ fn all_stanzas_look_alike() {
 fn a_wrong_key_or_position_is_a_failure_and_not_an_exclusion() {
     let grant = grant();
     let (ids, pairs) = (&grant.hubs.ids, &grant.hubs.pairs);
-    let open = |hubs: &[HubId], me: &HubId, pair| open_grant(&grant.header, &grant.leaf, &grant.body, hubs, me, pair);
+    let open = |hubs: &[HubId], me: &HubId, pair| {
+        open_grant(&grant.header, &grant.leaf, Cursor::new(&grant.body), hubs, me, pair)
+    };
     assert_eq!(open(ids, &ids[0], &pairs[1]).unwrap_err(), OpenError::Stanza);
     assert_eq!(open(ids, &ids[1], &pairs[0]).unwrap_err(), OpenError::Stanza);
     // Another roster version has another number of hubs.
@@ -343,13 +351,13 @@ fn a_grant_counts_only_in_a_keygrant_leaf() {
 #[test]
 fn a_grant_does_not_open_as_anything_else() {
     let grant = grant();
-    let kind = OpenError::Kind(grant.header.kind());
-    assert_eq!(open_for_audience(&grant.header, &grant.leaf, &grant.body, &grant.audience).unwrap_err(), kind);
-    let direct = open_direct(&grant.header, &grant.leaf, &grant.body, StanzaChoice::Search, &grant.hubs.pairs[0]);
+    let (kind, body) = (OpenError::Kind(grant.header.kind()), || Cursor::new(&grant.body));
+    assert_eq!(open_for_audience(&grant.header, &grant.leaf, body(), &grant.audience).unwrap_err(), kind);
+    let direct = open_direct(&grant.header, &grant.leaf, body(), StanzaChoice::Search, &grant.hubs.pairs[0]);
     assert_eq!(direct.unwrap_err(), kind);
     let sample = sample(b"payload");
-    let hubs = &grant.hubs;
-    let opened = open_grant(&sample.header, &sample.leaf, &sample.body, &hubs.ids, &hubs.ids[0], &hubs.pairs[0]);
+    let (hubs, body) = (&grant.hubs, Cursor::new(&sample.body));
+    let opened = open_grant(&sample.header, &sample.leaf, body, &hubs.ids, &hubs.ids[0], &hubs.pairs[0]);
     assert_eq!(opened.unwrap_err(), OpenError::Kind(sample.header.kind()));
 }
 
@@ -358,7 +366,7 @@ fn a_grant_is_made_only_as_its_share_says() {
     let (hubs, audience) = (Hubs::new(), audience());
     let make = |share: KeyGrantShare, recipients: &[Recipient<'_>]| {
         let opening = opening(&codec::encode(&share));
-        encrypt_grant(&draft(&opening, b""), &ROSTER, recipients, &audience).map(drop)
+        encrypt_grant(&draft(&opening, b""), &ROSTER, recipients, &audience, &mut io::sink()).map(drop)
     };
     let share = grant_share(&audience);
     let recipients = hubs.recipients();
@@ -374,26 +382,42 @@ fn a_grant_is_made_only_as_its_share_says() {
     assert_eq!(make(share.clone(), &reversed), Err(EncryptError::Order));
     assert_eq!(make(share.clone(), &[recipients[0], recipients[0]]), Err(EncryptError::Order));
     assert_eq!(make(share.clone(), &[]), Err(EncryptError::Recipients(0)));
-    assert_eq!(make(share, &vec![recipients[0]; 257]), Err(EncryptError::Recipients(257)));
+    assert_eq!(make(share.clone(), &vec![recipients[0]; 257]), Err(EncryptError::Recipients(257)));
+    let opening = opening(&codec::encode(&share));
+    let loaded = encrypt_grant(&draft(&opening, b"view"), &ROSTER, &recipients, &audience, &mut io::sink());
+    assert_eq!(loaded, Err(EncryptError::GrantPayload));
 }
 
-fn direct(recipients: DirectRecipients<'_>) -> (EncryptedEnvelope, Leaf) {
-    let opening = opening(b"share");
-    let envelope = encrypt_direct(&draft(&opening, b"red"), &ROSTER, recipients).unwrap();
-    let leaf = leaf(LeafKind::Private, &envelope.header, &opening);
-    (envelope, leaf)
+struct Direct {
+    header: EnvelopeHeader,
+    body: Vec<u8>,
+    leaf: Leaf,
+}
+
+fn direct(recipients: DirectRecipients<'_>) -> Direct {
+    let (opening, mut body) = (opening(b"share"), Vec::new());
+    let header = encrypt_direct(&draft(&opening, b"red"), &ROSTER, recipients, &mut body).unwrap();
+    let leaf = leaf(LeafKind::Private, &header, &opening);
+    Direct { header, body, leaf }
+}
+
+impl Direct {
+    fn open(
+        &self,
+        choice: StanzaChoice<'_>,
+        pair: &EncryptionKeyPair,
+    ) -> Result<OpenedEnvelope<Cursor<&[u8]>>, OpenError> {
+        open_direct(&self.header, &self.leaf, Cursor::new(&self.body), choice, pair)
+    }
 }
 
 #[test]
 fn a_padded_direct_envelope_opens_for_members_only() {
     let hubs = Hubs::new();
-    let (envelope, leaf) = direct(DirectRecipients::Padded(&hubs.recipients()));
-    let open = |n: usize| {
-        let choice = StanzaChoice::Roster { hubs: &hubs.ids, me: &hubs.ids[n] };
-        open_direct(&envelope.header, &leaf, &envelope.body, choice, &hubs.pairs[n])
-    };
-    assert_eq!(open(0).unwrap().payload.as_slice(), b"red");
-    assert_eq!(open(1).unwrap().payload.as_slice(), b"red");
+    let envelope = direct(DirectRecipients::Padded(&hubs.recipients()));
+    let open = |n: usize| envelope.open(StanzaChoice::Roster { hubs: &hubs.ids, me: &hubs.ids[n] }, &hubs.pairs[n]);
+    assert_eq!(open(0).unwrap().payload.into_vec().unwrap().as_slice(), b"red");
+    assert_eq!(open(1).unwrap().payload.into_vec().unwrap().as_slice(), b"red");
     assert_eq!(open(2).unwrap_err(), OpenError::NotAddressed);
     assert_eq!(open(3).unwrap_err(), OpenError::NotAddressed);
 }
@@ -402,9 +426,9 @@ fn a_padded_direct_envelope_opens_for_members_only() {
 fn a_named_direct_envelope_has_no_other_stanza() {
     let hubs = Hubs::new();
     let keys = [hubs.pairs[2].public().clone(), hubs.pairs[0].public().clone()];
-    let (envelope, leaf) = direct(DirectRecipients::Named(&keys));
-    let open = |n: usize| open_direct(&envelope.header, &leaf, &envelope.body, StanzaChoice::Search, &hubs.pairs[n]);
-    assert_eq!(open(0).unwrap().payload.as_slice(), b"red");
+    let envelope = direct(DirectRecipients::Named(&keys));
+    let open = |n: usize| envelope.open(StanzaChoice::Search, &hubs.pairs[n]);
+    assert_eq!(open(0).unwrap().payload.into_vec().unwrap().as_slice(), b"red");
     assert_eq!(open(2).unwrap().opening, opening(b"share"));
     assert_eq!(open(1).unwrap_err(), OpenError::NotAddressed);
     assert_eq!(envelope.header.terms().layout().stanzas(), 2);
@@ -414,15 +438,14 @@ fn a_named_direct_envelope_has_no_other_stanza() {
 fn a_stanza_moved_into_another_envelope_opens_nothing() {
     let hubs = Hubs::new();
     let keys = [hubs.pairs[0].public().clone()];
-    let (victim, _) = direct(DirectRecipients::Named(&keys));
-    let (mut forged, mut leaf) = direct(DirectRecipients::Named(&keys));
+    let victim = direct(DirectRecipients::Named(&keys));
+    let mut forged = direct(DirectRecipients::Named(&keys));
     forged.body[..STANZA_BYTES].copy_from_slice(&victim.body[..STANZA_BYTES]);
     let layout = forged.header.terms().layout();
     let root = SegmentDigests::of_body(&layout, &forged.body).unwrap().root();
     forged.header = forged.header.terms().clone().complete(*forged.header.commitment(), root).unwrap();
-    leaf.binding = Binding(forged.header.digest().0);
-    let opened = open_direct(&forged.header, &leaf, &forged.body, StanzaChoice::Search, &hubs.pairs[0]);
-    assert_eq!(opened.unwrap_err(), OpenError::KeyCommitment);
+    forged.leaf.binding = Binding(forged.header.digest().0);
+    assert_eq!(forged.open(StanzaChoice::Search, &hubs.pairs[0]).unwrap_err(), OpenError::KeyCommitment);
 }
 
 #[test]
@@ -430,26 +453,28 @@ fn a_complaint_shows_what_the_origin_did() {
     let sample = sample(b"payload");
     let revealed = sample.audience.object_key(&sample.header).unwrap();
     let revealed = ObjectKey::from_revealed_bytes(*revealed.reveal());
-    let finding = examine(&sample.header, &sample.leaf, &sample.body, &revealed).unwrap();
-    assert!(matches!(finding, Finding::InOrder(opened) if opened.payload.as_slice() == b"payload"));
+    let body = || Cursor::new(&sample.body);
+    let finding = examine(&sample.header, &sample.leaf, body(), &revealed).unwrap();
+    let Finding::InOrder(opened) = finding else { panic!("{finding:?}") };
+    assert_eq!(opened.payload.into_vec().unwrap().as_slice(), b"payload");
     // A recipient that lies about the key shows nothing.
     let lie = ObjectKey::from_revealed_bytes([0; 32]);
-    assert!(matches!(examine(&sample.header, &sample.leaf, &sample.body, &lie).unwrap(), Finding::NoEvidence));
+    assert!(matches!(examine(&sample.header, &sample.leaf, body(), &lie).unwrap(), Finding::NoEvidence));
     // An origin that put a false record inside.
     let leaf = Leaf { commitment: cresset_protocol::ids::Commitment([0; 32]), ..sample.leaf };
-    assert!(matches!(examine(&sample.header, &leaf, &sample.body, &revealed).unwrap(), Finding::FalseRecord));
+    assert!(matches!(examine(&sample.header, &leaf, body(), &revealed).unwrap(), Finding::FalseRecord));
     // Bytes that are not the header's are no complaint at all.
-    assert!(examine(&sample.header, &sample.leaf, &sample.body[1..], &revealed).is_err());
+    assert!(examine(&sample.header, &sample.leaf, Cursor::new(&sample.body[1..]), &revealed).is_err());
 }
 
 #[test]
 fn a_direct_envelope_can_be_complained_about_too() {
     let hubs = Hubs::new();
     let keys = [hubs.pairs[0].public().clone()];
-    let (envelope, leaf) = direct(DirectRecipients::Named(&keys));
-    let revealed =
-        direct_object_key(&envelope.header, &leaf, &envelope.body, StanzaChoice::Search, &hubs.pairs[0]).unwrap();
-    assert!(matches!(examine(&envelope.header, &leaf, &envelope.body, &revealed).unwrap(), Finding::InOrder(_)));
+    let Direct { header, body, leaf } = direct(DirectRecipients::Named(&keys));
+    let body = || Cursor::new(&body);
+    let revealed = direct_object_key(&header, &leaf, body(), StanzaChoice::Search, &hubs.pairs[0]).unwrap();
+    assert!(matches!(examine(&header, &leaf, body(), &revealed).unwrap(), Finding::InOrder(_)));
 }
 
 /// The worked example of chapter 3, computed anew.
@@ -459,9 +484,8 @@ fn the_specification_example_holds() {
     let opening = opening(b"share");
     let addressing = cresset_protocol::envelope::Addressing::Audience { audience: *audience.id() };
     let draft = draft(&opening, b"view");
-    let key = audience.secret_bytes();
-    let EncryptedEnvelope { header, body } =
-        super::encrypt::encrypt(&draft, addressing, key, &[0x0c; 32], |_| Ok(Vec::new())).unwrap();
+    let (key, mut body) = (audience.secret_bytes(), Vec::new());
+    let header = super::encrypt::encrypt(&draft, addressing, key, &[0x0c; 32], &mut body, |_| Ok(Vec::new())).unwrap();
     let object_key = audience.object_key(&header).unwrap();
     let keys = object_key.envelope_keys().unwrap();
     let chapter = include_str!("../../../../protocol-spec/03-envelope.md");
@@ -490,6 +514,7 @@ fn debug_shows_no_secret() {
     for shown in [format!("{key:?}"), format!("{object_key:?}")] {
         assert!(!shown.contains("abab") && !shown.contains("171, 171"), "{shown}");
     }
-    let opened = sample(b"secret view").open().unwrap();
+    let sample = sample(b"secret view");
+    let opened = sample.open().unwrap();
     assert!(!format!("{opened:?}").contains("115, 101"));
 }

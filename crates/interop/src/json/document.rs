@@ -42,6 +42,7 @@ impl DocumentBuilder {
             Kind::Scalar => true,
             Kind::Array(members) => members.is_empty(),
             Kind::Object(members) => members.is_empty(),
+            Kind::Long(_) => false,
         };
         if !empty {
             return Err(RebuildError::Container);

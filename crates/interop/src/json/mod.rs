@@ -7,7 +7,7 @@ mod document;
 mod parser;
 
 pub use document::DocumentBuilder;
-pub use parser::{JsonError, JsonFault, Kind, Value, parse};
+pub use parser::{JsonError, JsonFault, Kind, LongArray, Value, parse, parse_large};
 
 #[cfg(test)]
 mod tests;

@@ -21,6 +21,8 @@ pub enum Kind<'a> {
     Scalar,
     /// Members in order.
     Array(Vec<Value<'a>>),
+    /// A long array, out of [`parse_large`] only: see [`Value::members`].
+    Long(LongArray<'a>),
     /// Members in order, keys decoded and distinct.
     Object(Vec<(Cow<'a, str>, Value<'a>)>),
 }
@@ -32,6 +34,16 @@ impl<'a> Value<'a> {
             Kind::Object(members) => members.iter().find(|(name, _)| name == key).map(|(_, value)| value),
             _ => None,
         }
+    }
+
+    /// The members of an array; of anything else none.
+    pub fn members(&self) -> impl Iterator<Item = Cow<'_, Value<'a>>> {
+        let (ready, mut parser) = match &self.kind {
+            Kind::Array(members) => (members.as_slice(), Parser::new("", 0)),
+            Kind::Long(array) => (&[][..], Parser::new(array.inside, array.long_levels)),
+            _ => (&[][..], Parser::new("", 0)),
+        };
+        ready.iter().map(Cow::Borrowed).chain(std::iter::from_fn(move || parser.next_member().map(Cow::Owned)))
     }
 
     /// Decoded text of a string.
@@ -51,11 +63,39 @@ impl<'a> Value<'a> {
     }
 }
 
+/// An array whose members are read anew whenever they are needed: all together they would take many times the room of their text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LongArray<'a> {
+    /// What stands between the brackets. It was read before, so that it is known to be right.
+    inside: &'a str,
+    /// Levels of long arrays that may still stand in it.
+    long_levels: u8,
+}
+
+/// Text of an array whose members are kept in any case.
+const ARRAY_BYTES_KEPT: usize = 64 << 10;
+/// Long arrays within each other: a list of events, and the attributes of one. Each level reads all that is in it once more.
+const LONG_LEVELS_MAX: u8 = 2;
+/// Members of one object: they are looked up one by one.
+const KEYS_MAX: usize = 1_024;
+
 /// Parses one document.
 ///
 /// # Errors
 /// The first departure from strict JSON, with its byte offset.
 pub fn parse(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
+    parse_with(bytes, 0)
+}
+
+/// Parses one document that may have millions of values: the members of long arrays are checked, and not kept.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_large(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
+    parse_with(bytes, LONG_LEVELS_MAX)
+}
+
+fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
     if bytes.len() as u64 > OBJECT_BYTES_MAX {
         return Err(JsonError { offset: bytes.len(), fault: JsonFault::TooLarge });
     }
@@ -64,7 +104,7 @@ pub fn parse(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
     }
     let text = std::str::from_utf8(bytes)
         .map_err(|error| JsonError { offset: error.valid_up_to(), fault: JsonFault::Utf8 })?;
-    let mut parser = Parser { text, bytes: text.as_bytes(), at: 0, values: 0 };
+    let mut parser = Parser::new(text, long_levels);
     let value = parser.value(0)?;
     parser.skip_space();
     match parser.peek() {
@@ -126,6 +166,9 @@ pub enum JsonFault {
     /// Too many values.
     #[error("more than {ATTRIBUTES_MAX} values")]
     Count,
+    /// Too many members in one object.
+    #[error("more than {KEYS_MAX} keys in one object")]
+    Keys,
 }
 
 struct Parser<'a> {
@@ -133,9 +176,25 @@ struct Parser<'a> {
     bytes: &'a [u8],
     at: usize,
     values: usize,
+    /// Levels of long arrays whose members are not kept.
+    long_levels: u8,
 }
 
 impl<'a> Parser<'a> {
+    fn new(text: &'a str, long_levels: u8) -> Self {
+        Self { text, bytes: text.as_bytes(), at: 0, values: 0, long_levels }
+    }
+
+    /// The next member of an array whose text was read before.
+    fn next_member(&mut self) -> Option<Value<'a>> {
+        self.skip_space();
+        self.take_if(b',');
+        self.skip_space();
+        self.peek()?;
+        self.values = 0;
+        Some(self.value(0).expect("an array is read again as it was read first"))
+    }
+
     fn value(&mut self, depth: usize) -> Result<Value<'a>, JsonError> {
         self.skip_space();
         self.values += 1;
@@ -146,7 +205,7 @@ impl<'a> Parser<'a> {
         let kind = match self.peek() {
             None => return Err(self.fault(JsonFault::End)),
             Some(b'{') => Kind::Object(self.object(depth)?),
-            Some(b'[') => Kind::Array(self.array(depth)?),
+            Some(b'[') => self.array(depth)?,
             Some(b'"') => {
                 self.string()?;
                 Kind::Scalar
@@ -173,6 +232,9 @@ impl<'a> Parser<'a> {
         }
         loop {
             self.skip_space();
+            if members.len() == KEYS_MAX {
+                return Err(self.fault(JsonFault::Keys));
+            }
             offsets.push(self.at);
             if self.peek() != Some(b'"') {
                 return Err(self.unexpected());
@@ -192,18 +254,29 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn array(&mut self, depth: usize) -> Result<Vec<Value<'a>>, JsonError> {
+    fn array(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
         self.open(depth)?;
-        let mut members = Vec::new();
+        let (start, mut members) = (self.at, Vec::new());
         self.skip_space();
         if self.take_if(b']') {
-            return Ok(members);
+            return Ok(Kind::Array(members));
         }
         loop {
-            members.push(self.value(depth + 1)?);
+            let member = self.value(depth + 1)?;
+            let is_long = self.long_levels > 0 && self.at - start > ARRAY_BYTES_KEPT;
+            if is_long {
+                members = Vec::new();
+            } else {
+                members.push(member);
+            }
+            let inside = self.since(start);
             self.skip_space();
             if self.take_if(b']') {
-                return Ok(members);
+                return Ok(if is_long {
+                    Kind::Long(LongArray { inside, long_levels: self.long_levels - 1 })
+                } else {
+                    Kind::Array(members)
+                });
             }
             self.expect(b',')?;
         }

@@ -202,7 +202,8 @@ fn stated(name: &Value<'_>) -> Stated {
 /// Every JSON object, outermost first.
 fn each_element<'d, 'a>(value: &'d Value<'a>, visit: &mut impl FnMut(&'d Value<'a>)) {
     match &value.kind {
-        Kind::Scalar => {}
+        // `parse` keeps every array.
+        Kind::Scalar | Kind::Long(_) => {}
         Kind::Array(members) => members.iter().for_each(|member| each_element(member, visit)),
         Kind::Object(members) => {
             visit(value);

@@ -59,7 +59,7 @@ impl<'u> Generalised<'u> {
         }
         self.by_path.iter().try_for_each(|(path, form)| mark(document, path, *form))?;
         for element in &self.elements {
-            let type_path = [*element, &[PathStep::Key("type".to_owned())]].concat();
+            let type_path = [*element, &[PathStep::Key("type".into())]].concat();
             if !document.contains(&type_path) {
                 document.insert(&type_path, ANONYMISED)?;
             }
@@ -93,7 +93,7 @@ fn mark(document: &mut DocumentBuilder, path: &[PathStep], form: CoarserForm) ->
     let name = format!("generalised:{}=\"{}\"", field(path), form.name());
     let token = serde_json::Value::from(name.as_str()).to_string();
     let element = path.split_last().map_or(path, |(_, element)| element);
-    let tag = [PathStep::Key("Tag".to_owned()), PathStep::Tag(name), PathStep::Key("name".to_owned())];
+    let tag = [PathStep::Key("Tag".into()), PathStep::Tag(name.into()), PathStep::Key("name".into())];
     document.insert(&[element, &tag].concat(), &token)
 }
 

@@ -1,5 +1,7 @@
 //! Labels of MISP: tags, distribution and sharing group of an element, both ways.
 
+use std::borrow::Cow;
+
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
@@ -17,7 +19,7 @@ pub(super) fn of(
 ) -> Result<Stated, ParseError> {
     let mut reading = Reading::new(place, warnings);
     for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(tags_of) {
-        match tag.and_then(tag_name) {
+        match tag.as_deref().and_then(tag_name) {
             Some(name) if name.len() > LABEL_BYTES_MAX => return Err(ParseError::LabelTooLong(name.len())),
             Some(name) => reading.label(Label::of_tag(&name), &name),
             None => reading.malformed("Tag"),
@@ -44,18 +46,18 @@ pub(super) fn inside(
     outer: &Stated,
     warnings: &mut Vec<Warning>,
 ) -> Result<Option<Stated>, ParseError> {
-    let members: Vec<&Value<'_>> = match &field.kind {
-        Kind::Scalar => return Ok(None),
-        Kind::Array(members) => members.iter().collect(),
-        Kind::Object(members) => members.iter().map(|(_, member)| member).collect(),
-    };
     let has_own = TAG_KEYS.iter().any(|key| field.get(key).is_some_and(|tags| !is_nothing(tags)));
     let mut all = if has_own { Some(of(field, place, outer, warnings)?) } else { None };
-    for member in members {
+    let mut add = |member: &Value<'_>| {
         if let Some(labels) = inside(member, place, outer, warnings)? {
-            all = Some(all.map_or_else(|| labels.clone(), |all| all.and(&labels)));
+            all = Some(all.take().map_or_else(|| labels.clone(), |all| all.and(&labels)));
         }
-    }
+        Ok::<(), ParseError>(())
+    };
+    match &field.kind {
+        Kind::Object(members) => members.iter().try_for_each(|(_, member)| add(member)),
+        _ => field.members().try_for_each(|member| add(&member)),
+    }?;
     Ok(all)
 }
 
@@ -64,6 +66,7 @@ pub(super) fn is_nothing(value: &Value<'_>) -> bool {
     match &value.kind {
         Kind::Array(members) => members.is_empty(),
         Kind::Object(members) => members.is_empty(),
+        Kind::Long(_) => false,
         Kind::Scalar => matches!(value.raw, "null" | "\"\"" | "false"),
     }
 }
@@ -118,13 +121,13 @@ pub(super) const TAG_KEYS: [&str; 3] = ["Tag", "EventTag", "AttributeTag"];
 /// Names of the tags directly on an element.
 pub(super) fn tag_names(element: &Value<'_>) -> impl Iterator<Item = String> {
     let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(tags_of);
-    tags.filter_map(|tag| tag.and_then(tag_name))
+    tags.filter_map(|tag| tag.as_deref().and_then(tag_name))
 }
 
 /// The members of a list of tags; `None` for something else that stands in its place.
-fn tags_of<'v, 'a>(list: &'v Value<'a>) -> Vec<Option<&'v Value<'a>>> {
+fn tags_of<'v, 'a>(list: &'v Value<'a>) -> Vec<Option<Cow<'v, Value<'a>>>> {
     match &list.kind {
-        Kind::Array(tags) => tags.iter().map(Some).collect(),
+        Kind::Array(_) | Kind::Long(_) => list.members().map(Some).collect(),
         _ if list.raw == "null" => Vec::new(),
         _ => vec![None],
     }

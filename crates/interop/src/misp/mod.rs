@@ -7,6 +7,7 @@ mod correct;
 mod distribution;
 mod generalised;
 mod labels;
+mod portions;
 mod references;
 mod roles;
 pub mod server;
@@ -14,15 +15,20 @@ mod units;
 mod victims;
 pub mod warninglist;
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
 use crate::json::{self, DocumentBuilder, Kind, Value};
 use crate::labels::{MarkedDocument, MarkedElement};
 use crate::misp::generalised::Generalised;
+use crate::misp::portions::Plan;
 
 pub use correct::{CorrectError, Corrected, Correction, correct};
 pub use distribution::Distribution;
@@ -45,28 +51,31 @@ impl Format for MispFormat {
         if native.trim_ascii_start().starts_with(b"<") {
             return Err(not_misp("it is XML"));
         }
-        parse_document(&json::parse(native)?)
+        parse_document(&json::parse_large(native)?)
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        if view.share().media_type != MISP_MEDIA_TYPE {
-            return Err(RebuildError::MediaType(view.share().media_type.clone()));
-        }
-        let mut document = DocumentBuilder::default();
-        if !view.is_full() {
-            insert_identity(&mut document, view)?;
-        }
-        for unit in view.units() {
-            Generalised::of(unit).insert(unit, &mut document)?;
-        }
-        if !view.is_full() {
-            insert_title(&mut document, view)?;
-        }
+        check_format(view)?;
+        let document = document_of(view, is_wrapped(view.units()), view.units().iter())?;
         Ok(document.finish().unwrap_or_else(|| b"{}".to_vec()))
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
-        view.units().iter().flat_map(|unit| Generalised::of(unit).losses(unit).collect::<Vec<_>>()).collect()
+        view.units().iter().flat_map(|unit| Generalised::of(&unit).losses(&unit).collect::<Vec<_>>()).collect()
+    }
+}
+
+/// Makes sure that a view makes a document, without having all of it in memory.
+pub(crate) fn check(view: &VerifiedView) -> Result<(), RebuildError> {
+    check_format(view)?;
+    let plan = Plan::of(view)?;
+    (0..plan.len()).try_for_each(|portion| plan.document(view, portion).map(drop))
+}
+
+fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
+    match view.share().media_type.as_str() {
+        MISP_MEDIA_TYPE => Ok(()),
+        other => Err(RebuildError::MediaType(other.to_owned())),
     }
 }
 
@@ -79,7 +88,12 @@ pub(crate) fn read_labels(document: &Value<'_>) -> Result<Vec<MarkedDocument>, P
 }
 
 fn parse_document(document: &Value<'_>) -> Result<Vec<Parsed>, ParseError> {
-    events_of(document)?.into_iter().map(parse_event).collect()
+    let mut events = Vec::new();
+    each_event(document, &mut |event| {
+        events.push(parse_event(event)?);
+        Ok(())
+    })?;
+    Ok(events)
 }
 
 fn marked(Parsed { object, warnings }: Parsed) -> MarkedDocument {
@@ -107,17 +121,18 @@ fn element_name(unit: &Unit) -> String {
 const WRAPPER: &str = "Event";
 
 /// The events of a document, each with its wrapper if it has one.
-fn events_of<'d, 'a>(document: &'d Value<'a>) -> Result<Vec<&'d Value<'a>>, ParseError> {
+fn each_event<'a>(
+    document: &Value<'a>,
+    visit: &mut dyn FnMut(&Value<'a>) -> Result<(), ParseError>,
+) -> Result<(), ParseError> {
     match &document.kind {
         Kind::Scalar => Err(not_misp("a scalar stands alone")),
         Kind::Array(members) if members.is_empty() => Err(not_misp("the list is empty")),
-        Kind::Array(members) => members.iter().map(single).collect(),
+        Kind::Array(_) | Kind::Long(_) => document.members().try_for_each(|member| visit(single(&member)?)),
         Kind::Object(members) => match (document.get("response"), members.len()) {
-            (Some(response), 1) => match response.kind {
-                Kind::Array(_) | Kind::Object(_) => events_of(response),
-                Kind::Scalar => Err(not_misp("`response` is neither a list nor an event")),
-            },
-            _ => Ok(vec![single(document)?]),
+            (Some(Value { kind: Kind::Scalar, .. }), 1) => Err(not_misp("`response` is neither a list nor an event")),
+            (Some(response), 1) => each_event(response, visit),
+            _ => visit(single(document)?),
         },
     }
 }
@@ -168,38 +183,70 @@ fn parse_event(document: &Value<'_>) -> Result<Parsed, ParseError> {
         source: event.get("Orgc").and_then(|org| org.get("uuid")).and_then(Value::text).map(Into::into),
         marking,
         units,
-        native_digest: NATIVE.digest(&[document.raw.as_bytes()]),
+        native_digest: digest_of(document),
     };
     Ok(Parsed { object, warnings })
 }
 
+fn digest_of(event: &Value<'_>) -> [u8; 32] {
+    NATIVE.digest(&[event.raw.as_bytes()])
+}
+
+/// The text of each event in a document, by its [`CtiObject::native_digest`].
+///
+/// # Errors
+/// A document that holds anything but events.
+pub fn texts_of(native: &[u8]) -> Result<BTreeMap<[u8; 32], &str>, ParseError> {
+    let mut texts = BTreeMap::new();
+    each_event(&json::parse_large(native)?, &mut |event| {
+        texts.insert(digest_of(event), event.raw);
+        Ok(())
+    })?;
+    Ok(texts)
+}
+
 /// The organisation that made an event, as [`CtiObject::source`] has it, out of the units of a complete copy.
-pub fn source_of(units: &[Unit]) -> Option<String> {
+pub fn source_of(units: &Units) -> Option<String> {
     let is_it = |attribute: &&Attribute| {
-        let path = attribute.path.strip_prefix([PathStep::Key(WRAPPER.to_owned())].as_slice());
+        let path = attribute.path.strip_prefix([PathStep::Key(WRAPPER.into())].as_slice());
         matches!(path.unwrap_or(&attribute.path), [PathStep::Key(org), PathStep::Key(uuid)] if org == "Orgc" && uuid == "uuid")
     };
-    let attribute = units.iter().flat_map(|unit| &unit.attributes).find(is_it)?;
-    Some(attribute.value.trim_matches('"').to_owned())
+    units.iter().find_map(|unit| unit.attributes.iter().find(is_it).map(|uuid| uuid.value.trim_matches('"').to_owned()))
 }
 
-/// A redacted copy keeps the identity that the share states anyway, so that every reader can file it.
-fn insert_identity(document: &mut DocumentBuilder, view: &VerifiedView) -> Result<(), RebuildError> {
-    document.insert(&event_path(view, "uuid"), &format!("\"{}\"", view.share().uuid.hyphenated()))?;
-    document.insert(&event_path(view, "timestamp"), &format!("\"{}\"", view.share().version))
+/// The document that some units of a view make.
+fn document_of<'u>(
+    view: &VerifiedView,
+    is_wrapped: bool,
+    units: impl Iterator<Item = Cow<'u, Unit>>,
+) -> Result<DocumentBuilder, RebuildError> {
+    let path = |field: &str| {
+        let wrapper = is_wrapped.then(|| PathStep::Key(WRAPPER.into()));
+        wrapper.into_iter().chain([PathStep::Key(field.into())]).collect::<Vec<_>>()
+    };
+    let (mut document, share) = (DocumentBuilder::default(), view.share());
+    if !view.is_full() {
+        // A redacted copy keeps the identity that the share states anyway, so that every reader can file it.
+        document.insert(&path("uuid"), &format!("\"{}\"", share.uuid.hyphenated()))?;
+        document.insert(&path("timestamp"), &format!("\"{}\"", share.version))?;
+    }
+    let mut shows_event = false;
+    for unit in units {
+        shows_event |= unit.kind == UnitKind::Container;
+        Generalised::of(&unit).insert(&unit, &mut document)?;
+    }
+    let title = path("info");
+    if !view.is_full() && shows_event && !document.contains(&title) {
+        // MISP takes no event without one.
+        document.insert(&title, "\"(title withheld)\"")?;
+    }
+    Ok(document)
 }
 
-/// MISP takes no event without a title.
-fn insert_title(document: &mut DocumentBuilder, view: &VerifiedView) -> Result<(), RebuildError> {
-    let path = event_path(view, "info");
-    let shows_event = view.units().iter().any(|unit| unit.kind == UnitKind::Container);
-    if shows_event && !document.contains(&path) { document.insert(&path, "\"(title withheld)\"") } else { Ok(()) }
-}
-
-fn event_path(view: &VerifiedView, field: &str) -> Vec<PathStep> {
-    let wrapped = view.units().iter().flat_map(|unit| &unit.attributes).any(|attribute| {
+/// Whether the event stands in a member of its document.
+fn is_wrapped(units: &Units) -> bool {
+    let is_inside = |attribute: &Attribute| {
         matches!(attribute.path.first(), Some(PathStep::Key(key)) if key == WRAPPER) && attribute.path.len() > 1
-    });
-    let wrapper = wrapped.then(|| PathStep::Key(WRAPPER.to_owned()));
-    wrapper.into_iter().chain([PathStep::Key(field.to_owned())]).collect()
+    };
+    units.iter().any(|unit| unit.attributes.iter().any(is_inside))
 }

@@ -1,7 +1,7 @@
 //! Elements that refer to another one. MISP puts a copy of that one beside the reference, value included, without its tags:
 //! a reference must be no way around a label.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::ObjectUuid;
 
@@ -11,9 +11,10 @@ use crate::labels::Stated;
 use crate::misp::units::{Around, labels_of, member_kind};
 use crate::misp::victims::Attacked;
 
-/// What the elements of an event state, by UUID; empty if nothing refers to any.
+/// What those elements of an event state that something in it refers to, by UUID.
 #[derive(Default)]
 pub(super) struct Referenced {
+    named: BTreeSet<ObjectUuid>,
     labels: BTreeMap<ObjectUuid, Stated>,
 }
 
@@ -21,12 +22,13 @@ pub(super) struct Referenced {
 const NAMES: [&str; 5] = ["referenced_uuid", "related_object_uuid", "attribute_uuid", "old_uuid", "object_uuid"];
 /// The ones whose element may be copied beside them, and where the copy stands.
 const COPIED: [&str; 2] = ["referenced_uuid", "related_object_uuid"];
-const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
+pub(super) const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
 
 impl Referenced {
     pub(super) fn in_event(event: &Value<'_>, labels: &Stated, attacked: &Attacked) -> Result<Self, ParseError> {
         let mut referenced = Self::default();
-        if refers(event) {
+        add_named(event, &mut referenced.named);
+        if !referenced.named.is_empty() {
             referenced.add_members(&Around { element: event, labels, attacked })?;
         }
         Ok(referenced)
@@ -35,12 +37,13 @@ impl Referenced {
     fn add_members(&mut self, around: &Around<'_>) -> Result<(), ParseError> {
         let Kind::Object(fields) = &around.element.kind else { return Ok(()) };
         for (key, field) in fields {
-            let (Kind::Array(members), Some(kind)) = (&field.kind, member_kind(key)) else { continue };
-            for member in members {
+            let Some(kind) = member_kind(key) else { continue };
+            for member in field.members() {
+                let member = &*member;
                 // The walk itself warns.
                 let labels = labels_of(member, key, kind, "", around, &mut Vec::new())?;
                 self.add_members(&Around { element: member, labels: &labels, attacked: around.attacked })?;
-                if let Some(uuid) = uuid_at(member, "uuid") {
+                if let Some(uuid) = uuid_at(member, "uuid").filter(|uuid| self.named.contains(uuid)) {
                     let known = self.labels.entry(uuid).or_default();
                     *known = known.and(&labels);
                 }
@@ -59,14 +62,22 @@ impl Referenced {
     }
 }
 
-fn refers(value: &Value<'_>) -> bool {
+fn add_named(value: &Value<'_>, named: &mut BTreeSet<ObjectUuid>) {
     match &value.kind {
-        Kind::Object(fields) => fields.iter().any(|(key, field)| NAMES.contains(&key.as_ref()) || refers(field)),
-        Kind::Array(members) => members.iter().any(refers),
-        Kind::Scalar => false,
+        Kind::Object(fields) => {
+            named.extend(NAMES.iter().filter_map(|name| uuid_at(value, name)));
+            fields.iter().for_each(|(_, field)| add_named(field, named));
+        }
+        Kind::Array(_) | Kind::Long(_) => value.members().for_each(|member| add_named(&member, named)),
+        Kind::Scalar => {}
     }
 }
 
-fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
+/// The elements that may stand as copies in this one.
+pub(super) fn copied_in(element: &Value<'_>) -> impl Iterator<Item = ObjectUuid> {
+    COPIED.iter().filter_map(|name| uuid_at(element, name))
+}
+
+pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(&element.get(field)?.text()?).ok()
 }

@@ -7,25 +7,45 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::codec::encode;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind};
+use cresset_protocol::limits::{OBJECT_PATHS_BYTES_MAX, UNIT_ATTRIBUTES_MAX};
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::units::Units;
 use sha2::{Digest, Sha256};
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
 use crate::labels::Stated;
 use crate::misp::labels::{self, is_nothing, sharing_group, tag_name, tag_names};
+use crate::misp::not_misp;
 use crate::misp::references::Referenced;
 use crate::misp::roles::{role_of, with_stated};
 use crate::misp::victims::Attacked;
 
 /// Units and warnings gathered so far.
 pub(super) struct Walk {
-    units: Vec<Unit>,
+    /// The container and, behind it, units of that member of the event which is under way: its fields may still come.
+    open: Vec<Unit>,
+    done: Units,
     warnings: Vec<Warning>,
     referenced: Referenced,
     attacked: Attacked,
+    /// Members of lists of elements that are none.
+    misfits: usize,
+    /// Octets of all paths, and of those before the member under way.
+    paths: u64,
+    paths_done: u64,
 }
+
+/// One that slipped in is held for review. A short text can have millions, and then it is no event.
+const MISFITS_MAX: usize = 1_000;
+/// Units in one member of an event's lists, such as an object with its attributes and their tags: it is in memory as a whole.
+pub(super) const ELEMENT_UNITS_MAX: usize = 1 << 15;
+/// Octets of their paths.
+const ELEMENT_PATHS_BYTES_MAX: u64 = 128 << 20;
+
+/// The container's place among open units.
+const CONTAINER: usize = 0;
 
 /// An element under way: the unit that takes its fields and what its containers state.
 struct Element<'e> {
@@ -38,15 +58,28 @@ struct Element<'e> {
 impl Walk {
     pub(super) fn new() -> Self {
         Self {
-            units: Vec::new(),
+            open: Vec::new(),
+            done: Units::default(),
             warnings: Vec::new(),
             referenced: Referenced::default(),
             attacked: Attacked::default(),
+            misfits: 0,
+            paths: 0,
+            paths_done: 0,
         }
     }
 
-    pub(super) fn finish(self) -> (Vec<Unit>, Vec<Warning>) {
-        (self.units, self.warnings)
+    pub(super) fn finish(self) -> (Units, Vec<Warning>) {
+        let (mut open, mut done) = (self.open.into_iter(), self.done);
+        let container = open.next();
+        done.extend(open);
+        (
+            match container {
+                Some(container) => done.behind(container),
+                None => done,
+            },
+            self.warnings,
+        )
     }
 
     /// Walks a whole document, wrapped or not; returns the container's marking.
@@ -67,7 +100,7 @@ impl Walk {
             self.fields(&element, &mut path)?;
         } else if let Kind::Object(members) = &document.kind {
             for (key, value) in members {
-                path.push(PathStep::Key(key.to_string()));
+                path.push(PathStep::Key(key.as_ref().into()));
                 if std::ptr::eq(value, event) {
                     self.fields(&element, &mut path)?
                 } else {
@@ -82,16 +115,18 @@ impl Walk {
     /// The fields of an element: units of their own where the key says so, else the element's.
     fn fields(&mut self, element: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
         let Kind::Object(members) = &element.value.kind else {
-            self.keep(element.value, element.unit, path);
+            self.keep(element.value, element.unit, path)?;
             return Ok(());
         };
         if members.is_empty() {
-            self.keep(element.value, element.unit, path);
+            self.keep(element.value, element.unit, path)?;
         }
         for (key, member) in members {
-            path.push(PathStep::Key(key.to_string()));
+            path.push(PathStep::Key(key.as_ref().into()));
             match (&member.kind, member_kind(key)) {
-                (Kind::Array(list), Some(kind)) if !list.is_empty() => self.list(list, key, kind, element, path)?,
+                (Kind::Array(_) | Kind::Long(_), Some(kind)) if !is_nothing(member) => {
+                    self.list(member, key, kind, element, path)?
+                }
                 _ if key == "SharingGroup" && matches!(member.kind, Kind::Object(_)) => {
                     self.group(element.value, member, element, path)?
                 }
@@ -110,7 +145,7 @@ impl Walk {
 
     /// Whether lists of other elements stand in this one; in a reference, for one, an `Attribute` is a copy.
     fn has_lists(&self, element: &Element<'_>) -> bool {
-        let kind = self.units.get(element.unit).map(|unit| unit.kind);
+        let kind = self.open.get(element.unit).map(|unit| unit.kind);
         matches!(kind, Some(UnitKind::Container | UnitKind::Attribute | UnitKind::Object))
     }
 
@@ -125,8 +160,7 @@ impl Walk {
         self.warnings.push(Warning::NoElement { place: key.to_lowercase() });
         let marking = outer.labels.and(&Stated::held()).marking()?;
         let unit = self.open(UnitKind::Other, key.to_owned(), None, &marking);
-        self.keep(member, unit, path);
-        Ok(())
+        self.keep(member, unit, path)
     }
 
     /// A field that opens no unit, unless something in it has labels.
@@ -135,21 +169,25 @@ impl Walk {
             Some(labels) => self.open(UnitKind::Other, short_name(key, "field"), None, &labels.marking()?),
             None => outer.unit,
         };
-        self.keep(member, unit, path);
-        Ok(())
+        self.keep(member, unit, path)
     }
 
     /// An array in which every member is a unit.
     fn list(
         &mut self,
-        list: &[Value<'_>],
+        list: &Value<'_>,
         key: &str,
         kind: UnitKind,
         outer: &Element<'_>,
         path: &mut Path,
     ) -> Result<(), ParseError> {
         let mut steps = Steps::default();
-        for member in list {
+        for member in list.members() {
+            let member = &*member;
+            self.misfits += usize::from(kind != UnitKind::Tag && !matches!(member.kind, Kind::Object(_)));
+            if self.misfits > MISFITS_MAX {
+                return Err(not_misp("its lists hold something else than elements"));
+            }
             let place = if kind == UnitKind::Other { key.to_lowercase() } else { place_name(kind).to_owned() };
             let around = Around { element: outer.value, labels: outer.labels, attacked: &self.attacked };
             let labels = labels_of(member, key, kind, &place, &around, &mut self.warnings)?;
@@ -162,6 +200,10 @@ impl Walk {
             path.push(step);
             self.fields(&Element { value: member, unit, labels: &labels, marking: &marking }, path)?;
             path.pop();
+            if outer.unit == CONTAINER {
+                self.done.extend(self.open.drain(CONTAINER + 1..));
+                self.paths_done = self.paths;
+            }
         }
         Ok(())
     }
@@ -176,52 +218,57 @@ impl Walk {
     ) -> Result<(), ParseError> {
         let marking = outer.labels.clone().limited_to(sharing_group(owner).into_iter().collect()).marking()?;
         let unit = self.open(UnitKind::Other, "sharing-group".to_owned(), None, &marking);
-        self.keep(member, unit, path);
-        Ok(())
+        self.keep(member, unit, path)
     }
 
     /// A field that concerns the own organisation only.
     fn local(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
         let marking = outer.labels.clone().own_organisation_only().marking()?;
         let unit = self.open(UnitKind::Other, key.to_owned(), None, &marking);
-        self.keep(member, unit, path);
-        Ok(())
+        self.keep(member, unit, path)
     }
 
     fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: &Marking) -> usize {
-        self.units.push(Unit { kind, type_name, uuid, marking: marking.clone(), attributes: Vec::new() });
-        self.units.len() - 1
+        self.open.push(Unit { kind, type_name, uuid, marking: marking.clone(), attributes: Vec::new() });
+        self.open.len() - 1
     }
 
     /// Puts a value and all below it into one unit.
-    fn keep(&mut self, value: &Value<'_>, unit: usize, path: &mut Path) {
+    fn keep(&mut self, value: &Value<'_>, unit: usize, path: &mut Path) -> Result<(), ParseError> {
         match &value.kind {
-            Kind::Array(members) if !members.is_empty() => {
+            Kind::Array(_) | Kind::Long(_) if !is_nothing(value) => {
                 let mut steps = Steps::default();
                 let marking = Marking::unlabelled();
-                for member in members {
-                    path.push(steps.next(member, &marking, None));
-                    self.keep(member, unit, path);
+                for member in value.members() {
+                    path.push(steps.next(&member, &marking, None));
+                    self.keep(&member, unit, path)?;
                     path.pop();
                 }
             }
             Kind::Object(members) if !members.is_empty() => {
                 for (key, member) in members {
-                    path.push(PathStep::Key(key.to_string()));
-                    self.keep(member, unit, path);
+                    path.push(PathStep::Key(key.as_ref().into()));
+                    self.keep(member, unit, path)?;
                     path.pop();
                 }
             }
-            Kind::Array(_) => self.put(unit, path, "[]"),
-            Kind::Object(_) => self.put(unit, path, "{}"),
-            Kind::Scalar => self.put(unit, path, value.raw),
+            Kind::Array(_) | Kind::Long(_) => self.put(unit, path, "[]")?,
+            Kind::Object(_) => self.put(unit, path, "{}")?,
+            Kind::Scalar => self.put(unit, path, value.raw)?,
         }
+        Ok(())
     }
 
-    fn put(&mut self, unit: usize, path: &[PathStep], token: &str) {
-        if let Some(unit) = self.units.get_mut(unit) {
-            unit.attributes.push(Attribute { path: path.to_vec(), value: token.to_owned() });
-        }
+    fn put(&mut self, unit: usize, path: &[PathStep], token: &str) -> Result<(), ParseError> {
+        let Some(attributes) = self.open.get_mut(unit).map(|unit| &mut unit.attributes) else { return Ok(()) };
+        attributes.push(Attribute { path: path.to_vec(), value: token.to_owned() });
+        // A long path stands once in the text, and here once for each value below it.
+        self.paths += path_octets(path);
+        let is_overfull = attributes.len() > UNIT_ATTRIBUTES_MAX
+            || self.open.len() > ELEMENT_UNITS_MAX
+            || self.paths - self.paths_done > ELEMENT_PATHS_BYTES_MAX
+            || self.paths > OBJECT_PATHS_BYTES_MAX;
+        if is_overfull { Err(ParseError::Overfull) } else { Ok(()) }
     }
 }
 
@@ -300,7 +347,7 @@ impl Steps {
         let is_tag = matches!(member.kind, Kind::Object(_)) && uuid.is_none() && member.get("value").is_none();
         let named = match uuid {
             Some(uuid) => Some(PathStep::Uuid(uuid.0)),
-            None if is_tag => tag_name(member).map(PathStep::Tag),
+            None if is_tag => tag_name(member).map(|name| PathStep::Tag(name.into())),
             None => None,
         };
         let mut step = match named.filter(|step| !self.used.contains(step)) {

@@ -1,11 +1,12 @@
 //! Victims that an event names by its structure: what a `victim` object holds has ordinary types and categories.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::IdentifierRole;
 
-use crate::json::{Kind, Value};
+use crate::json::Value;
 use crate::misp::roles::could_be_personal;
 
 /// Elements that a reference calls attacked.
@@ -21,12 +22,12 @@ impl Attacked {
     pub(super) fn in_event(event: &Value<'_>) -> Self {
         let mut attacked = Self::default();
         for object in members(event, "Object") {
-            for reference in members(object, "ObjectReference") {
-                let relationship = text(reference, "relationship_type");
+            for reference in members(&object, "ObjectReference") {
+                let relationship = text(&reference, "relationship_type");
                 if ATTACKS.contains(&relationship.as_str()) {
-                    attacked.add(reference, "referenced_uuid");
+                    attacked.add(&reference, "referenced_uuid");
                 } else if ATTACKED_BY.contains(&relationship.as_str()) {
-                    attacked.add(object, "uuid");
+                    attacked.add(&object, "uuid");
                 }
             }
         }
@@ -48,9 +49,8 @@ impl Attacked {
         let is_victim =
             OF_VICTIMS.contains(&name.as_str()) || OF_SOMEBODY.contains(&name.as_str()) && self.holds(object);
         let stated = members(object, "Attribute")
-            .iter()
             .filter(|attribute| matches!(text(attribute, "object_relation").as_str(), "role" | "perspective"));
-        let stated = stated.filter_map(|attribute| match text(attribute, "value").to_ascii_lowercase().as_str() {
+        let stated = stated.filter_map(|attribute| match text(&attribute, "value").to_ascii_lowercase().as_str() {
             "victim" | "target" => Some(IdentifierRole::Victim),
             "witness" | "informant" | "impersonated" => Some(IdentifierRole::Bystander),
             _ => None,
@@ -60,7 +60,9 @@ impl Attacked {
 
     /// Whose identifier an attribute holds, by its place in an object and by references to it.
     pub(super) fn role_of_attribute(&self, around: &Value<'_>, attribute: &Value<'_>) -> IdentifierRole {
-        let (object, relation) = (text(around, "name"), text(attribute, "object_relation"));
+        // It is read for each attribute, and no template has a long name.
+        let object = around.get("name").filter(|name| name.raw.len() <= TEMPLATE_BYTES_MAX).and_then(Value::text);
+        let (object, relation) = (object.unwrap_or_default().into_owned(), text(attribute, "object_relation"));
         let small = relation.to_ascii_lowercase();
         let type_name = text(attribute, "type");
         let names_host = matches!(type_name.as_str(), "domain" | "domain|ip" | "hostname|port");
@@ -76,6 +78,9 @@ impl Attacked {
         if is_open { IdentifierRole::Unknown } else { IdentifierRole::Attacker }
     }
 }
+
+/// Longest name of a template below, each letter escaped.
+const TEMPLATE_BYTES_MAX: usize = 256;
 
 /// Templates that describe a victim and nothing else.
 const OF_VICTIMS: [&str; 2] = ["victim", "target-system"];
@@ -109,11 +114,8 @@ const VICTIMS_IN_OBJECTS: [(&str, &str); 8] = [
     ("ransomware-group-post", "website"),
 ];
 
-fn members<'v, 'a>(element: &'v Value<'a>, key: &str) -> &'v [Value<'a>] {
-    match element.get(key) {
-        Some(Value { kind: Kind::Array(members), .. }) => members,
-        _ => &[],
-    }
+fn members<'v, 'a>(element: &'v Value<'a>, key: &str) -> impl Iterator<Item = Cow<'v, Value<'a>>> {
+    element.get(key).into_iter().flat_map(Value::members)
 }
 
 fn text(element: &Value<'_>, field: &str) -> String {

@@ -3,7 +3,7 @@
 //! STIX 2.1 section 7.2.1 fixes the ids of TLP 1. Those of TLP 2.0 are OASIS's common objects. What is not TLP travels as
 //! statements in the words of MISP's tags, which is what MISP makes of them as well.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::object::marking::{Marking, Tlp};
 use serde_json::json;
@@ -171,6 +171,14 @@ pub fn write_labels(marking: &Marking, version: TlpVersion) -> Written<StixLabel
     definitions.extend(tags_beside_tlp(marking).iter().chain(&marking.licences).map(|text| statement(text)));
     let ids = definitions.iter().filter_map(|definition| definition.get("id")?.as_str().map(str::to_owned)).collect();
     Written { labels: StixLabels { object_marking_refs: ids, definitions }, losses }
+}
+
+/// References for something that stands under all of these: of several colours the strictest.
+pub(super) fn under_all<'r>(references: impl Iterator<Item = &'r str>) -> Vec<String> {
+    let all: BTreeSet<&str> = references.collect();
+    let strictest = all.iter().filter_map(|id| colour_of(id)).max();
+    let counts = |id: &&str| colour_of(id).is_none_or(|colour| Some(colour) == strictest);
+    all.into_iter().filter(counts).map(str::to_owned).collect()
 }
 
 fn id_of(tlp: Tlp, version: TlpVersion) -> &'static str {

@@ -1,9 +1,10 @@
-//! STIX 2.1: labels of objects and of their properties.
+//! STIX 2.1: labels of objects and of their properties, read and written; MISP events as bundles.
 //!
 //! An object has the markings that `object_marking_refs` names and the TLP tags among its `labels`; a granular marking adds
 //! to them for one property and everything inside it, and never takes away. A bundle is transport and has no marking.
 
 mod definition;
+mod event;
 mod selector;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use crate::json::{self, Kind, Value};
 use crate::labels::{Label, MarkedDocument, MarkedElement, Reading, Stated, printable};
 use crate::stix::definition::Definitions;
 pub use crate::stix::definition::{SAYABLE, StixLabels, TlpVersion, write_labels};
+pub use crate::stix::event::{BUNDLE_BEGINNING, Converted, Shared, convert_attributes, convert_event, convert_objects};
 use crate::stix::selector::{Selector, Step};
 
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
@@ -74,7 +76,8 @@ fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseE
             Some(_) => std::slice::from_ref(document),
             None => envelope(document).ok_or(not_stix("an object without `type`"))?,
         },
-        Kind::Scalar => return Err(not_stix("a scalar stands alone")),
+        // `parse` keeps every array.
+        Kind::Scalar | Kind::Long(_) => return Err(not_stix("a scalar stands alone")),
     };
     match objects.iter().all(|object| object.get("type").is_some()) {
         true => Ok(objects),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::units::Units;
 
 use super::field::{common_steps, name, text};
 
@@ -11,14 +12,15 @@ use super::field::{common_steps, name, text};
 pub(super) struct Answers(BTreeMap<Vec<PathStep>, IdentifierRole>);
 
 impl Answers {
-    pub(super) fn of(units: &[Unit]) -> Self {
+    pub(super) fn of(units: &Units) -> Self {
         let mut answers: BTreeMap<Vec<PathStep>, IdentifierRole> = BTreeMap::new();
-        let tags = units.iter().filter(|unit| unit.kind == UnitKind::Tag).flat_map(|unit| &unit.attributes);
-        for tag in tags.filter(|attribute| name(attribute) == "name") {
-            let role = text(tag).and_then(|tag| IdentifierRole::of_tag(&tag));
-            if let (Some(role), Some(element)) = (role, owner(&tag.path)) {
-                let said = answers.entry(element.to_vec()).or_default();
-                *said = role.max(*said);
+        for unit in units.of_kind(UnitKind::Tag) {
+            for tag in unit.attributes.iter().filter(|attribute| name(attribute) == "name") {
+                let role = text(tag).and_then(|tag| IdentifierRole::of_tag(&tag));
+                if let (Some(role), Some(element)) = (role, owner(&tag.path)) {
+                    let said = answers.entry(element.to_vec()).or_default();
+                    *said = role.max(*said);
+                }
             }
         }
         Self(answers)

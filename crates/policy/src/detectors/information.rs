@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::units::Units;
 
 use super::field::{name, text};
 
@@ -35,11 +36,11 @@ pub(super) fn kind_of(object: &CtiObject, sources: &NationalSources) -> ObjectKi
 }
 
 /// What the tags of an object say: all that another hub's recipients can know of it.
-pub fn stated_kind(units: &[Unit]) -> ObjectKind {
-    let tags = units.iter().filter(|unit| unit.kind == UnitKind::Tag).flat_map(|unit| &unit.attributes);
-    let by_tags = tags.filter(|attribute| name(attribute) == "name").filter_map(|attribute| {
-        let tag = text(attribute)?;
+pub fn stated_kind(units: &Units) -> ObjectKind {
+    let stated = |attribute: &Attribute| {
+        let tag = text(attribute).filter(|_| name(attribute) == "name")?;
         TAGS.into_iter().find(|(known, _)| *known == tag).map(|(_, kind)| kind)
-    });
-    by_tags.max().unwrap_or_default()
+    };
+    let tags = units.of_kind(UnitKind::Tag);
+    tags.filter_map(|tag| tag.attributes.iter().filter_map(stated).max()).max().unwrap_or_default()
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use aho_corasick::{AhoCorasick, BuildError};
-use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::units::Units;
 
 use super::field::{identifier, text};
 use super::names::spellings;
@@ -23,11 +23,11 @@ impl Known {
     ///
     /// # Errors
     /// More of them than one search can hold.
-    pub(super) fn of(units: &[Unit]) -> Result<Self, BuildError> {
+    pub(super) fn of(units: &Units) -> Result<Self, BuildError> {
         let mut roles: BTreeMap<String, IdentifierRole> = BTreeMap::new();
-        for unit in units {
+        for unit in units.iter() {
             let role = unit.marking.identifier_role.unwrap_or_default();
-            let Some(value) = identifier(unit).and_then(text) else { continue };
+            let Some(value) = identifier(&unit).and_then(text) else { continue };
             let parts = value.split('|').filter(|part| is_telling(part));
             for part in parts.filter(|_| role == IdentifierRole::Attacker || names_one(&unit.type_name)) {
                 for spelling in spellings(&part.to_lowercase()) {

@@ -29,6 +29,7 @@ use std::ops::Range;
 
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::units::Units;
 use thiserror::Error;
 
 pub use classified::Authority;
@@ -74,12 +75,11 @@ impl Detectors {
         let answers = Answers::of(&object.units);
         let mut examined = Examined::default();
         for unit in take(&mut object.units) {
-            examined.add(unit, &look, &answers);
-        }
-        object.units = examined.units;
-        for unit in &mut object.units {
-            if unit.marking.identifier_role > Some(IdentifierRole::Attacker) {
-                coarser::add(unit, &object.uuid, self);
+            for mut unit in examined.cut(unit, &look, &answers) {
+                if unit.marking.identifier_role > Some(IdentifierRole::Attacker) {
+                    coarser::add(&mut unit, &object.uuid, self);
+                }
+                object.units.push(unit);
             }
         }
         Ok(())
@@ -88,13 +88,13 @@ impl Detectors {
 
 #[derive(Default)]
 struct Examined {
-    units: Vec<Unit>,
     /// Elements around the last unit that turned out to be somebody's, outermost first, and whose: units inside them are too.
     around: Vec<(Vec<PathStep>, IdentifierRole)>,
 }
 
 impl Examined {
-    fn add(&mut self, mut unit: Unit, look: &Look<'_>, answers: &Answers) {
+    /// The next unit as it has to be marked, and behind it the fields that left it.
+    fn cut(&mut self, mut unit: Unit, look: &Look<'_>, answers: &Answers) -> impl Iterator<Item = Unit> + use<> {
         if let Some(first) = unit.attributes.first() {
             // An element ends where something outside it begins: the units inside follow each other.
             while self.around.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
@@ -127,8 +127,7 @@ impl Examined {
         }
         apart.retain(|(_, role)| *role > own);
         let moved = take_fields(&mut unit, apart);
-        self.units.push(unit);
-        self.units.extend(moved);
+        std::iter::once(unit).chain(moved)
     }
 }
 
@@ -170,8 +169,8 @@ const FIELD_BYTES_MAX: usize = 64;
 ///
 /// # Errors
 /// The first mark.
-pub fn refuse_classified(units: &[Unit]) -> Result<(), DetectorError> {
-    for unit in units {
+pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
+    for unit in units.iter() {
         // A label may say it in a code that no text search knows: `nato:classification="NS"`.
         if let Some(scheme) = unit.marking.classifications.first() {
             let place = format!("a label of a unit of type `{}`", unit.type_name);

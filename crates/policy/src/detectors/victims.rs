@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::Country;
 use cresset_protocol::object::coarser::CoarserForm;
-use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::units::Units;
 
 use super::field::{name, text};
 use crate::input::Sector;
@@ -23,9 +24,9 @@ pub struct Victims {
 
 impl Victims {
     /// Reads all units.
-    pub fn of(units: &[Unit]) -> Self {
+    pub fn of(units: &Units) -> Self {
         let mut victims = Self::default();
-        for unit in units {
+        for unit in units.iter() {
             let is_victims = unit.marking.identifier_role == Some(IdentifierRole::Victim);
             for attribute in &unit.attributes {
                 let names_country = match attribute.coarser_of() {

@@ -85,7 +85,11 @@ fn each_unit_is_explained_by_its_rule_and_the_inputs_that_decided() {
 fn a_unit_of_a_held_container_says_so() {
     let engine = Engine::baseline().unwrap();
     let mut odd = event(&[Marking::new(Tlp::Green), Marking::new(Tlp::Green)]);
-    odd.units[0].marking = Marking::new(Tlp::Red);
+    odd.units.change(|unit| {
+        if unit.kind == UnitKind::Container {
+            unit.marking = Marking::new(Tlp::Red);
+        }
+    });
     let explained = explain(&engine, &table(&engine, &odd, &Addressing::default()), 0);
     let rules: Vec<_> = explained.iter().map(|one| one.reasons[0].rule.id.as_str()).collect();
     assert_eq!(rules, ["red-not-named", CONTAINER_HELD]);

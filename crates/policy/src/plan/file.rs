@@ -187,7 +187,7 @@ fn names(plan: &ReleasePlan) -> (Vec<UnitName>, Vec<UnitRun>) {
     let mut numbers = BTreeMap::new();
     let mut runs: Vec<UnitRun> = Vec::new();
     for unit in &plan.units {
-        let name = UnitName { kind: unit.kind, type_name: unit.type_name.clone() };
+        let name = UnitName { kind: unit.kind, type_name: unit.type_name.to_string() };
         let number = *numbers.entry(name).or_insert_with_key(|name| {
             names.push(name.clone());
             u32::try_from(names.len() - 1).unwrap_or(u32::MAX)

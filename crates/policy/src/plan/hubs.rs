@@ -13,33 +13,33 @@ use crate::release::ReleaseAudit;
 impl ReleaseAudit {
     /// One row per recipient, ascending by hub id. `engine` has the rules' words, `domain` the hubs' names.
     pub fn hub_plans(&self, engine: &Engine, domain: &dyn Fn(&HubId) -> String) -> Vec<HubPlan> {
-        let recipients = self.recipients.iter().enumerate();
-        let plans = recipients.map(|(at, recipient)| {
-            let mut plan = HubPlan {
-                hub: recipient.hub,
-                country: recipient.country,
-                domain: domain(&recipient.hub),
-                released: Vec::new(),
-                held: Vec::new(),
-                view: None,
-            };
-            let released: BTreeSet<u32> = self.released_classes(at);
-            let mut reasons: BTreeMap<u32, Vec<Arc<Rule>>> = BTreeMap::new();
-            for (unit, class) in (0u32..).zip(self.unit_classes()) {
-                if released.contains(&class) {
-                    plan.released.push(unit);
-                } else {
-                    let rules = reasons.entry(class).or_insert_with(|| self.reasons(engine, class, at)).clone();
-                    plan.held.push(HeldUnit { unit, rules });
-                }
-            }
-            plan
+        let mut fates = BTreeMap::new();
+        let plans = self.recipients.iter().enumerate().map(|(at, recipient)| {
+            let answers: Vec<_> = (0..self.classes.len() as u32).map(|class| self.answer(class, at)).collect();
+            let (released, held) = fates.entry(answers).or_insert_with(|| self.fate(engine, at)).clone();
+            let (hub, country) = (recipient.hub, recipient.country);
+            HubPlan { hub, country, domain: domain(&hub), released, held, view: None }
         });
         plans.collect()
     }
 
+    /// The units that a recipient gets, and the others. Follows from its answers alone.
+    fn fate(&self, engine: &Engine, recipient: usize) -> (Arc<[u32]>, Arc<[HeldUnit]>) {
+        let classes: BTreeSet<u32> = self.released_classes(recipient);
+        let (mut released, mut held, mut reasons) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for (unit, class) in (0u32..).zip(self.unit_classes()) {
+            if classes.contains(&class) {
+                released.push(unit);
+            } else {
+                let rules = reasons.entry(class).or_insert_with(|| self.reasons(engine, class, recipient)).clone();
+                held.push(HeldUnit { unit, rules });
+            }
+        }
+        (released.into(), held.into())
+    }
+
     /// The rules that held a class; a permitted class is held by its container.
-    fn reasons(&self, engine: &Engine, class: u32, recipient: usize) -> Vec<Arc<Rule>> {
+    fn reasons(&self, engine: &Engine, class: u32, recipient: usize) -> Arc<[Arc<Rule>]> {
         match self.answer(class, recipient) {
             Some(answer) if answer.outcome == Outcome::Forbid => {
                 answer.rules.iter().filter_map(|id| engine.rule(id).cloned()).collect()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{GroupId, HubId};
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
-use cresset_protocol::object::cti::{CtiObject, Unit};
+use cresset_protocol::object::cti::CtiObject;
 
 use super::{Addressing, PlanError, PlannedUnit, Recipient};
 use crate::decision::Decision;
@@ -23,14 +23,25 @@ pub(super) fn decide(
     situation: Situation,
 ) -> Result<ReleaseAudit, PlanError> {
     let victims = Victims::of(&object.units);
-    let of_unit = |(planned, unit): (&PlannedUnit, &Unit)| MarkingClass::of_unit(unit, &planned.marking, &victims);
-    let of_units: Vec<MarkingClass> = units.iter().zip(&object.units).map(of_unit).collect();
+    // A million units have a few classes.
+    let mut distinct: BTreeMap<MarkingClass, usize> = BTreeMap::new();
+    let of_units: Vec<usize> = units
+        .iter()
+        .zip(object.units.iter())
+        .map(|(planned, unit)| {
+            let (class, next) = (MarkingClass::of_unit(&unit, &planned.marking, &victims), distinct.len());
+            *distinct.entry(class).or_insert(next)
+        })
+        .collect();
+    let exercise = distinct.iter().any(|(class, first)| *first == 0 && class.exercise);
     // Ascending by canonical bytes: the order of the record.
-    let distinct: BTreeSet<&MarkingClass> = of_units.iter().collect();
-    let classes: BTreeMap<Vec<u8>, &MarkingClass> =
-        distinct.into_iter().map(|class| (class.to_bytes(), class)).collect();
-    let numbers: BTreeMap<&MarkingClass, u32> = classes.values().copied().zip(0u32..).collect();
-    let exercise = of_units.first().is_some_and(|container| container.exercise);
+    let classes: BTreeMap<Vec<u8>, &MarkingClass> = distinct.keys().map(|class| (class.to_bytes(), class)).collect();
+    let mut numbers = vec![0u32; distinct.len()];
+    for (class, number) in classes.values().zip(0u32..) {
+        if let Some(of_class) = distinct.get(*class).and_then(|first| numbers.get_mut(*first)) {
+            *of_class = number;
+        }
+    }
     let situation = Situation { exercise, ..situation };
     let principals = principals(recipients, addressing, &classes);
     check_size(&classes, &principals)?;
@@ -48,7 +59,7 @@ pub(super) fn decide(
         object: object.uuid,
         version: object.version,
         named: addressing.to.clone(),
-        units: runs(of_units.iter().filter_map(|class| numbers.get(class).copied())),
+        units: runs(of_units.iter().filter_map(|class| numbers.get(*class).copied())),
         classes: classes.into_values().cloned().collect(),
         situation,
         recipients: principals,

@@ -78,7 +78,7 @@ pub(super) fn object(container: Marking, units: Vec<Unit>) -> CtiObject {
         kind: ObjectKind::Intelligence,
         source: None,
         marking: container,
-        units: all,
+        units: all.into(),
         native_digest: [0; 32],
     }
 }
@@ -103,9 +103,9 @@ pub(super) fn held(plan: &ReleasePlan, id: HubId) -> Vec<(u32, String)> {
 fn a_red_unit_in_a_green_event_goes_to_the_named_hub_only() {
     let plan = plan(&event(), &to_lu_and_group());
     assert_eq!(plan.hubs.iter().map(|h| h.hub).collect::<Vec<_>>(), [EE, LU, FI], "the origin is no recipient");
-    assert_eq!(hub(&plan, LU).released, [0, 1, 2, 3, 4, 5]);
-    assert_eq!(hub(&plan, EE).released, [0, 1, 2, 3, 5]);
-    assert_eq!(hub(&plan, FI).released, [0, 1, 2]);
+    assert_eq!(hub(&plan, LU).released[..], [0, 1, 2, 3, 4, 5]);
+    assert_eq!(hub(&plan, EE).released[..], [0, 1, 2, 3, 5]);
+    assert_eq!(hub(&plan, FI).released[..], [0, 1, 2]);
     assert_eq!(held(&plan, LU), [(6, "victim-stays-national".into()), (7, "look-alike-label".into())]);
     let fi = [
         "amber-not-addressed",
@@ -131,7 +131,7 @@ fn red_makes_a_view_direct_and_each_hub_gets_one_view() {
     );
     for (at, view) in plan.views.iter().enumerate() {
         for id in &view.hubs {
-            assert_eq!((hub(&plan, *id).view, &hub(&plan, *id).released), (Some(at), &view.units));
+            assert_eq!((hub(&plan, *id).view, &hub(&plan, *id).released.to_vec()), (Some(at), &view.units));
         }
     }
 }
@@ -148,13 +148,17 @@ fn a_held_container_holds_everything() {
     let strict = object(Marking::new(Tlp::AmberStrict), vec![attribute(Marking::new(Tlp::Green))]);
     let to_lu = Addressing { to: BTreeSet::from([LU]), ..Addressing::default() };
     let planned = plan(&strict, &to_lu);
-    assert_eq!(hub(&planned, LU).released, [0, 1]);
+    assert_eq!(hub(&planned, LU).released[..], [0, 1]);
     assert!(planned.units[1].marking.tlp == Tlp::AmberStrict, "a unit is never weaker than its container");
     assert_eq!(hub(&planned, FI).view, None);
 
     // The parser marks the container unit itself more strictly than the object: the rest cannot go without it.
     let mut odd = object(Marking::new(Tlp::Green), vec![attribute(Marking::new(Tlp::Green))]);
-    odd.units[0].marking = Marking::new(Tlp::Red);
+    odd.units.change(|unit| {
+        if unit.kind == UnitKind::Container {
+            unit.marking = Marking::new(Tlp::Red);
+        }
+    });
     let planned = plan(&odd, &Addressing::default());
     assert!(planned.releases_nothing());
     assert_eq!(held(&planned, FI), [(0, "red-not-named".into()), (1, CONTAINER_HELD.into())]);
@@ -174,7 +178,7 @@ fn only_keeps_green_from_everybody_else() {
 fn an_exercise_is_shared_as_one() {
     let exercise = stated(Handling { exercise: true, ..Handling::new(Tlp::Green) });
     let whole = object(exercise.clone(), vec![attribute(exercise.clone())]);
-    assert_eq!(hub(&plan(&whole, &Addressing::default()), FI).released, [0, 1]);
+    assert_eq!(hub(&plan(&whole, &Addressing::default()), FI).released[..], [0, 1]);
     let mixed = object(Marking::new(Tlp::Green), vec![attribute(exercise)]);
     assert_eq!(held(&plan(&mixed, &Addressing::default()), FI), [(1, "exercise-mixed".into())]);
 }
@@ -187,7 +191,7 @@ fn container() -> Unit {
 fn attribution_goes_where_the_marking_says_so() {
     let quiet = stated(Handling { strip_attribution: true, ..Handling::new(Tlp::Green) });
     let plan = plan(&object(quiet, vec![]), &Addressing::default());
-    let key = |key: &str| PathStep::Key(key.to_owned());
+    let key = |key: &str| PathStep::Key(key.into());
     let source = Attribute { path: vec![key("Event"), key("Orgc"), key("name")], value: "\"x\"".into() };
     let info = Attribute { path: vec![key("Event"), key("info")], value: "\"x\"".into() };
     let shown = |number, attribute| plan.views[0].discloses(number, &container(), Some(attribute));
@@ -200,7 +204,7 @@ fn one_unit_that_is_not_attributed_hides_the_source_of_the_whole_view() {
     let quiet = stated(Handling { strip_attribution: true, ..Handling::new(Tlp::Amber) });
     let event = object(Marking::new(Tlp::Green), vec![attribute(quiet)]);
     let plan = plan(&event, &Addressing { to: BTreeSet::from([LU]), ..Addressing::default() });
-    let source = Attribute { path: vec![PathStep::Key("Orgc".to_owned())], value: "\"x\"".into() };
+    let source = Attribute { path: vec![PathStep::Key("Orgc".into())], value: "\"x\"".into() };
     let shown = |id| plan.views[hub(&plan, id).view.unwrap()].discloses(0, &container(), Some(&source));
     assert!(shown(FI) && !shown(LU), "only who gets the unit is not told the source");
 }
@@ -222,9 +226,9 @@ fn what_cannot_be_planned_is_refused() {
     assert_eq!(ask(&event(), AT).unwrap_err(), PlanError::UnknownHub(AT));
     assert_eq!(ask(&event(), HubId([99; 16])).unwrap_err(), PlanError::UnknownHub(HubId([99; 16])));
     let mut headless = event();
-    headless.units.remove(0);
+    headless.units = headless.units.into_iter().skip(1).collect();
     assert_eq!(ask(&headless, LU).unwrap_err(), PlanError::NoContainer);
-    headless.units.clear();
+    headless.units = Default::default();
     assert_eq!(ask(&headless, LU).unwrap_err(), PlanError::NoContainer);
     // Ten thousand sorts of unit make a table beyond the limit; it must not be cut short in silence.
     let many = (0..30_000).map(|n| {

@@ -25,15 +25,15 @@ impl ReleasePlan {
         let mut is_settled = vec![false; self.units.len()];
         let mut settle =
             |unit: u32| is_settled.get_mut(unit as usize).is_some_and(|done| !std::mem::replace(done, true));
-        for unit in self.hubs.iter().flat_map(|hub| &hub.released) {
+        for unit in self.hubs.iter().flat_map(|hub| hub.released.iter()) {
             settle(*unit);
         }
         let mut unclear: BTreeMap<(u32, &str), Unclear> = BTreeMap::new();
-        for held in self.hubs.iter().flat_map(|hub| &hub.held) {
+        for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
             if !held.rules.iter().all(|rule| asks(rule)) || !settle(held.unit) {
                 continue;
             }
-            for rule in &held.rules {
+            for rule in held.rules.iter() {
                 let entry = unclear.entry((rule.rank, &rule.id));
                 entry.or_insert_with(|| Unclear { rule: rule.clone(), units: Vec::new() }).units.push(held.unit);
             }

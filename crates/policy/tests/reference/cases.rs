@@ -261,10 +261,12 @@ fn classes(container: &Statement, unit: &Statement, agreed: Option<Tlp>) -> [Mar
         kind: ObjectKind::Intelligence,
         source: Some("feed".to_owned()),
         marking: container.marking(None),
-        units: vec![
+        units: [
             one(UnitKind::Container, container.marking(None)),
             one(UnitKind::Attribute, unit.marking(Some(container))),
-        ],
+        ]
+        .into_iter()
+        .collect(),
         native_digest: [0; 32],
     };
     if let Some(agreed) = agreed {
@@ -278,7 +280,7 @@ fn classes(container: &Statement, unit: &Statement, agreed: Option<Tlp>) -> [Mar
         findings: Findings { victim_countries: victim_countries.clone(), ..Findings::default() },
         ..MarkingClass::from(&unit.marking.merge(&object.marking))
     };
-    [class(&object.units[0]), class(&object.units[1])]
+    [0, 1].map(|number| class(&object.units.get(number).unwrap()))
 }
 
 fn colour(tlp: Tlp) -> &'static str {

@@ -1,4 +1,9 @@
 //! The plaintext of an envelope: u64 length || dCBOR [share, r, inner MAC, payload] || zeros.
+//!
+//! Payloads reach 256 MiB and never come here: only what stands in front of one is made and read. It fits the first
+//! segment.
+
+use std::ops::Range;
 
 use minicbor::{Decoder, Encoder};
 use thiserror::Error;
@@ -6,70 +11,42 @@ use zeroize::Zeroizing;
 
 use super::padding::padme;
 use crate::limits::{OBJECT_BYTES_MAX, SHARE_BYTES_MAX};
+use crate::log::record::{Blinding, Opening};
 
 const LENGTH_BYTES: usize = 8;
-/// Array head, and the heads of four byte strings.
-const HEADS_BYTES_MAX: usize = 1 + 4 * 9;
 
-/// What an envelope carries, borrowed from a plaintext.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Content<'a> {
-    /// Share part of the record.
-    pub share: &'a [u8],
-    /// Blinding of the leaf's commitment.
-    pub blinding: &'a [u8; 32],
-    /// MAC over the audit part.
-    pub inner_mac: &'a [u8; 32],
-    /// The view; empty for a grant.
-    pub payload: &'a [u8],
+/// A plaintext as far as its payload.
+pub struct PlaintextFront {
+    /// Length of the content.
+    pub length: [u8; LENGTH_BYTES],
+    /// The content up to the octets of the payload, which follow at once.
+    pub content: Zeroizing<Vec<u8>>,
+    /// Octets of the whole plaintext. Zeros fill it up.
+    pub padded_bytes: u64,
 }
 
-/// A plaintext ready for encryption.
-pub struct Plaintext {
-    padded: Zeroizing<Vec<u8>>,
-    content_bytes: usize,
-}
-
-impl Content<'_> {
-    /// Frames and pads.
+impl PlaintextFront {
+    /// Frames an opening, and a payload of that many octets.
     ///
     /// # Errors
     /// [`ContentError::TooLarge`].
-    pub fn to_plaintext(&self) -> Result<Plaintext, ContentError> {
-        let parts = [self.share, self.blinding, self.inner_mac, self.payload];
-        let len = LENGTH_BYTES + HEADS_BYTES_MAX + parts.iter().map(|part| part.len()).sum::<usize>();
-        let too_large = ContentError::TooLarge(len as u64);
-        let capacity = padme(len as u64).filter(|padded| *padded <= OBJECT_BYTES_MAX).ok_or(too_large.clone())?;
-        if self.share.len() > SHARE_BYTES_MAX {
-            return Err(too_large);
+    pub fn new(opening: &Opening, payload_bytes: u64) -> Result<Self, ContentError> {
+        let Opening { r, share, inner_mac } = opening;
+        if share.len() > SHARE_BYTES_MAX {
+            return Err(ContentError::TooLarge(share.len() as u64));
         }
+        let payload = payload_bytes.min(OBJECT_BYTES_MAX) as usize;
+        let len = plaintext_bytes(share.len(), payload);
+        let padded_bytes = padme(len as u64).filter(|padded| *padded <= OBJECT_BYTES_MAX);
+        let padded_bytes = padded_bytes.ok_or(ContentError::TooLarge(payload_bytes))?;
         // Allocated once: growing would leave copies of a secret behind.
-        let mut out = Zeroizing::new(Vec::with_capacity(usize::try_from(capacity).map_err(|_| too_large.clone())?));
-        out.extend_from_slice(&[0; LENGTH_BYTES]);
-        out.push(0x80 | parts.len() as u8);
-        for part in parts {
-            // Writing to a Vec cannot fail.
-            let _ = Encoder::new(&mut *out).bytes(part);
-        }
-        let content_bytes = out.len() - LENGTH_BYTES;
-        if let Some(length) = out.first_chunk_mut::<LENGTH_BYTES>() {
-            *length = (content_bytes as u64).to_be_bytes();
-        }
-        let padded = padme(out.len() as u64).and_then(|padded| usize::try_from(padded).ok()).ok_or(too_large)?;
-        out.resize(padded, 0);
-        Ok(Plaintext { padded: out, content_bytes })
-    }
-}
-
-impl Plaintext {
-    /// The dCBOR array alone, which goes into the salt.
-    pub fn content(&self) -> &[u8] {
-        self.padded.get(LENGTH_BYTES..LENGTH_BYTES + self.content_bytes).unwrap_or_default()
-    }
-
-    /// All that is encrypted.
-    pub fn padded(&self) -> &[u8] {
-        &self.padded
+        let mut content = Zeroizing::new(Vec::with_capacity(len - LENGTH_BYTES - payload));
+        let mut encoder = Encoder::new(&mut *content);
+        // Writing to a Vec cannot fail.
+        let _ = encoder
+            .array(4)
+            .and_then(|parts| parts.bytes(share)?.bytes(r.as_bytes())?.bytes(inner_mac)?.bytes_len(payload_bytes));
+        Ok(Self { length: ((len - LENGTH_BYTES) as u64).to_be_bytes(), content, padded_bytes })
     }
 }
 
@@ -79,41 +56,51 @@ pub const fn plaintext_bytes(share: usize, payload: usize) -> usize {
     LENGTH_BYTES + 1 + head_bytes(share) + share + 2 * (head_bytes(SECRET) + SECRET) + head_bytes(payload) + payload
 }
 
-/// Parses a decrypted plaintext.
+/// Reads the first segment of a plaintext that has `padded_bytes` in all: gives the opening, and where in the plaintext
+/// the payload lies. What is behind the payload has to be zeros, which is for the caller to see.
 ///
 /// # Errors
 /// A [`ContentError`]: the origin made this envelope wrongly, which is ground for a complaint.
-pub fn parse_plaintext(padded: &[u8]) -> Result<Content<'_>, ContentError> {
-    let (length, rest) = padded.split_first_chunk::<LENGTH_BYTES>().ok_or(ContentError::Length)?;
-    let length = usize::try_from(u64::from_be_bytes(*length)).map_err(|_| ContentError::Length)?;
-    let (content, zeros) = rest.split_at_checked(length).ok_or(ContentError::Length)?;
+pub fn parse_front(segment: &[u8], padded_bytes: u64) -> Result<(Opening, Range<u64>), ContentError> {
+    let (length, content) = segment.split_first_chunk::<LENGTH_BYTES>().ok_or(ContentError::Length)?;
+    let end = u64::from_be_bytes(*length).checked_add(LENGTH_BYTES as u64).filter(|end| *end <= padded_bytes);
+    let end = end.ok_or(ContentError::Length)?;
     // One length for one content, and no room for a covert message.
-    if padme((LENGTH_BYTES + length) as u64) != Some(padded.len() as u64) || zeros.iter().any(|byte| *byte != 0) {
+    if padme(end) != Some(padded_bytes) {
         return Err(ContentError::Padding);
     }
-    parse_content(content)
+    let (opening, head_end, payload_bytes) = parse_content(content).ok_or(ContentError::Shape)?;
+    let payload = (LENGTH_BYTES + head_end) as u64..end;
+    // Heads are shortest exactly if the whole has the shortest length.
+    if payload.start.checked_add(payload_bytes) != Some(end)
+        || plaintext_bytes(opening.share.len(), payload_bytes as usize) as u64 != end
+    {
+        return Err(ContentError::Shape);
+    }
+    if opening.share.len() > SHARE_BYTES_MAX {
+        return Err(ContentError::TooLarge(opening.share.len() as u64));
+    }
+    Ok((opening, payload))
 }
 
-/// Borrowing and cheap: payloads reach 256 MiB. Heads are shortest exactly if the whole has the shortest length.
-fn parse_content(content: &[u8]) -> Result<Content<'_>, ContentError> {
-    let shape = |_| ContentError::Shape;
+/// The opening, where the head of the payload ends, and what length it tells.
+fn parse_content(content: &[u8]) -> Option<(Opening, usize, u64)> {
     let mut decoder = Decoder::new(content);
-    if decoder.array().map_err(shape)? != Some(4) {
-        return Err(ContentError::Shape);
+    if decoder.array().ok()? != Some(4) {
+        return None;
     }
-    let share = decoder.bytes().map_err(shape)?;
-    let blinding: &[u8; 32] = decoder.bytes().map_err(shape)?.try_into().map_err(|_| ContentError::Shape)?;
-    let inner_mac: &[u8; 32] = decoder.bytes().map_err(shape)?.try_into().map_err(|_| ContentError::Shape)?;
-    let payload = decoder.bytes().map_err(shape)?;
-    let shortest =
-        1 + [share, blinding, inner_mac, payload].iter().map(|part| head_bytes(part.len()) + part.len()).sum::<usize>();
-    if decoder.position() != content.len() || content.len() != shortest {
-        return Err(ContentError::Shape);
-    }
-    if share.len() > SHARE_BYTES_MAX {
-        return Err(ContentError::TooLarge(share.len() as u64));
-    }
-    Ok(Content { share, blinding, inner_mac, payload })
+    let share = decoder.bytes().ok()?;
+    let r = Blinding::new(decoder.bytes().ok()?.try_into().ok()?);
+    let inner_mac = decoder.bytes().ok()?.try_into().ok()?;
+    // The payload may end in a later segment, where no decoder sees it. The head of a byte string is that of a number
+    // with another type in its upper bits.
+    const BYTE_STRING: u8 = 0x40;
+    let mut head = [0; 9];
+    head.iter_mut().zip(content.get(decoder.position()..)?).for_each(|(to, from)| *to = *from);
+    head[0] ^= BYTE_STRING;
+    let mut number = Decoder::new(&head);
+    let payload_bytes = number.u64().ok()?;
+    Some((Opening { r, share: share.to_vec(), inner_mac }, decoder.position() + number.position(), payload_bytes))
 }
 
 const fn head_bytes(len: usize) -> usize {
@@ -148,39 +135,56 @@ pub enum ContentError {
 mod tests {
     use super::*;
 
-    fn sample(payload: &[u8]) -> Content<'_> {
-        Content { share: b"share", blinding: &[1; 32], inner_mac: &[2; 32], payload }
+    fn opening(share: &[u8]) -> Opening {
+        Opening { r: Blinding::new([1; 32]), share: share.to_vec(), inner_mac: [2; 32] }
+    }
+
+    fn plaintext(opening: &Opening, payload: &[u8]) -> Vec<u8> {
+        let front = PlaintextFront::new(opening, payload.len() as u64).unwrap();
+        let mut plaintext = [front.length.as_slice(), &front.content, payload].concat();
+        plaintext.resize(front.padded_bytes as usize, 0);
+        plaintext
     }
 
     #[test]
     fn contents_round_trip_at_every_head_width() {
         for len in [0, 23, 24, 255, 256, 400, 401, 402, 1000, 65_535, 65_536, 100_000] {
-            let payload = vec![7; len];
-            let plaintext = sample(&payload).to_plaintext().unwrap();
-            let parsed = parse_plaintext(plaintext.padded()).unwrap();
-            assert!(parsed == sample(&payload), "{len}");
-            assert!(plaintext.content().len() + 8 <= plaintext.padded().len());
+            let (opening, payload) = (opening(b"share"), vec![7; len]);
+            let plaintext = plaintext(&opening, &payload);
+            let first = &plaintext[..plaintext.len().min(65_536)];
+            let (parsed, range) = parse_front(first, plaintext.len() as u64).unwrap();
+            assert!(parsed == opening && plaintext[range.start as usize..range.end as usize] == payload, "{len}");
+            assert!(plaintext[range.end as usize..].iter().all(|byte| *byte == 0));
         }
     }
 
     #[test]
     fn every_departure_is_refused() {
-        let good = sample(b"payload").to_plaintext().unwrap();
+        let good = plaintext(&opening(b"share"), b"payload");
         let check = |change: &dyn Fn(&mut Vec<u8>), expected: ContentError| {
-            let mut bytes = good.padded().to_vec();
+            let mut bytes = good.clone();
             change(&mut bytes);
-            assert_eq!(parse_plaintext(&bytes).err(), Some(expected));
+            assert_eq!(parse_front(&bytes, bytes.len() as u64), Err(expected));
         };
         check(&|b| b.truncate(7), ContentError::Length);
         check(&|b| b[0] = 1, ContentError::Length);
+        check(&|b| b[..8].fill(0xff), ContentError::Length);
         check(&|b| b[6] = 2, ContentError::Length);
-        check(&|b| *b.last_mut().unwrap() = 1, ContentError::Padding);
         check(&|b| b.push(0), ContentError::Padding);
         check(&|b| b.truncate(511), ContentError::Padding);
         check(&|b| b[7] += 1, ContentError::Shape);
         check(&|b| b[8] = 0x83, ContentError::Shape);
         check(&|b| b[8] = 0x9f, ContentError::Shape);
         check(&|b| b[9] = 0x65, ContentError::Shape);
+        // The payload's head: another length, no byte string, and a length beyond any.
+        let head = good.windows(8).position(|bytes| bytes == b"\x47payload").unwrap();
+        check(&|b| b[head] = 0x46, ContentError::Shape);
+        check(&|b| b[head] = 0x67, ContentError::Shape);
+        check(&|b| b[head..head + 9].fill(0xff), ContentError::Shape);
+        check(
+            &|b| b[head..head + 9].copy_from_slice(&[0x5b, 255, 255, 255, 255, 255, 255, 255, 255]),
+            ContentError::Shape,
+        );
     }
 
     #[test]
@@ -192,15 +196,35 @@ mod tests {
             content.extend_from_slice(&[filler; 32]);
         }
         content.extend_from_slice(&[0x58, 1, 9]);
-        assert_eq!(parse_content(&content).err(), Some(ContentError::Shape));
+        let mut plaintext = [(content.len() as u64).to_be_bytes().as_slice(), &content].concat();
+        plaintext.resize(512, 0);
+        assert_eq!(parse_front(&plaintext, 512), Err(ContentError::Shape));
     }
 
     #[test]
-    fn too_much_is_refused_before_it_is_copied() {
+    fn too_much_is_refused() {
+        let refused = |opening: &Opening, payload_bytes| {
+            assert!(matches!(PlaintextFront::new(opening, payload_bytes), Err(ContentError::TooLarge(_))));
+        };
+        refused(&opening(&vec![0; SHARE_BYTES_MAX + 1]), 0);
+        refused(&opening(b""), OBJECT_BYTES_MAX);
+        refused(&opening(b""), u64::MAX);
+        assert!(PlaintextFront::new(&opening(b""), OBJECT_BYTES_MAX - 100).is_ok());
+        // Nor is a share accepted that the origin should have refused.
         let share = vec![0; SHARE_BYTES_MAX + 1];
-        let content = Content { share: &share, ..sample(b"") };
-        assert!(matches!(content.to_plaintext(), Err(ContentError::TooLarge(_))));
-        let payload = vec![0; OBJECT_BYTES_MAX as usize];
-        assert!(matches!(sample(&payload).to_plaintext(), Err(ContentError::TooLarge(_))));
+        let content = [
+            &[0x84, 0x59],
+            (share.len() as u16).to_be_bytes().as_slice(),
+            &share,
+            &[0x58, 32],
+            &[1; 32],
+            &[0x58, 32],
+            &[2; 32],
+            &[0x40],
+        ]
+        .concat();
+        let mut plaintext = [(content.len() as u64).to_be_bytes().as_slice(), &content].concat();
+        plaintext.resize(padme(plaintext.len() as u64).unwrap() as usize, 0);
+        assert_eq!(parse_front(&plaintext, plaintext.len() as u64), Err(ContentError::TooLarge(share.len() as u64)));
     }
 }

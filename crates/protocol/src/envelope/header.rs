@@ -3,7 +3,7 @@
 use thiserror::Error;
 
 use super::padding::padme;
-use super::segments::{BodyLayout, LayoutError, SegmentDigests};
+use super::segments::{BodyDigester, BodyLayout, LayoutError, SegmentDigests};
 use super::wire::{self, Extensions, HeaderMap};
 use crate::codec::CodecError;
 use crate::domain;
@@ -290,17 +290,24 @@ impl EnvelopeHeader {
         if leaf.binding == Binding(self.digest().0) { Ok(()) } else { Err(HeaderError::NotBound) }
     }
 
-    /// Checks a whole body against the header, without any key, and cuts it into stanza block and segments.
+    /// Checks a whole body against the header, without any key.
     ///
     /// # Errors
     /// A [`LayoutError`]: the body is not the one that the header names.
-    pub fn check_body<'a>(&self, body: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), LayoutError> {
-        let layout = self.terms.layout();
-        let parts = layout.split(body)?;
-        if SegmentDigests::of_body(&layout, body)?.root() != self.segment_root {
-            return Err(LayoutError::Root);
-        }
-        Ok(parts)
+    pub fn check_body(&self, body: &[u8]) -> Result<(), LayoutError> {
+        let mut digester = self.terms.layout().digester();
+        digester.update(body);
+        self.check_digested(digester).map(drop)
+    }
+
+    /// Checks a body that is not in memory: it passed through the digester of [`HeaderTerms::layout`], on its way from the
+    /// network or by [`std::io::copy`] from a file.
+    ///
+    /// # Errors
+    /// A [`LayoutError`]: the body is not the one that the header names.
+    pub fn check_digested(&self, body: BodyDigester) -> Result<SegmentDigests, LayoutError> {
+        let digests = body.finish()?;
+        if digests.root() == self.segment_root { Ok(digests) } else { Err(LayoutError::Root) }
     }
 
     fn from_map(

@@ -11,13 +11,13 @@ mod segments;
 mod stanza;
 mod wire;
 
-pub use content::{Content, ContentError, Plaintext, parse_plaintext, plaintext_bytes};
+pub use content::{ContentError, PlaintextFront, parse_front, plaintext_bytes};
 pub use grant::KeyGrantShare;
 pub use header::{
     Addressing, EnvelopeHeader, EnvelopeKind, HeaderError, HeaderTerms, Relay, StanzaTerms, header_digest_of_wire,
 };
 pub use padding::padme;
-pub use segments::{BodyLayout, LayoutError, SEGMENT_TAG_BYTES, SegmentDigests, segment_nonce};
+pub use segments::{BodyDigester, BodyLayout, LayoutError, SEGMENT_TAG_BYTES, SegmentDigests, segment_nonce};
 pub use stanza::{
     STANZA_BYTES, STANZA_KEY_BYTES, Stanza, audience_context, direct_context, encryption_key_id, grant_context,
     stanza_position,

@@ -1,7 +1,9 @@
 //! The body: an optional block of stanzas, then segments; the digests that let any part be checked before decryption.
 
+use std::io;
 use std::ops::Range;
 
+use sha2::{Digest, Sha256};
 use thiserror::Error;
 
 use super::stanza::STANZA_BYTES;
@@ -48,34 +50,84 @@ impl BodyLayout {
         self.stanza_block_bytes() + self.padded_bytes + self.segments() * SEGMENT_TAG_BYTES as u64
     }
 
-    /// Where the body's pieces lie, in order: the stanza block if there is one, then each segment with its tag.
-    pub fn pieces(&self) -> impl Iterator<Item = Range<u64>> + use<> {
+    /// Where a piece lies: the stanza block if there is one, then each segment with its tag.
+    pub fn piece(&self, index: u32) -> Option<Range<u64>> {
+        const STEP: u64 = SEGMENT_PLAIN + SEGMENT_TAG_BYTES as u64;
         let stanzas = self.stanza_block_bytes();
-        let end = self.body_bytes();
-        let step = SEGMENT_PLAIN + SEGMENT_TAG_BYTES as u64;
-        let block = (stanzas > 0).then_some(0..stanzas);
-        block.into_iter().chain((0..self.segments()).map(move |n| {
-            let start = stanzas + n * step;
-            start..(start + step).min(end)
-        }))
+        let Some(segment) = index.checked_sub(self.first_segment()) else { return Some(0..stanzas) };
+        let start = stanzas + u64::from(segment) * STEP;
+        (u64::from(segment) < self.segments()).then(|| start..(start + STEP).min(self.body_bytes()))
+    }
+
+    /// All pieces, in order.
+    pub fn pieces(&self) -> impl Iterator<Item = Range<u64>> + use<> {
+        let layout = *self;
+        (0..).map_while(move |index| layout.piece(index))
     }
 
     /// Number of pieces.
     pub fn piece_count(&self) -> u64 {
-        self.segments() + u64::from(self.stanzas > 0)
+        self.segments() + u64::from(self.first_segment())
     }
 
-    /// Cuts a body into its stanza block and its segments.
+    /// Index of the piece that is the first segment.
+    pub fn first_segment(&self) -> u32 {
+        u32::from(self.stanzas > 0)
+    }
+
+    /// Digests a body that passes by.
+    pub fn digester(&self) -> BodyDigester {
+        BodyDigester { layout: *self, digests: Vec::new(), piece: piece_hash(0), passed: 0 }
+    }
+}
+
+/// Takes a body in whatever portions it comes and digests its pieces.
+#[derive(Clone, Debug)]
+pub struct BodyDigester {
+    layout: BodyLayout,
+    digests: Vec<[u8; 32]>,
+    /// Of the piece that is passing.
+    piece: Sha256,
+    passed: u64,
+}
+
+impl BodyDigester {
+    /// Takes the next octets.
+    pub fn update(&mut self, mut bytes: &[u8]) {
+        while let Some(piece) = self.layout.piece(self.digests.len() as u32).filter(|_| !bytes.is_empty()) {
+            let missing = usize::try_from(piece.end - self.passed).unwrap_or(usize::MAX);
+            let (now, later) = bytes.split_at(missing.min(bytes.len()));
+            self.piece.update(now);
+            self.passed += now.len() as u64;
+            if self.passed == piece.end {
+                let next = piece_hash(self.digests.len() as u32 + 1);
+                self.digests.push(std::mem::replace(&mut self.piece, next).finalize().into());
+            }
+            bytes = later;
+        }
+        // What is beyond the last piece only makes the body too long.
+        self.passed += bytes.len() as u64;
+    }
+
+    /// The digests of all pieces.
     ///
     /// # Errors
-    /// [`LayoutError::Length`] unless the body has exactly the length that the header implies.
-    pub fn split<'a>(&self, body: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), LayoutError> {
-        let expected = self.body_bytes();
-        let wrong = LayoutError::Length { len: body.len() as u64, expected };
-        if body.len() as u64 != expected {
-            return Err(wrong);
-        }
-        body.split_at_checked(usize::try_from(self.stanza_block_bytes()).map_err(|_| wrong.clone())?).ok_or(wrong)
+    /// [`LayoutError::Length`] unless exactly the octets passed that the header implies.
+    pub fn finish(self) -> Result<SegmentDigests, LayoutError> {
+        let (len, expected) = (self.passed, self.layout.body_bytes());
+        if len == expected { Ok(SegmentDigests(self.digests)) } else { Err(LayoutError::Length { len, expected }) }
+    }
+}
+
+/// For [`io::copy`]; it never fails.
+impl io::Write for BodyDigester {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -89,14 +141,9 @@ impl SegmentDigests {
     /// # Errors
     /// [`LayoutError::Length`] unless the body has exactly the length that the header implies.
     pub fn of_body(layout: &BodyLayout, body: &[u8]) -> Result<Self, LayoutError> {
-        layout.split(body)?;
-        let wrong = || LayoutError::Length { len: body.len() as u64, expected: layout.body_bytes() };
-        let digests = layout.pieces().zip(0u32..).map(|(range, index)| {
-            let range = usize::try_from(range.start).ok()..usize::try_from(range.end).ok();
-            let (Some(start), Some(end)) = (range.start, range.end) else { return Err(wrong()) };
-            body.get(start..end).map(|piece| piece_digest(index, piece)).ok_or_else(wrong)
-        });
-        digests.collect::<Result<Vec<_>, _>>().map(Self)
+        let mut digester = layout.digester();
+        digester.update(body);
+        digester.finish()
     }
 
     /// Takes digests from outside and checks them against the header's root.
@@ -127,7 +174,7 @@ impl SegmentDigests {
     /// [`LayoutError::Piece`] names it.
     pub fn check_piece(&self, index: u32, piece: &[u8]) -> Result<(), LayoutError> {
         match self.0.get(index as usize) {
-            Some(digest) if *digest == piece_digest(index, piece) => Ok(()),
+            Some(digest) if *digest == *piece_hash(index).chain_update(piece).finalize() => Ok(()),
             _ => Err(LayoutError::Piece(index)),
         }
     }
@@ -139,8 +186,9 @@ pub fn segment_nonce(number: u32, last: bool) -> [u8; 12] {
     [0, 0, 0, 0, 0, 0, 0, a, b, c, d, u8::from(last)]
 }
 
-fn piece_digest(index: u32, piece: &[u8]) -> [u8; 32] {
-    domain::SEGMENTS.digest(&[&[PIECE], &index.to_be_bytes(), piece])
+/// What the digest of a piece begins with.
+fn piece_hash(index: u32) -> Sha256 {
+    Sha256::new_with_prefix(domain::SEGMENTS.as_bytes()).chain_update([PIECE]).chain_update(index.to_be_bytes())
 }
 
 /// Why a body is not the header's.
@@ -181,6 +229,7 @@ mod tests {
                 at = piece.end;
             }
             assert_eq!((at, layout.pieces().count() as u64), (layout.body_bytes(), layout.piece_count()));
+            assert!([layout.piece_count() as u32, u32::MAX].iter().all(|beyond| layout.piece(*beyond).is_none()));
         }
     }
 
@@ -199,6 +248,18 @@ mod tests {
     }
 
     #[test]
+    fn a_body_may_pass_in_any_portions() {
+        let layout = BodyLayout::new(2, 67_584);
+        let body = body(&layout);
+        let digests = SegmentDigests::of_body(&layout, &body);
+        for portion in [1, 7, 3_426, 65_552, 70_000] {
+            let mut digester = layout.digester();
+            body.chunks(portion).for_each(|bytes| digester.update(bytes));
+            assert_eq!(digester.finish(), digests, "{portion}");
+        }
+    }
+
+    #[test]
     fn wrong_digests_and_lengths_are_refused() {
         let layout = BodyLayout::new(0, 67_584);
         let digests = SegmentDigests::of_body(&layout, &body(&layout)).unwrap();
@@ -208,7 +269,10 @@ mod tests {
         for wrong in [swapped, longer, digests.as_slice()[..1].to_vec(), Vec::new()] {
             assert_eq!(SegmentDigests::from_parts(&layout, wrong, &digests.root()), Err(LayoutError::Root));
         }
-        assert!(matches!(SegmentDigests::of_body(&layout, &body(&layout)[1..]), Err(LayoutError::Length { .. })));
+        let (body, expected) = (body(&layout), layout.body_bytes());
+        for (wrong, len) in [(&body[1..], expected - 1), (&[body.as_slice(), &[0, 0]].concat(), expected + 2)] {
+            assert_eq!(SegmentDigests::of_body(&layout, wrong), Err(LayoutError::Length { len, expected }));
+        }
     }
 
     #[test]

@@ -1,20 +1,22 @@
 //! The CTI object: what any format becomes before policy sees it.
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
+use smol_str::SmolStr;
 
 use crate::ids::{ObjectUuid, ObjectVersion};
 use crate::object::coarser::CoarserForm;
 use crate::object::marking::{Marking, Tlp};
+use crate::object::units::Units;
 
 /// One step of an attribute path: how to get from a JSON container to a member of it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PathStep {
-    /// Member of an object. On the wire: text.
-    Key(String),
+    /// Member of an object. On the wire: text. Millions of paths repeat a few short keys, which take no memory of their own.
+    Key(SmolStr),
     /// Member of an array that has a `uuid`. On the wire: byte string of 16.
     Uuid([u8; 16]),
     /// Member of an array of tags, by name. On the wire: array [0, name].
-    Tag(String),
+    Tag(SmolStr),
     /// Any other member of an array, by its ordinal within its marking class. On the wire: array [1, ordinal].
     Ordinal(u32),
     /// No member: a coarser form of the value at the path so far, always the last step. On the wire: array [2, form].
@@ -42,13 +44,13 @@ impl<'b, C> Decode<'b, C> for PathStep {
         let at = d.position();
         let refused = |what| Err(decode::Error::message(what).at(at));
         match d.datatype()? {
-            minicbor::data::Type::String => Ok(Self::Key(d.str()?.to_owned())),
+            minicbor::data::Type::String => Ok(Self::Key(d.str()?.into())),
             minicbor::data::Type::Bytes => match d.bytes()?.try_into() {
                 Ok(uuid) => Ok(Self::Uuid(uuid)),
                 Err(_) => refused("path step: a UUID has 16 bytes"),
             },
             minicbor::data::Type::Array => match (d.array()?, d.u8()?) {
-                (Some(2), STEP_TAG) => Ok(Self::Tag(d.str()?.to_owned())),
+                (Some(2), STEP_TAG) => Ok(Self::Tag(d.str()?.into())),
                 (Some(2), STEP_ORDINAL) => Ok(Self::Ordinal(d.u32()?)),
                 (Some(2), STEP_COARSER) => Ok(Self::Coarser(d.decode()?)),
                 _ => refused("path step: unknown array form"),
@@ -60,6 +62,17 @@ impl<'b, C> Decode<'b, C> for PathStep {
 
 /// Where an attribute stands in the native document.
 pub type Path = Vec<PathStep>;
+
+/// What steps count towards the limits of paths: 32 octets each, and those of its name (`protocol-spec/04-object.md`, 4.2). That is about the
+/// memory they take.
+pub fn path_octets(steps: &[PathStep]) -> u64 {
+    const STEP_OCTETS: u64 = 32;
+    let of_step = |step: &PathStep| match step {
+        PathStep::Key(name) | PathStep::Tag(name) => STEP_OCTETS + name.len() as u64,
+        PathStep::Uuid(_) | PathStep::Ordinal(_) | PathStep::Coarser(_) => STEP_OCTETS,
+    };
+    steps.iter().map(of_step).sum()
+}
 
 /// One leaf of the native document, a scalar or an empty container; or a coarser form of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,7 +153,7 @@ pub struct CtiObject {
     /// Marking of the container itself.
     pub marking: Marking,
     /// Units in document order; the first is the container.
-    pub units: Vec<Unit>,
+    pub units: Units,
     /// SHA-256 with the NATIVE domain over the native bytes, which stay at home.
     pub native_digest: [u8; 32],
 }
@@ -148,7 +161,7 @@ pub struct CtiObject {
 impl CtiObject {
     /// A marking that allows no more than any unit's.
     pub fn strictest_marking(&self) -> Marking {
-        self.units.iter().fold(self.marking.clone(), |all, unit| all.merge(&unit.marking))
+        self.units.markings().fold(self.marking.clone(), |all, marking| all.merge(marking))
     }
 
     /// Gives every unit whose TLP nobody stated the one that was agreed for the source. CLEAR cannot be agreed.
@@ -160,8 +173,8 @@ impl CtiObject {
             return;
         }
         self.marking = self.marking.defaulting_to(agreed);
-        for unit in &mut self.units {
-            unit.marking = unit.marking.defaulting_to(agreed);
+        if self.units.markings().any(|marking| marking.tlp_is_default) {
+            self.units.change(|unit| unit.marking = unit.marking.defaulting_to(agreed));
         }
     }
 }

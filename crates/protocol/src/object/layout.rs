@@ -4,31 +4,61 @@
 //! subtree of 2^k leaves, so that a copy without this marking shows one hash and learns nothing but 2^k. Regions stand
 //! by ascending size, then by first appearance, each at the next multiple of its size.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
+use sha2::{Digest, Sha256};
 use thiserror::Error;
 
 use crate::codec::encode;
-use crate::limits::{ATTRIBUTES_MAX, PATH_STEPS_MAX, UNIT_TYPE_BYTES_MAX};
+use crate::limits::{
+    ATTRIBUTES_MAX, OBJECT_MARKINGS_MAX, OBJECT_PATHS_BYTES_MAX, PATH_STEPS_MAX, UNIT_ATTRIBUTES_MAX,
+    UNIT_PATHS_BYTES_MAX, UNIT_TYPE_BYTES_MAX,
+};
 use crate::object::coarser::{self, ValueNeeded};
-use crate::object::cti::{Path, Unit};
-use crate::object::marking::MarkingError;
+use crate::object::cti::{Path, Unit, path_octets};
+use crate::object::marking::{Marking, MarkingError};
+use crate::object::marking_numbers::MarkingNumbers;
+use crate::object::units::Units;
 
 /// Leaves of the system region.
 pub(crate) const SYSTEM_LEAVES: u64 = 2;
 
 /// The layout of one object: a function of its units alone.
 pub(crate) struct Layout {
-    /// Encoded markings by class, in order of first appearance.
-    pub(crate) markings: Vec<Vec<u8>>,
-    /// Class of each unit.
-    pub(crate) classes: Vec<usize>,
-    /// Index of each unit's first leaf.
-    pub(crate) positions: Vec<u64>,
+    /// One for each distinct marking, in order of first appearance.
+    pub(crate) regions: Vec<Region>,
+    /// Region of each unit, by its place in `regions`.
+    pub(crate) of_units: Vec<u32>,
     /// Document order as runs of (region, units in a row); regions count from 0 in tree order.
     pub(crate) order: Vec<(u32, u32)>,
     /// Leaves of the whole tree, a power of two.
     pub(crate) leaves: u64,
+}
+
+/// The subtree of all units with one marking.
+pub(crate) struct Region {
+    pub(crate) marking: Marking,
+    /// The marking, encoded.
+    pub(crate) encoded: Vec<u8>,
+    /// Its first leaf.
+    pub(crate) start: u64,
+    /// Leaves of its units; padding follows.
+    used: u64,
+    /// Its place in the tree.
+    rank: u32,
+}
+
+impl Region {
+    fn empty(marking: &Marking) -> Result<Self, ObjectError> {
+        marking.check_limits()?;
+        Ok(Self { marking: marking.clone(), encoded: encode(marking), start: 0, used: 0, rank: 0 })
+    }
+
+    /// The leaf behind its last.
+    pub(crate) fn end(&self) -> u64 {
+        self.start + self.used.next_power_of_two()
+    }
 }
 
 impl Layout {
@@ -36,84 +66,115 @@ impl Layout {
     ///
     /// # Errors
     /// An object beyond its limits.
-    pub(crate) fn of(units: &[Unit]) -> Result<Self, ObjectError> {
-        check(units)?;
-        let (markings, classes) = classify(units);
-        let mut used = vec![0u64; markings.len()];
-        let offsets: Vec<u64> =
-            units.iter().zip(&classes).map(|(unit, class)| reserve(&mut used, *class, unit)).collect();
-        let (starts, ranks, leaves) = place_regions(&used);
-        let at = |table: &[u64], class: usize| table.get(class).copied().unwrap_or_default();
-        let positions = offsets.iter().zip(&classes).map(|(offset, class)| at(&starts, *class) + offset).collect();
-        let order = runs(classes.iter().map(|class| ranks.get(*class).copied().unwrap_or_default()));
-        Ok(Self { markings, classes, positions, order, leaves })
+    pub(crate) fn of(units: &Units) -> Result<Self, ObjectError> {
+        let leaves = units.len() + units.values();
+        if leaves > ATTRIBUTES_MAX {
+            return Err(ObjectError::TooManyAttributes { leaves });
+        }
+        let (mut known, mut regions) = (MarkingNumbers::default(), Vec::new());
+        let (mut of_units, mut paths) = (Vec::with_capacity(units.len()), PathsOctets::default());
+        for unit in units.iter() {
+            check(&unit)?;
+            let region = match known.get(&unit.marking) {
+                Some(region) => region,
+                None => {
+                    regions.push(Region::empty(&unit.marking)?);
+                    if regions.len() > OBJECT_MARKINGS_MAX {
+                        return Err(ObjectError::TooManyMarkings);
+                    }
+                    known.add(&unit.marking)
+                }
+            };
+            if let Some(region) = regions.get_mut(region as usize) {
+                let octets = unit.attributes.iter().map(|attribute| path_octets(&attribute.path)).sum();
+                paths.add(unit.attributes.len(), octets, region.encoded.len())?;
+                region.used += 1 + unit.attributes.len() as u64;
+            }
+            of_units.push(region);
+        }
+        check_distinct_paths(units)?;
+        let leaves = place(&mut regions);
+        let rank = |region: &u32| regions.get(*region as usize).map_or(0, |region| region.rank);
+        let order = runs(of_units.iter().map(rank));
+        Ok(Self { regions, of_units, order, leaves })
     }
 
-    /// Encoded marking of a unit.
-    pub(crate) fn marking_of(&self, unit: usize) -> &[u8] {
-        self.classes.get(unit).and_then(|class| self.markings.get(*class)).map_or(&[], Vec::as_slice)
+    /// Regions as they stand in the tree, each with its place in `regions`.
+    pub(crate) fn in_tree_order(&self) -> Vec<(u32, &Region)> {
+        let mut regions: Vec<_> = (0..).zip(&self.regions).collect();
+        regions.sort_unstable_by_key(|(_, region)| region.rank);
+        regions
     }
 }
 
-fn check(units: &[Unit]) -> Result<(), ObjectError> {
-    let leaves: usize = units.iter().map(|unit| unit.attributes.len() + 1).sum();
-    if leaves > ATTRIBUTES_MAX {
-        return Err(ObjectError::TooManyAttributes { leaves });
-    }
-    for unit in units {
-        unit.marking.check_limits()?;
-        if unit.type_name.len() > UNIT_TYPE_BYTES_MAX {
-            return Err(ObjectError::TypeNameTooLong { len: unit.type_name.len() });
+/// Octets of all paths so far, each written out. A view names the steps that a unit's attributes share only once: without a limit a
+/// few octets would fill the memory of whoever reads it. Markings count likewise: each leaf is hashed with its own.
+#[derive(Default)]
+pub(crate) struct PathsOctets(u64);
+
+impl PathsOctets {
+    /// Counts a unit in.
+    pub(crate) fn add(&mut self, attributes: usize, octets: u64, marking_octets: usize) -> Result<(), ObjectError> {
+        if attributes > UNIT_ATTRIBUTES_MAX || octets > UNIT_PATHS_BYTES_MAX {
+            return Err(ObjectError::UnitTooLarge { attributes, octets });
         }
-        if let Some(deep) = unit.attributes.iter().find(|attribute| attribute.path.len() > PATH_STEPS_MAX) {
-            return Err(ObjectError::PathTooDeep { steps: deep.path.len() });
-        }
-        if !coarser::are_consistent(unit, ValueNeeded::Yes) {
-            return Err(ObjectError::CoarserForm);
-        }
-    }
-    let mut paths: Vec<&Path> =
-        units.iter().flat_map(|unit| &unit.attributes).map(|attribute| &attribute.path).collect();
-    paths.sort_unstable();
-    match paths.windows(2).any(|pair| matches!(pair, [a, b] if a == b)) {
-        true => Err(ObjectError::DuplicatePath),
-        false => Ok(()),
+        self.0 += octets + (1 + attributes as u64) * marking_octets as u64;
+        if self.0 > OBJECT_PATHS_BYTES_MAX { Err(ObjectError::PathsTooLong) } else { Ok(()) }
     }
 }
 
-fn classify(units: &[Unit]) -> (Vec<Vec<u8>>, Vec<usize>) {
-    let mut known = BTreeMap::new();
-    let mut markings: Vec<Vec<u8>> = Vec::new();
-    let classes = units.iter().map(|unit| {
-        *known.entry(&unit.marking).or_insert_with(|| {
-            markings.push(encode(&unit.marking));
-            markings.len() - 1
-        })
-    });
-    let classes = classes.collect();
-    (markings, classes)
+fn check(unit: &Unit) -> Result<(), ObjectError> {
+    if unit.type_name.len() > UNIT_TYPE_BYTES_MAX {
+        return Err(ObjectError::TypeNameTooLong { len: unit.type_name.len() });
+    }
+    if let Some(deep) = unit.attributes.iter().find(|attribute| attribute.path.len() > PATH_STEPS_MAX) {
+        return Err(ObjectError::PathTooDeep { steps: deep.path.len() });
+    }
+    if coarser::are_consistent(unit, ValueNeeded::Yes) { Ok(()) } else { Err(ObjectError::CoarserForm) }
 }
 
-fn reserve(used: &mut [u64], class: usize, unit: &Unit) -> u64 {
-    let Some(next) = used.get_mut(class) else { return 0 };
-    let offset = *next;
-    *next += 1 + unit.attributes.len() as u64;
-    offset
-}
-
-/// Start and rank of each class's region, and the leaves of the tree.
-fn place_regions(used: &[u64]) -> (Vec<u64>, Vec<u32>, u64) {
-    let mut by_size: Vec<(u64, usize)> = used.iter().map(|used| used.next_power_of_two()).zip(0..).collect();
-    by_size.sort_unstable();
-    let (mut starts, mut ranks, mut end) = (vec![0; used.len()], vec![0; used.len()], SYSTEM_LEAVES);
-    for (rank, (size, class)) in (0..).zip(by_size) {
-        let start = end.next_multiple_of(size);
-        end = start + size;
-        if let (Some(slot), Some(ranked)) = (starts.get_mut(class), ranks.get_mut(class)) {
-            (*slot, *ranked) = (start, rank);
+/// No two attributes stand at one place. Compares digests first: millions of paths would fill the memory.
+pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
+    let digest = |path: &Path| {
+        let mut hasher = DefaultHasher::new();
+        path.hash(&mut hasher);
+        hasher.finish()
+    };
+    let mut digests = Vec::with_capacity(units.values());
+    for unit in units.iter() {
+        digests.extend(unit.attributes.iter().map(|attribute| digest(&attribute.path)));
+    }
+    digests.sort_unstable();
+    let twins = digests.windows(2).filter_map(|pair| matches!(pair, [a, b] if a == b).then(|| pair.first()).flatten());
+    let twins: BTreeSet<u64> = twins.copied().collect();
+    if twins.is_empty() {
+        return Ok(());
+    }
+    // Two places may have one digest by chance.
+    let mut seen = BTreeSet::new();
+    for unit in units.iter() {
+        let suspects =
+            unit.attributes.iter().map(|attribute| &attribute.path).filter(|path| twins.contains(&digest(path)));
+        for path in suspects {
+            if !seen.insert(Sha256::digest(encode(path))) {
+                return Err(ObjectError::DuplicatePath);
+            }
         }
     }
-    (starts, ranks, end.next_power_of_two())
+    Ok(())
+}
+
+/// Gives each region its place; tells how many leaves the tree has.
+fn place(regions: &mut [Region]) -> u64 {
+    let mut by_size: Vec<&mut Region> = regions.iter_mut().collect();
+    // Stable: regions of one size stay in order of first appearance.
+    by_size.sort_by_key(|region| region.used.next_power_of_two());
+    let mut end = SYSTEM_LEAVES;
+    for (rank, region) in (0..).zip(by_size) {
+        (region.start, region.rank) = (end.next_multiple_of(region.used.next_power_of_two()), rank);
+        end = region.end();
+    }
+    end.next_power_of_two()
 }
 
 fn runs(ranks: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
@@ -137,6 +198,22 @@ pub enum ObjectError {
         /// Attributes and units together.
         leaves: usize,
     },
+    /// A unit with more than a reader takes in one piece.
+    #[error(
+        "a unit has {attributes} attributes and {octets} octets of paths where at most {UNIT_ATTRIBUTES_MAX} and {UNIT_PATHS_BYTES_MAX} are allowed"
+    )]
+    UnitTooLarge {
+        /// Its attributes.
+        attributes: usize,
+        /// Octets of their paths.
+        octets: u64,
+    },
+    /// Paths beyond their limit.
+    #[error("paths and markings of all attributes have more than {OBJECT_PATHS_BYTES_MAX} octets")]
+    PathsTooLong,
+    /// More different markings than the limit.
+    #[error("object has more than {OBJECT_MARKINGS_MAX} different markings")]
+    TooManyMarkings,
     /// Two attributes at one place.
     #[error("two attributes have the same path")]
     DuplicatePath,

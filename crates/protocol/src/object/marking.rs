@@ -169,6 +169,11 @@ impl Handling {
 pub struct Marking(Arc<Handling>);
 
 impl Marking {
+    /// Where it stands in memory: one address, one marking, as long as somebody keeps it.
+    pub(in crate::object) fn address(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
     /// The marking that an owner states.
     ///
     /// # Errors

@@ -4,14 +4,14 @@
 //! hashes each once, and not every attribute of it.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::io::{self, Read, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use sha2::{Digest, Sha256};
 
-use crate::codec::CodecError;
-use crate::object::attribute_tree::AttributeTree;
 use crate::object::publish_share::PublishShare;
-use crate::object::view::{VerifiedView, ViewError, ViewPayload, verify_owned};
+use crate::object::view::read::{in_memory, read_again};
+use crate::object::view::{ReadError, VerifiedView, View, ViewError, read};
 
 /// Views remembered, the newest ones; together they take a few megabytes.
 const VIEWS_MAX: usize = 1 << 16;
@@ -27,29 +27,54 @@ struct Digests {
 }
 
 impl Proven {
-    /// Decodes a payload, and verifies it against the share of its PUBLISH unless these very bytes were verified before.
+    /// Reads a payload, and verifies it against the share of its PUBLISH unless these very bytes were verified before.
     ///
     /// # Errors
-    /// As [`ViewPayload::from_bytes`] and [`verify_owned`].
+    /// As [`crate::object::view::verify`].
     pub fn verify(&self, payload: &[u8], share: &PublishShare) -> Result<VerifiedView, ViewError> {
-        let digest = digest_of(payload, share);
-        if self.lock().known.contains(&digest) {
-            // It was canonical then, too.
-            let payload: ViewPayload = minicbor::decode(payload).map_err(|e| CodecError::Shape(e.to_string()))?;
-            return payload.into_verified(share);
+        in_memory(self.read(|| Ok(payload), share))
+    }
+
+    /// [`Proven::verify`] for a payload that need not be in memory: `open` gives it from its beginning, each time.
+    ///
+    /// # Errors
+    /// As [`read`].
+    pub fn read<R: Read>(
+        &self,
+        open: impl Fn() -> io::Result<R>,
+        share: &PublishShare,
+    ) -> Result<VerifiedView, ReadError> {
+        let source = || open().map_err(ReadError::Source);
+        let mut first = Hashed::new(source()?, share);
+        io::copy(&mut first, &mut io::sink()).map_err(ReadError::Source)?;
+        let digest = first.digest();
+        let is_known = self.lock().known.contains(&digest);
+        let mut payload = Hashed::new(source()?, share);
+        let view = if is_known { read_again(&mut payload, share) } else { read(&mut payload, share) }?;
+        if payload.digest() != digest {
+            return Err(ReadError::Source(io::Error::new(io::ErrorKind::InvalidData, "it changed while it was read")));
         }
-        let view = verify_owned(ViewPayload::from_bytes(payload)?, share)?;
         self.remember(digest);
         Ok(view)
     }
 
-    /// The complete copy of an object, encoded, out of the tree that commits to it: nobody has to verify that again.
-    pub fn full_copy(&self, tree: &AttributeTree<'_>, share: &PublishShare) -> Vec<u8> {
-        let payload = tree.full_view().to_bytes();
-        if tree.is_published_by(share) {
-            self.remember(digest_of(&payload, share));
+    /// Reads a payload that nobody has seen before, in one pass.
+    ///
+    /// # Errors
+    /// As [`read`].
+    pub fn read_new(&self, payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
+        let mut payload = Hashed::new(payload, share);
+        let view = read(&mut payload, share)?;
+        self.remember(payload.digest());
+        Ok(view)
+    }
+
+    /// Remembers a view out of the tree that commits to it: nobody has to verify it again.
+    pub fn note(&self, own: &View<'_>, share: &PublishShare) {
+        let mut digest = Hashed::new(io::sink(), share);
+        if own.is_published_by(share) && own.write_to(&mut digest).is_ok() {
+            self.remember(digest.digest());
         }
-        payload
     }
 
     fn remember(&self, digest: [u8; 32]) {
@@ -69,25 +94,55 @@ impl Proven {
     }
 }
 
-/// Never leaves this process.
-fn digest_of(payload: &[u8], share: &PublishShare) -> [u8; 32] {
-    let share = share.to_bytes();
-    let lengths = [share.len() as u64, payload.len() as u64].map(u64::to_be_bytes);
-    Sha256::new_with_prefix(lengths.as_flattened()).chain_update(share).chain_update(payload).finalize().into()
+/// Makes a digest of a share and of whatever payload passes. It never leaves this process.
+struct Hashed<T> {
+    inner: T,
+    hash: Sha256,
+}
+
+impl<T> Hashed<T> {
+    fn new(inner: T, share: &PublishShare) -> Self {
+        let share = share.to_bytes();
+        Self { inner, hash: Sha256::new_with_prefix((share.len() as u64).to_be_bytes()).chain_update(share) }
+    }
+
+    fn digest(self) -> [u8; 32] {
+        self.hash.finalize().into()
+    }
+}
+
+impl<R: Read> Read for Hashed<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.inner.read(out)?;
+        self.hash.update(out.get(..read).unwrap_or_default());
+        Ok(read)
+    }
+}
+
+impl<W: Write> Write for Hashed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.hash.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::ids::{ObjectUuid, ObjectVersion};
-    use crate::object::attribute_tree::AttributeSeed;
+    use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
     use crate::object::cti::{Attribute, PathStep, Unit, UnitKind};
     use crate::object::marking::{Marking, Tlp};
     use crate::object::publish_share::PublishedObject;
+    use crate::object::units::Units;
     use crate::object::view::verify;
     use crate::suite::Suite;
 
-    fn units() -> Vec<Unit> {
+    fn units() -> Units {
         let unit = |tlp, key: &str| Unit {
             kind: UnitKind::Attribute,
             type_name: "domain".into(),
@@ -95,7 +150,7 @@ mod tests {
             marking: Marking::new(tlp),
             attributes: vec![Attribute { path: vec![PathStep::Key(key.into())], value: "\"x\"".into() }],
         };
-        vec![unit(Tlp::Clear, "a"), unit(Tlp::Red, "b")]
+        vec![unit(Tlp::Clear, "a"), unit(Tlp::Red, "b")].into()
     }
 
     fn share(tree: &AttributeTree<'_>, tlp: Tlp) -> PublishShare {
@@ -121,7 +176,7 @@ mod tests {
         for payload in [tree.full_view(), tree.view(&|number, _| number == 0).unwrap()] {
             let bytes = payload.to_bytes();
             let first = proven.verify(&bytes, &share).unwrap();
-            assert_eq!(first, verify(&payload, &share).unwrap());
+            assert_eq!(first, verify(&bytes, &share).unwrap());
             assert_eq!(first, proven.verify(&bytes, &share).unwrap());
         }
         assert_eq!(known(&proven), 2);
@@ -132,7 +187,8 @@ mod tests {
         let units = units();
         let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
         let (proven, strict) = (Proven::default(), share(&tree, Tlp::Red));
-        let bytes = proven.full_copy(&tree, &strict);
+        proven.note(&tree.full_view(), &strict);
+        let bytes = tree.full_view().to_bytes();
         assert_eq!(known(&proven), 1);
         assert_eq!(proven.verify(&bytes, &share(&tree, Tlp::Green)).unwrap_err(), ViewError::ShareMarkingTooWeak);
         let at = bytes.iter().rposition(|byte| *byte == b'x').unwrap();
@@ -140,7 +196,7 @@ mod tests {
         forged[at] = b'y';
         assert_eq!(proven.verify(&forged, &strict).unwrap_err(), ViewError::Root);
         // Nothing wrong was remembered, nor would it be out of a tree that the share does not name.
-        proven.full_copy(&tree, &share(&tree, Tlp::Green));
+        proven.note(&tree.full_view(), &share(&tree, Tlp::Green));
         assert_eq!(known(&proven), 1);
     }
 

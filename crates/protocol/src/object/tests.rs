@@ -2,8 +2,9 @@
 
 use proptest::prelude::*;
 
+use crate::codec;
 use crate::ids::{GroupId, LogId, NodeHash, ObjectUuid, ObjectVersion};
-use crate::limits::{MARKING_TEXT_BYTES_MAX, PARENTS_MAX};
+use crate::limits::{MARKING_LIST_MAX, MARKING_TEXT_BYTES_MAX, PARENTS_MAX, UNIT_ATTRIBUTES_MAX};
 use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
 use crate::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use crate::object::layout::ObjectError;
@@ -11,7 +12,10 @@ use crate::object::marking::{Handling, Marking, Pap, Tlp};
 use crate::object::publish_share::{ParentRef, PublishShare, PublishShareError, PublishedObject};
 use crate::object::redact::{redact, redact_attributes};
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
-use crate::object::view::{ViewError, ViewPayload, verify};
+use crate::object::units::Units;
+use crate::object::view;
+use crate::object::view::wire::ViewPayload;
+use crate::object::view::{VerifiedView, View, ViewError};
 use crate::suite::Suite;
 
 fn marking(tlp: Tlp) -> Marking {
@@ -20,7 +24,7 @@ fn marking(tlp: Tlp) -> Marking {
 
 fn unit(number: u8, tlp: Tlp, attributes: u32) -> Unit {
     let attribute = |i| Attribute {
-        path: vec![PathStep::Key("Event".into()), PathStep::Uuid([number; 16]), PathStep::Key(format!("f{i}"))],
+        path: vec![PathStep::Key("Event".into()), PathStep::Uuid([number; 16]), PathStep::Key(format!("f{i}").into())],
         value: format!("\"v{number}-{i}\""),
     };
     Unit {
@@ -40,7 +44,7 @@ fn object(units: Vec<Unit>) -> CtiObject {
         kind: ObjectKind::Intelligence,
         source: None,
         marking: marking(Tlp::Clear),
-        units,
+        units: units.into(),
         native_digest: [9; 32],
     }
 }
@@ -66,9 +70,18 @@ fn share_of(object: &CtiObject, view_tlp: Tlp) -> PublishShare {
     PublishShare::new(Suite::Hybrid2026, published, marking(view_tlp))
 }
 
+/// A payload whose parts can be changed.
+fn open(view: &View<'_>) -> ViewPayload {
+    codec::decode(&view.to_bytes(), usize::MAX).unwrap()
+}
+
+fn verify(payload: &ViewPayload, share: &PublishShare) -> Result<VerifiedView, ViewError> {
+    view::verify(&codec::encode(payload), share)
+}
+
 fn green_view(object: &CtiObject) -> ViewPayload {
     let tree = AttributeTree::build(object, seed()).unwrap();
-    tree.view(&|_, unit| unit.marking.tlp <= Tlp::Green).unwrap()
+    open(&tree.view(&|_, unit| unit.marking.tlp <= Tlp::Green).unwrap())
 }
 
 /// Applies a change to an otherwise good green view and expects exactly this refusal.
@@ -84,10 +97,41 @@ fn a_full_copy_verifies_and_keeps_document_order() {
     let object = sample();
     let tree = AttributeTree::build(&object, seed()).unwrap();
     let bytes = tree.full_view().to_bytes();
-    let view = verify(&ViewPayload::from_bytes(&bytes).unwrap(), &share_of(&object, Tlp::Red)).unwrap();
+    let view = view::verify(&bytes, &share_of(&object, Tlp::Red)).unwrap();
     assert!(view.is_full());
-    assert_eq!(view.units(), object.units);
+    assert_eq!(*view.units(), object.units);
     assert_eq!(view.native_digest(), Some(&[9; 32]));
+}
+
+/// Units behind the first page are packed, and go out as they are packed.
+#[test]
+fn views_of_a_large_object_verify() {
+    let tlp = [Tlp::Green, Tlp::Clear, Tlp::Amber, Tlp::Green];
+    let many = || (0..9_000).map(|n: usize| Unit { uuid: None, ..numbered(n, tlp[n % tlp.len()]) });
+    for container in [Tlp::Green, Tlp::Red] {
+        // As a format makes it: the container comes last, and stands first.
+        let units = many().collect::<Units>().behind(unit(1, container, 2));
+        let object = CtiObject { units, ..object(Vec::new()) };
+        let (tree, share) = (AttributeTree::build(&object, seed()).unwrap(), share_of(&object, Tlp::Red));
+        let full = tree.full_view();
+        assert_eq!(full.bytes(), full.to_bytes().len() as u64);
+        assert_eq!(*view::verify(&full.to_bytes(), &share).unwrap().units(), object.units);
+        let shown = |unit: &Unit| unit.marking.tlp != Tlp::Green;
+        let view = view::verify(&tree.view(&|_, unit| shown(unit)).unwrap().to_bytes(), &share).unwrap();
+        assert_eq!(view.units().len(), object.units.iter().filter(|unit| shown(unit)).count());
+    }
+}
+
+fn numbered(number: usize, tlp: Tlp) -> Unit {
+    let attribute = |i: u32| Attribute {
+        path: vec![
+            PathStep::Key("Attribute".into()),
+            PathStep::Ordinal(number as u32),
+            PathStep::Key(format!("f{i}").into()),
+        ],
+        value: format!("\"{number}\""),
+    };
+    Unit { attributes: (0..15).map(attribute).collect(), ..unit(1, tlp, 0) }
 }
 
 #[test]
@@ -104,9 +148,9 @@ fn any_subset_of_units_verifies_and_shows_nothing_else() {
     for mask in 1u32..(1 << object.units.len()) - 1 {
         let payload = tree.view(&|i, _| mask & (1 << i) != 0).unwrap();
         let bytes = payload.to_bytes();
-        let view = verify(&ViewPayload::from_bytes(&bytes).unwrap(), &share_of(&object, Tlp::Red)).unwrap();
+        let view = view::verify(&bytes, &share_of(&object, Tlp::Red)).unwrap();
         for (i, unit) in object.units.iter().enumerate() {
-            assert_eq!(view.units().contains(unit), mask & (1 << i) != 0, "mask {mask:b} unit {i}");
+            assert_eq!(view.units().iter().any(|shown| shown == unit), mask & (1 << i) != 0, "mask {mask:b} unit {i}");
         }
     }
 }
@@ -116,11 +160,12 @@ fn redaction_of_any_view_gives_the_same_bytes_as_the_origin_would() {
     let object = sample();
     let tree = AttributeTree::build(&object, seed()).unwrap();
     let share = share_of(&object, Tlp::Red);
-    let clear = tree.view(&|_, unit| unit.marking.tlp == Tlp::Clear).unwrap();
+    let clear = tree.view(&|_, unit| unit.marking.tlp == Tlp::Clear).unwrap().to_bytes();
     let keep_clear = |unit: &Unit| unit.marking.tlp == Tlp::Clear;
-    assert_eq!(redact(&tree.full_view(), &share, &keep_clear).unwrap(), clear);
-    assert_eq!(redact(&green_view(&object), &share, &keep_clear).unwrap(), clear);
-    assert_eq!(redact(&tree.full_view(), &share, &|_| true).unwrap(), tree.full_view());
+    let (full, green) = (tree.full_view().to_bytes(), codec::encode(&green_view(&object)));
+    assert_eq!(redact(&full, &share, &keep_clear).unwrap(), clear);
+    assert_eq!(redact(&green, &share, &keep_clear).unwrap(), clear);
+    assert_eq!(redact(&full, &share, &|_| true).unwrap(), full);
     assert_eq!(redact(&clear, &share, &|_| false).unwrap_err(), ViewError::Empty);
 }
 
@@ -129,17 +174,16 @@ fn single_attributes_can_be_redacted_and_the_rest_verifies() {
     let object = sample();
     let share = share_of(&object, Tlp::Red);
     let tree = AttributeTree::build(&object, seed()).unwrap();
-    let smaller = redact_attributes(&tree.full_view(), &share, &|_, attribute| {
+    let smaller = redact_attributes(&tree.full_view().to_bytes(), &share, &|_, attribute| {
         attribute.is_none_or(|attribute| attribute.value != "\"v4-2\"")
     });
-    let view = verify(&smaller.unwrap(), &share).unwrap();
-    let values = |units: &[Unit]| units.iter().map(|unit| unit.attributes.len()).sum::<usize>();
-    assert_eq!(values(view.units()), values(&object.units) - 1);
+    let view = view::verify(&smaller.unwrap(), &share).unwrap();
+    assert_eq!(view.units().values(), object.units.values() - 1);
 }
 
 #[test]
 fn redacted_bytes_hold_no_hidden_value_and_no_seed() {
-    let bytes = green_view(&sample()).to_bytes();
+    let bytes = codec::encode(&green_view(&sample()));
     let holds = |needle: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
     assert!(holds(b"v1-0") && !holds(b"v2-0") && !holds(&[3; 32]) && !holds(&[9; 32]));
 }
@@ -231,7 +275,7 @@ fn two_attributes_at_one_place_are_refused() {
     };
     refused(duplicate, ViewError::Object(ObjectError::DuplicatePath));
     let mut twice = sample();
-    twice.units.push(twice.units[0].clone());
+    twice.units.push(unit(1, Tlp::Clear, 3));
     assert_eq!(AttributeTree::build(&twice, seed()).unwrap_err(), ObjectError::DuplicatePath);
 }
 
@@ -248,7 +292,7 @@ fn a_payload_of_mixed_form_is_refused() {
     refused(|payload| payload.units[0].opening = None, ViewError::Form);
     refused(|payload| payload.units[0].leaves[0].opened = None, ViewError::Form);
     let object = sample();
-    let full = AttributeTree::build(&object, seed()).unwrap().full_view();
+    let full = open(&AttributeTree::build(&object, seed()).unwrap().full_view());
     let open = |change: &dyn Fn(&mut ViewPayload)| {
         let mut payload = full.clone();
         change(&mut payload);
@@ -269,7 +313,7 @@ fn a_table_of_markings_has_one_form() {
 #[test]
 fn an_altered_full_copy_is_refused() {
     let object = sample();
-    let full = AttributeTree::build(&object, seed()).unwrap().full_view();
+    let full = open(&AttributeTree::build(&object, seed()).unwrap().full_view());
     let check = |change: &dyn Fn(&mut ViewPayload)| {
         let mut payload = full.clone();
         change(&mut payload);
@@ -285,7 +329,7 @@ fn an_altered_full_copy_is_refused() {
 #[test]
 fn a_full_copy_of_another_size_is_refused() {
     let object = sample();
-    let mut payload = AttributeTree::build(&object, seed()).unwrap().full_view();
+    let mut payload = open(&AttributeTree::build(&object, seed()).unwrap().full_view());
     payload.units.truncate(1);
     payload.markings.truncate(1);
     let share = share_of(&object, Tlp::Red);
@@ -306,7 +350,7 @@ fn a_share_that_is_weaker_than_its_view_is_refused() {
 #[test]
 fn a_view_of_another_object_or_version_is_refused() {
     let mut other = sample();
-    other.units[0].attributes[0].value.push(' ');
+    other.units.change(|unit| unit.attributes.iter_mut().for_each(|attribute| attribute.value.push(' ')));
     assert_eq!(verify(&green_view(&other), &share_of(&sample(), Tlp::Green)).unwrap_err(), ViewError::Root);
     let mut share = share_of(&sample(), Tlp::Green);
     share.padded_count *= 2;
@@ -315,9 +359,9 @@ fn a_view_of_another_object_or_version_is_refused() {
 
 #[test]
 fn a_payload_that_is_cut_anywhere_is_refused() {
-    let bytes = green_view(&sample()).to_bytes();
+    let (bytes, share) = (codec::encode(&green_view(&sample())), share_of(&sample(), Tlp::Green));
     for len in 0..bytes.len() {
-        assert!(ViewPayload::from_bytes(&bytes[..len]).is_err(), "{len} bytes");
+        assert!(view::verify(&bytes[..len], &share).is_err(), "{len} bytes");
     }
 }
 
@@ -325,12 +369,11 @@ fn a_payload_that_is_cut_anywhere_is_refused() {
 fn no_flipped_byte_of_a_payload_verifies() {
     let object = sample();
     let share = share_of(&object, Tlp::Green);
-    let bytes = green_view(&object).to_bytes();
+    let bytes = codec::encode(&green_view(&object));
     for at in 0..bytes.len() {
         let mut changed = bytes.clone();
         changed[at] ^= 1;
-        let refused = ViewPayload::from_bytes(&changed).and_then(|payload| verify(&payload, &share)).is_err();
-        assert!(refused, "byte {at}");
+        assert!(view::verify(&changed, &share).is_err(), "byte {at}");
     }
 }
 
@@ -375,9 +418,8 @@ fn the_example_of_the_specification_is_true() {
     container.type_name = "event".into();
     container.uuid = None;
     container.attributes = vec![Attribute { path: vec![PathStep::Key("info".into())], value: "\"x\"".into() }];
-    let units = [container];
+    let (marking, units) = (codec::encode(&container.marking), Units::from(vec![container]));
     let tree = AttributeTree::from_units(&units, [9; 32], seed()).unwrap();
-    let marking = crate::codec::encode(&units[0].marking);
     let salts = Salts::new(&seed());
     let own = LeafContent::Unit {
         marking: &marking,
@@ -386,7 +428,7 @@ fn the_example_of_the_specification_is_true() {
         uuid: None,
         attributes: 1,
     };
-    let path = &units[0].attributes[0].path;
+    let path = &units.first().unwrap().attributes[0].path;
     let attribute = LeafContent::Attribute { marking: &marking, prefix: path, tail: &[], value: "\"x\"" };
     let mut hasher = LeafHasher::default();
     let hash = hasher.hash(&salts.at(2), 2, &own);
@@ -429,13 +471,45 @@ proptest! {
         share.marking = object.units.iter().fold(share.marking, |all, unit| all.merge(&unit.marking));
         let number = |unit: &Unit| u32::from(unit.uuid.unwrap().0[0]);
         let Ok(payload) = tree.view(&|i, _| mask & (1 << i) != 0) else { return Ok(()) };
-        let view = verify(&payload, &share).unwrap();
+        let bytes = payload.to_bytes();
+        let view = view::verify(&bytes, &share).unwrap();
         prop_assert_eq!(view.units().len(), payload.unit_count());
         let both = |unit: &Unit| mask & second & (1 << number(unit)) != 0;
-        match (redact(&payload, &share, &both), tree.view(&|_, unit| both(unit))) {
-            (Ok(further), Ok(direct)) => prop_assert_eq!(further, direct),
+        match (redact(&bytes, &share, &both), tree.view(&|_, unit| both(unit))) {
+            (Ok(further), Ok(direct)) => prop_assert_eq!(further, direct.to_bytes()),
             (Err(ViewError::Empty), Err(ViewError::Empty)) => {}
             other => prop_assert!(false, "{:?}", other),
         }
     }
+}
+
+#[test]
+fn a_unit_beyond_its_limits_is_refused_wherever_it_stands() {
+    let (full, overfull) = (UNIT_ATTRIBUTES_MAX as u32, UNIT_ATTRIBUTES_MAX as u32 + 1);
+    let object = object(vec![unit(1, Tlp::Clear, full), unit(2, Tlp::Clear, overfull), unit(3, Tlp::Clear, 1)]);
+    let refusal = AttributeTree::build(&object, seed()).unwrap_err();
+    assert!(
+        matches!(refusal, ObjectError::UnitTooLarge { attributes, .. } if attributes == overfull as usize),
+        "{refusal}"
+    );
+}
+
+/// What a view names once, its reader holds or hashes for each leaf.
+#[test]
+fn a_short_view_makes_no_long_work() {
+    let refusal = |change: &dyn Fn(&mut ViewPayload)| {
+        let (object, mut payload) = (sample(), green_view(&sample()));
+        let leaf = payload.units[0].leaves[0].clone();
+        payload.units[0].leaves.resize(UNIT_ATTRIBUTES_MAX, leaf);
+        change(&mut payload);
+        verify(&payload, &share_of(&object, Tlp::Green)).unwrap_err()
+    };
+    let long_step = refusal(&|payload| payload.units[0].prefix[0] = PathStep::Tag("x".repeat(300).into()));
+    assert!(matches!(long_step, ViewError::Object(ObjectError::UnitTooLarge { .. })), "{long_step}");
+    let many_steps = refusal(&|payload| payload.units[0].prefix.resize(1_000, PathStep::Ordinal(0)));
+    assert!(matches!(many_steps, ViewError::Codec(_)), "{many_steps}");
+    let texts = || (0..MARKING_LIST_MAX).map(|n| format!("{n:0MARKING_TEXT_BYTES_MAX$}")).collect();
+    let long = Handling { purposes: texts(), licences: texts(), languages: texts(), ..Handling::new(Tlp::Green) };
+    let long = Marking::stated(long).unwrap();
+    assert_eq!(refusal(&|payload| payload.markings[0] = long.clone()), ViewError::Object(ObjectError::PathsTooLong));
 }

@@ -10,6 +10,8 @@ use crate::store::StoreOptions;
 /// Smaller values stay in the tree. An ordinary object of 1 kB is a blob: compaction then never rewrites it.
 const BLOB_BYTES_MIN: u64 = 512;
 const BLOB_FILE_BYTES: u64 = 64 << 20;
+/// Tables of pieces that may wait for being merged.
+const PIECE_TABLES_MAX: i32 = 10_000;
 /// The newest format whose block checksums are those of the blocks alone, which `crate::rot` relies on.
 const TABLE_FORMAT: i32 = 5;
 
@@ -59,12 +61,19 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     let mut family = Options::default();
     family.set_block_based_table_factory(&block);
     family.set_write_buffer_size(options.memtable_bytes / 4);
+    if cf == Cf::Piece {
+        // Whoever writes large values flushes them, and its tables are few and small: nothing here is a reason to slow others down.
+        family.set_write_buffer_size(options.memtable_bytes);
+        family.set_level_zero_slowdown_writes_trigger(PIECE_TABLES_MAX);
+        family.set_level_zero_stop_writes_trigger(PIECE_TABLES_MAX);
+    }
     family.set_compression_type(if cf.is_incompressible() { DBCompressionType::None } else { DBCompressionType::Lz4 });
     if cf.holds_blobs() {
         family.set_enable_blob_files(true);
         family.set_min_blob_size(BLOB_BYTES_MIN);
         family.set_blob_file_size(BLOB_FILE_BYTES);
-        family.set_enable_blob_gc(true);
+        // Pieces of a value are written and deleted together, and so are the files that hold them: nothing in them has to be saved.
+        family.set_enable_blob_gc(cf != Cf::Piece);
         family.set_blob_compression_type(if cf == Cf::Audit {
             DBCompressionType::Zstd
         } else {

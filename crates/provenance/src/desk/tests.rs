@@ -18,7 +18,7 @@ fn store(dir: &std::path::Path) -> Store {
 }
 
 fn new(n: u8) -> NewEntry {
-    NewEntry { entry: vec![n], document: Zeroizing::new(format!("canary-document-{n}").into_bytes()) }
+    NewEntry { entry: vec![n], document: Zeroizing::new(format!("canary-document-{n}").into_bytes()).into() }
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn held(index: u64) -> Reception {
         observables: Vec::new(),
         retain_until: None,
     };
-    let object = NewObject { record, payload: Zeroizing::new(vec![8]), observables: vec!["192.0.2.1".into()] };
+    let object = NewObject { record, payload: Zeroizing::new(vec![8]).into(), observables: vec!["192.0.2.1".into()] };
     Reception { object: Some(object), review: Some(vec![0]), ..Reception::nothing(LOG, LeafIndex(index)) }
 }
 

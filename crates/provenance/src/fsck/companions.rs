@@ -12,6 +12,7 @@ use super::{Fsck, Progress};
 use crate::db::decode_row;
 use crate::envelopes::{EnvelopeHolding, EnvelopeStanding};
 use crate::error::{Result, StoreError};
+use crate::large::BulkReader;
 use crate::leaf_index::{by_hash, by_header, log_of_header_key};
 use crate::objects::ObjectRecord;
 use crate::schema::{Cf, LocalLog, last_number};
@@ -121,9 +122,10 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
         }
         report.envelopes += 1;
         (plan.progress)(Progress { part: "envelopes", done: report.envelopes, total: None });
-        let fault = match store.envelope(&digest) {
-            Ok(Some(body)) if is_body_of(store, plan, &digest, &body) => continue,
-            Ok(Some(_)) => Fault::Wrong,
+        let body = store.envelope_reader(&digest);
+        let fault = match body.and_then(|body| body.map(|body| is_body_of(store, plan, &digest, body)).transpose()) {
+            Ok(Some(true)) => continue,
+            Ok(Some(false)) => Fault::Wrong,
             Ok(None) => Fault::Missing,
             Err(fault) => Fault::of(&fault),
         };
@@ -135,12 +137,17 @@ fn envelopes(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
 }
 
 /// An envelope whose header stands in no leaf came by direct delivery: RocksDB's checksum has to do for it.
-fn is_body_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest, body: &[u8]) -> bool {
-    let Ok(Some((log, index))) = store.locate_header(digest) else { return true };
-    let wire = store.entry(&log, index).ok().and_then(|entry| entry.header);
-    let header = wire.and_then(|wire| EnvelopeHeader::from_wire(&wire, &plan.consortium, &log).ok());
-    // A header of a version to come replicates all the same.
-    header.is_none_or(|header| header.check_body(body).is_ok())
+fn is_body_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest, mut body: BulkReader<'_>) -> Result<bool> {
+    let header = header_of(store, plan, digest);
+    let mut digester = header.as_ref().map(|header| header.terms().layout().digester());
+    body.each(|bytes| digester.iter_mut().for_each(|digester| digester.update(bytes)))?;
+    Ok(header.zip(digester).is_none_or(|(header, digester)| header.check_digested(digester).is_ok()))
+}
+
+/// None for a header of a version to come, which replicates all the same.
+fn header_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest) -> Option<EnvelopeHeader> {
+    let (log, index) = store.locate_header(digest).ok()??;
+    EnvelopeHeader::from_wire(&store.entry(&log, index).ok()?.header?, &plan.consortium, &log).ok()
 }
 
 fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
@@ -155,8 +162,11 @@ fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
         let object = record.object;
         let payload = match record.data_key {
             // With the data keys at hand the payload is opened, else it is read.
-            Some(_) if store.data_keys().is_ok() => store.payload(&object).map(|payload| payload.is_some()),
-            Some(_) => store.db.contains(Cf::Payload, &key),
+            Some(_) if store.data_keys().is_ok() => match store.read_payload(&object) {
+                Ok(Some(payload)) => payload.check().map(|()| true),
+                payload => payload.map(|_| false),
+            },
+            Some(_) => store.db.holds(Cf::Payload, &key),
             None => continue,
         };
         let fault = match payload {

@@ -67,6 +67,9 @@ impl Store {
             store.skip_numbers()?;
         }
         store.adopt_lost_logs(&plan.consortium)?;
+        if store.drop_torn()? {
+            lost.push(Finding::lost(Cf::Intake.name()));
+        }
         let found = store.fsck(plan)?;
         if skipped {
             lost.push(Finding::lost("newest writes"));

@@ -270,7 +270,7 @@ impl LogWriter {
                     entry: leaf.entry,
                     opening: leaf.opening,
                     audit: leaf.audit,
-                    envelope: leaf.envelope,
+                    envelope: leaf.envelope.map(|bytes| self.store.spooled(bytes)).transpose()?,
                     object: None,
                     deliveries: leaf.deliveries,
                     publish_key: leaf.publish_key,

@@ -20,6 +20,7 @@ use cresset_token::error::KeyStoreError;
 use cresset_token::keystore::KeyName;
 
 use crate::error::StoreError;
+use crate::large::Bulk;
 use crate::objects::NewObject;
 use crate::own_log::PublishKey;
 use crate::queues::{Delivery, QueueNumber};
@@ -28,7 +29,7 @@ pub use cresset_protocol::log::writer::Lane;
 pub use handle::LogWriter;
 
 /// A leaf to append, with everything that must be durable together with it.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct NewLeaf {
     /// Leaf, wire form of the header, opening of a public kind.
     pub entry: Entry,
@@ -37,7 +38,7 @@ pub struct NewLeaf {
     /// Audit part: stays here.
     pub audit: Option<AuditPart>,
     /// Envelope whose header digest is the leaf's X.
-    pub envelope: Option<Vec<u8>>,
+    pub envelope: Option<Bulk>,
     /// Own copy of the object; its reference's index is filled in.
     pub object: Option<NewObject>,
     /// Direct deliveries, queued with the leaf.

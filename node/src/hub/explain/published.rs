@@ -6,18 +6,19 @@ use std::collections::BTreeSet;
 use cresset_interop::Parsed;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use cresset_protocol::object::cti::{CtiObject, Unit};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
 
 use crate::hub_error::HubError;
 use crate::parts::Parts;
 use crate::publish::PublishOrder;
-use crate::stored_view::StoredView;
+use crate::stored_view;
 
 /// The newest version of an own object.
 pub(crate) struct Published {
     /// All of its units.
-    pub(crate) units: Vec<Unit>,
+    pub(crate) units: Units,
     media_type: String,
     native_digest: [u8; 32],
     /// Every release of it whose record is here, the newest first.
@@ -46,13 +47,11 @@ impl Published {
         for object in copies.iter().filter(|object| object.version == newest.version) {
             releases.extend(Release::read(parts, object)?);
         }
-        let payload = parts.store.payload(&newest)?.ok_or_else(|| HubError::not_found("the object's content"))?;
-        let view = StoredView::from_bytes(&payload).and_then(|stored| stored.verify());
-        let view = view.map_err(|error| HubError::integrity(format!("the stored object does not verify: {error}")))?;
+        let view = stored_view::open(parts, &newest)?.ok_or_else(|| HubError::not_found("the object's content"))?;
         let native_digest =
             view.native_digest().ok_or_else(|| HubError::integrity("the stored object is not whole"))?;
         Ok(Self {
-            units: view.units().to_vec(),
+            units: view.units().clone(),
             media_type: view.share().media_type.clone(),
             native_digest: *native_digest,
             releases,

@@ -28,7 +28,7 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
     } });
     let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
     let request = Request {
-        native: event.to_string().into_bytes(),
+        native: event.to_string().into_bytes().into(),
         terms: Terms::Order(hub.order(&query).unwrap()),
         publisher: ALICE.uid,
         hold_s: None,

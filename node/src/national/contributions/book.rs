@@ -89,7 +89,7 @@ impl Contributions {
         let contribution = Contribution { bytes: document.len() as u64, ..with_short_title(contribution) };
         self.change(store, |book| {
             check_room(book, &contribution)?;
-            let new = NewEntry { entry: codec::encode(&contribution), document: Zeroizing::new(document) };
+            let new = NewEntry { entry: codec::encode(&contribution), document: Zeroizing::new(document).into() };
             let numbers = store.put_on_desk(Desk::Contribution, vec![new])?;
             let number = numbers.first().copied().ok_or(StoreError::Inconsistent { what: "contribution" })?;
             let entry = Entry { number, of: contribution };

@@ -5,10 +5,9 @@ use std::io::ErrorKind;
 use cresset_crypto::random_bytes;
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
-use cresset_protocol::ids::ObjectVersion;
-use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
-use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::{VerifiedView, verify};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::StoreError;
 use cresset_provenance::desk::Desk;
@@ -17,7 +16,7 @@ use cresset_provenance::objects::ObjectStanding;
 use super::Entry;
 use crate::parts::Parts;
 use crate::publish::{self, PublishError};
-use crate::stored_view::StoredView;
+use crate::stored_view::{self, StoredViewError};
 
 /// An own event that is out.
 pub(crate) struct PublishedDocument {
@@ -30,19 +29,20 @@ pub(crate) struct PublishedDocument {
 /// The newest version of an event that its organisation published here and nobody took back. What others published under the same UUID
 /// is none of its business.
 pub(crate) fn published_by(parts: &Parts, entry: &Entry) -> Result<Option<PublishedDocument>, StoreError> {
-    if entry.of.out.is_none() {
-        return Ok(None);
-    }
-    let versions = parts.store.object_versions(&entry.of.event)?;
+    if entry.of.out.is_none() { Ok(None) } else { published(parts, &entry.of.event) }
+}
+
+/// The newest version of an event that this hub published, for whomever.
+pub(crate) fn published(parts: &Parts, event: &ObjectUuid) -> Result<Option<PublishedDocument>, StoreError> {
+    let versions = parts.store.object_versions(event)?;
     let own = versions.into_iter().filter(|record| record.origin == parts.me);
     // After a restore an own object may be here as the views that others had of it: the fullest one counts.
     let newest = own.max_by_key(|record| (record.object.version, record.units, record.object.index));
     let Some(record) = newest.filter(|record| record.standing == ObjectStanding::Own) else { return Ok(None) };
-    let payload = match parts.store.payload(&record.object) {
-        Err(StoreError::Erased | StoreError::PayloadLost) => None,
-        payload => payload?,
+    let view = match stored_view::open(parts, &record.object) {
+        Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
+        view => view.ok().flatten(),
     };
-    let view = payload.and_then(|payload| StoredView::from_bytes(&payload).and_then(|stored| stored.verify()).ok());
     let native = view.filter(VerifiedView::is_full).and_then(|view| MispFormat.rebuild(&view).ok());
     Ok(Some(PublishedDocument { version: record.object.version, native }))
 }
@@ -53,7 +53,7 @@ pub(crate) fn draft(parts: &Parts, entry: &Entry) -> Result<Option<Vec<u8>>, Sto
     match parts.store.desk_document(Desk::Contribution, entry.number) {
         Err(StoreError::Erased | StoreError::DataKeys { .. }) => Ok(None),
         Err(StoreError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
-        document => Ok(document?.map(|document| document.to_vec())),
+        document => Ok(document?.map(|mut document| std::mem::take(&mut *document))),
     }
 }
 
@@ -61,8 +61,5 @@ pub(crate) fn draft(parts: &Parts, entry: &Entry) -> Result<Option<Vec<u8>>, Sto
 /// sees what of it.
 pub(super) fn view_of(parts: &Parts, native: &[u8]) -> Result<VerifiedView, PublishError> {
     let object = publish::read_one(parts, native)?;
-    let tree = AttributeTree::build(&object, AttributeSeed::new(random_bytes()?))?;
-    let strictest = object.strictest_marking();
-    let published = PublishedObject::new(&object, &tree);
-    Ok(verify(&tree.full_view(), &PublishShare::new(Suite::Hybrid2026, published, strictest))?)
+    Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?)
 }

@@ -9,7 +9,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::desk::Desk;
 
 use super::{ContributionError, Entry, State};
-use crate::national::reader::Reader;
+use crate::national::reader::{Reader, Shown};
 
 /// Events that are looked through, those changed last first.
 const EVENTS_SEARCHED_MAX: usize = 10_000;
@@ -23,7 +23,9 @@ impl Reader<'_> {
         &self,
         element: EventName,
     ) -> Result<Option<(ObjectUuid, ObjectUuid)>, ContributionError> {
-        if let Some(entry) = self.own_contribution(element)? {
+        if let Some(entry) = self.own_contribution(element)?
+            && !self.is_overtaken(&entry)?
+        {
             return Ok(Some((entry.of.event, entry.of.event)));
         }
         let parts = self.parts();
@@ -33,23 +35,29 @@ impl Reader<'_> {
         let needle = text_of(element);
         for entry in entries.iter().take(EVENTS_SEARCHED_MAX) {
             // Most events are told apart by their text, without reading them.
-            if !self.holds(entry, needle.as_bytes())? {
+            if !self.holds(entry, needle.as_bytes())? || self.is_overtaken(entry)? {
                 continue;
             }
             let event = self.current(EventName::Uuid(entry.of.event))?;
-            if let Some(uuid) = event.and_then(|event| event.element(element)?.uuid()) {
+            let found = event.iter().flat_map(Shown::readable).find_map(|portion| portion.element(element)?.uuid());
+            if let Some(uuid) = found {
                 return Ok(Some((entry.of.event, uuid)));
             }
         }
         Ok(None)
     }
 
-    /// Versions of all events of the caller's organisation.
+    /// Versions of all events that the caller's organisation changes.
     pub(in crate::national) fn own_versions(&self) -> Result<HashMap<ObjectUuid, u64>, ContributionError> {
         let parts = self.parts();
         let organisation = self.account().organisation.uuid;
-        let own = parts.contributions.list(&parts.store, |of| of.organisation == organisation)?;
-        Ok(own.into_iter().map(|entry| (entry.of.event, entry.of.version.0)).collect())
+        let mut own = HashMap::new();
+        for entry in parts.contributions.list(&parts.store, |of| of.organisation == organisation)? {
+            if !self.is_overtaken(&entry)? {
+                own.insert(entry.of.event, entry.of.version.0);
+            }
+        }
+        Ok(own)
     }
 
     fn holds(&self, entry: &Entry, needle: &[u8]) -> Result<bool, StoreError> {

@@ -2,12 +2,16 @@
 //!
 //! The [`book`] keeps an entry for each event and organisation, also of events that are out: only the organisation that handed one in
 //! changes it. A draft reserves nothing: whoever publishes an event first has it, and [`is_of_others`] for everybody else.
-//! [`document`] gives the text that the next version begins with, and [`shown`] what a reader may see of it.
+//! [`document`] gives the text that the next version begins with, and [`shown`] what a reader may see of it. [`overtaken`] is about those
+//! whose UUID somebody else published.
 
 mod book;
 mod document;
 mod elements;
+mod overtaken;
 mod shown;
+
+use std::sync::Arc;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -24,7 +28,9 @@ use crate::publish;
 use crate::publish::hold::{self, HeldPublish, HoldError};
 
 pub(crate) use book::{Contributions, Entry, Turn};
-pub(crate) use document::{draft, published_by};
+pub(crate) use document::{draft, published, published_by};
+pub(crate) use overtaken::OVERTAKEN;
+pub(in crate::national) use shown::Drafts;
 
 /// An event that an organisation behind this hub works on or has handed in.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -192,10 +198,13 @@ pub(crate) fn released(
     parts: &Parts,
     contribution: Contribution,
     is_on_hold: bool,
-    document: Vec<u8>,
+    document: Arc<Vec<u8>>,
 ) -> Result<Entry, ContributionError> {
     match is_on_hold {
-        true => parts.contributions.keep(&parts.store, Contribution { state: State::OnHold, ..contribution }, document),
+        true => {
+            let contribution = Contribution { state: State::OnHold, ..contribution };
+            parts.contributions.keep(&parts.store, contribution, Arc::unwrap_or_clone(document))
+        }
         false => parts.contributions.close(&parts.store, contribution),
     }
 }

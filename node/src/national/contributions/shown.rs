@@ -8,12 +8,22 @@ use cresset_interop::misp::server::{EventName, IndexEntry, ServedEvent, first_uu
 use cresset_protocol::ids::{LeafIndex, ObjectRoot, ObjectUuid};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+use serde_json::Value;
 
 use super::document::{draft, view_of};
 use super::{Contribution, ContributionError, Entry, State, settle, settle_with_document};
-use crate::national::reader::{Opened, Reader};
+use crate::national::reader::{Opened, Reader, Shown};
 use crate::national::shelf::Card;
 use crate::parts::Parts;
+
+/// What the caller's organisation works on, as far as the caller sees it, by event.
+#[derive(Default)]
+pub(in crate::national) struct Drafts {
+    /// An index line for each that stands in the list of events.
+    pub(in crate::national) lines: BTreeMap<ObjectUuid, IndexEntry>,
+    /// What is said of the others: events that somebody else published, and the caller sees, stand there in their place.
+    pub(in crate::national) overtaken: BTreeMap<ObjectUuid, Value>,
+}
 
 impl Reader<'_> {
     /// The contribution that an event of the caller's organisation is, whether the caller sees it or not.
@@ -30,10 +40,10 @@ impl Reader<'_> {
         entry.map_or(Ok(None), |entry| settle_with_document(parts, entry))
     }
 
-    /// The index line of each event that the caller's organisation works on, as far as the caller sees it.
-    pub(in crate::national) fn drafts(&self) -> Result<BTreeMap<ObjectUuid, IndexEntry>, ContributionError> {
+    /// Everything that the caller's organisation works on.
+    pub(in crate::national) fn drafts(&self) -> Result<Drafts, ContributionError> {
         let parts = self.parts();
-        let mut lines = BTreeMap::new();
+        let mut drafts = Drafts::default();
         for entry in parts.contributions.open(&parts.store, |of| self.is_own(of))? {
             let Some(entry) = settle(parts, entry)?.filter(|entry| entry.of.state != State::Published) else {
                 continue;
@@ -43,20 +53,24 @@ impl Reader<'_> {
                 Some(line) => Some(line.to_draft(entry.of.standing())),
                 None => self.undisclosed(&entry).as_ref().map(IndexEntry::from),
             };
-            lines.extend(line.map(|line| (entry.of.event, line)));
+            let Some(line) = line else { continue };
+            match self.is_overtaken(&entry)? {
+                true => drop(drafts.overtaken.insert(entry.of.event, entry.of.standing_overtaken())),
+                false => drop(drafts.lines.insert(entry.of.event, line)),
+            }
         }
-        Ok(lines)
+        Ok(drafts)
     }
 
     /// What the caller sees of a contribution that has a document. Its author hears how far it has come, also where policy shows the
     /// event to others only.
-    pub(in crate::national) fn draft(&self, entry: &Entry) -> Result<Option<ServedEvent>, StoreError> {
+    pub(in crate::national) fn draft(&self, entry: &Entry) -> Result<Option<Shown>, StoreError> {
         let shown = match self.open_draft(entry)? {
             Some((view, card)) => self.show(&stand_in(self.parts(), entry), view, &card)?,
             None => None,
         };
         let shown = shown.map(|event| event.into_draft(entry.of.standing()));
-        Ok(shown.or_else(|| self.undisclosed(entry)))
+        Ok(shown.or_else(|| self.undisclosed(entry).map(Shown::from)))
     }
 
     fn undisclosed(&self, entry: &Entry) -> Option<ServedEvent> {
@@ -66,11 +80,19 @@ impl Reader<'_> {
     }
 
     /// An event as the caller may see it now: with what its own organisation is changing in it, or as it is out.
-    pub(in crate::national) fn current(&self, name: EventName) -> Result<Option<ServedEvent>, ContributionError> {
-        match self.own_contribution(name)?.filter(|entry| entry.of.state != State::Published) {
-            Some(entry) => Ok(self.draft(&entry)?),
-            None => Ok(self.event(name)?),
+    pub(in crate::national) fn current(&self, name: EventName) -> Result<Option<Shown>, ContributionError> {
+        let Some(entry) = self.own_contribution(name)?.filter(|entry| entry.of.state != State::Published) else {
+            return Ok(self.event(name)?);
+        };
+        let draft = self.draft(&entry)?;
+        if draft.is_some() && !self.is_overtaken(&entry)? {
+            return Ok(draft);
         }
+        // A draft that is hidden from the caller hides nothing that is out.
+        Ok(match (self.event(EventName::Uuid(entry.of.event))?, draft) {
+            (Some(event), Some(draft)) => Some(event.in_place_of(&draft, entry.of.standing_overtaken())),
+            (event, draft) => event.or(draft),
+        })
     }
 
     fn is_own(&self, of: &Contribution) -> bool {

@@ -17,7 +17,7 @@ use crate::api::misp::MispEvent;
 const PIECES: usize = 256;
 /// Events of one piece: half a million in all.
 const PIECE_EVENTS_MAX: usize = 2_000;
-const PIECE_BYTES_MAX: usize = PIECE_EVENTS_MAX * (DETAIL_BYTES_MAX + 64);
+const PIECE_BYTES_MAX: usize = PIECE_EVENTS_MAX * (DETAIL_BYTES_MAX + 128);
 /// Longest reason that is kept.
 const DETAIL_BYTES_MAX: usize = 200;
 const MARK_BYTES_MAX: usize = 4_096;
@@ -65,6 +65,21 @@ pub(super) enum Outcome {
     /// The server failed when it was to get it.
     #[n(12)]
     Failed,
+    /// It may not be there any more, and is not.
+    #[n(13)]
+    TakenBack,
+    /// The server has something of it that may not be there any more.
+    #[n(14)]
+    StillThere,
+    /// This hub published it for the server, which does not list it any more.
+    #[n(15)]
+    Unlisted,
+    /// This hub published it for the server, where it was deleted since.
+    #[n(16)]
+    Deleted,
+    /// It was deleted there, and this hub took back from the others what it said.
+    #[n(17)]
+    Withdrawn,
 }
 
 impl Outcome {
@@ -84,12 +99,17 @@ impl Outcome {
             Self::Known => "known",
             Self::Declined => "declined",
             Self::Failed => "failed",
+            Self::TakenBack => "taken-back",
+            Self::StillThere => "still-there",
+            Self::Unlisted => "unlisted",
+            Self::Deleted => "deleted",
+            Self::Withdrawn => "withdrawn",
         }
     }
 
-    /// Whether the event was offered to the server: then it is never taken back, whatever the server says of it.
+    /// Whether the event was offered to the server: then this hub never publishes what the server says of it.
     pub(super) const fn was_offered(self) -> bool {
-        matches!(self, Self::Given | Self::Known | Self::Declined | Self::Failed)
+        matches!(self, Self::Given | Self::Known | Self::Declined | Self::Failed | Self::TakenBack | Self::StillThere)
     }
 
     /// Whether the event is at home there: then it is never given.
@@ -97,11 +117,33 @@ impl Outcome {
         !self.was_offered()
     }
 
+    /// Whether this hub published it for the server and the server still listed it when it was looked at last.
+    pub(super) const fn is_out(self) -> bool {
+        matches!(self, Self::Published | Self::OnHold | Self::Unchanged)
+    }
+
+    /// Whether the server is expected to list it again, if at all.
+    pub(super) const fn is_missing(self) -> bool {
+        matches!(self, Self::Unlisted | Self::Deleted | Self::Withdrawn)
+    }
+
+    /// Whether both sides have the event: then each can tell the other what was seen of it.
+    pub(super) const fn is_on_both_sides(self) -> bool {
+        matches!(self, Self::Published | Self::Unchanged | Self::NotOurs | Self::Given | Self::Known)
+    }
+
     /// Whether somebody may have to do something.
     const fn is_noteworthy(self) -> bool {
         matches!(
             self,
-            Self::Waiting | Self::Refused | Self::Unreadable | Self::TooLarge | Self::Declined | Self::Failed
+            Self::Waiting
+                | Self::Refused
+                | Self::Unreadable
+                | Self::TooLarge
+                | Self::Declined
+                | Self::Failed
+                | Self::StillThere
+                | Self::Deleted
         )
     }
 }
@@ -125,6 +167,43 @@ pub(super) struct Entry {
     /// How often it could not be fetched, published or given: what fails most is tried last.
     #[cbor(n(4), skip_if = "is_zero")]
     pub(super) failures: u32,
+    /// How far both sides know of each other's part; `None` leaves what is noted already.
+    #[n(5)]
+    pub(super) marks: Option<Marks>,
+}
+
+/// What was compared last of an event that both sides have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Marks {
+    /// Whether the server got any version of it from this hub.
+    #[n(0)]
+    pub(super) was_given: bool,
+    /// What policy showed the server of it.
+    #[n(1)]
+    pub(super) view: u64,
+    /// The sightings that the server was told of.
+    #[n(2)]
+    pub(super) told: u64,
+    /// When the last one was reported there, as its list says.
+    #[n(3)]
+    pub(super) listed: u64,
+    /// Up to when this hub has asked for them.
+    #[n(4)]
+    pub(super) heard: u64,
+    /// Whether the server had none of it before. Any hub can publish the UUID of an event that the server has from elsewhere.
+    #[cbor(n(5), skip_if = "Not::not")]
+    pub(super) was_added: bool,
+    /// How often the server failed when something was to change there: what fails most is tried last.
+    #[cbor(n(6), skip_if = "is_zero")]
+    pub(super) missed: u32,
+}
+
+impl Marks {
+    /// After one more failure.
+    pub(super) fn missed_again(self) -> Self {
+        Self { missed: self.missed.saturating_add(1), ..self }
+    }
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -133,7 +212,11 @@ fn is_zero(count: &u32) -> bool {
 
 impl Entry {
     pub(super) fn new(version: u64, outcome: Outcome, detail: impl Into<String>) -> Self {
-        Self { version, outcome, detail: detail.into(), is_theirs: false, failures: 0 }
+        Self { version, outcome, detail: detail.into(), is_theirs: false, failures: 0, marks: None }
+    }
+
+    pub(super) fn marks(&self) -> Marks {
+        self.marks.unwrap_or_else(|| Marks { was_given: self.outcome == Outcome::Given, ..Marks::default() })
     }
 
     /// The same event, to be tried once more.
@@ -166,6 +249,8 @@ pub(super) struct Book {
     mark: Mark,
     /// Events that something became of since somebody asked.
     changed: BTreeSet<ObjectUuid>,
+    /// Sightings that either side learned of since then.
+    sightings: usize,
 }
 
 impl Book {
@@ -182,7 +267,7 @@ impl Book {
             Ok(kept.into_iter().collect())
         };
         let pieces = (0..PIECES).map(read).collect::<Result<_, StoreError>>()?;
-        Ok(Self { store, name, pieces, mark: mark.unwrap_or_default(), changed: BTreeSet::new() })
+        Ok(Self { store, name, pieces, mark: mark.unwrap_or_default(), changed: BTreeSet::new(), sightings: 0 })
     }
 
     pub(super) fn mark(&self) -> &Mark {
@@ -212,17 +297,48 @@ impl Book {
                 continue;
             }
             entry.detail.truncate(entry.detail.floor_char_boundary(DETAIL_BYTES_MAX));
+            entry.marks =
+                entry.marks.or_else(|| piece.get(&event).map(Entry::marks).filter(|marks| *marks != Marks::default()));
             piece.insert(event, entry);
             touched.insert(number);
             self.changed.insert(event);
         }
-        for number in touched {
-            if let Some(piece) = self.pieces.get(number) {
-                let kept: Vec<(&ObjectUuid, &Entry)> = piece.iter().collect();
-                self.store.set_cursor(&piece_name(&self.name, number), &codec::encode(&kept))?;
+        self.keep(&touched)?;
+        Ok(left_out)
+    }
+
+    /// Notes what was compared of events; nothing became of them by that.
+    pub(super) fn mark_events(&mut self, events: Vec<(ObjectUuid, Marks)>) -> Result<(), StoreError> {
+        let mut touched = BTreeSet::new();
+        for (event, marks) in events {
+            let number = piece_of(&event);
+            let entry = self.pieces.get_mut(number).and_then(|piece| piece.get_mut(&event));
+            if let Some(entry) = entry.filter(|entry| entry.marks != Some(marks)) {
+                entry.marks = Some(marks);
+                touched.insert(number);
             }
         }
-        Ok(left_out)
+        self.keep(&touched)
+    }
+
+    fn keep(&self, pieces: &BTreeSet<usize>) -> Result<(), StoreError> {
+        for number in pieces {
+            if let Some(piece) = self.pieces.get(*number) {
+                let kept: Vec<(&ObjectUuid, &Entry)> = piece.iter().collect();
+                self.store.set_cursor(&piece_name(&self.name, *number), &codec::encode(&kept))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts sightings that one side had from the other.
+    pub(super) fn count_sightings(&mut self, new: usize) {
+        self.sightings += new;
+    }
+
+    /// How many there were since this was asked last.
+    pub(super) fn take_sightings(&mut self) -> usize {
+        std::mem::take(&mut self.sightings)
     }
 
     /// Events that came to one of these, those first that failed least.
@@ -252,7 +368,8 @@ impl Book {
         entries.map(|(event, entry)| tell(event, entry)).collect()
     }
 
-    fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &Entry)> {
+    /// Every event.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &Entry)> {
         self.pieces.iter().flatten()
     }
 }

@@ -37,7 +37,7 @@ impl Feed {
         let events = read_members(WHAT, &answer.body, |uuid, line: Line<'_>| {
             // Whatever is no UUID names no event, and certainly no path.
             let uuid = ObjectUuid::parse_hyphenated(uuid).ok()?;
-            Some(Listed { uuid, saved: number(line.timestamp)?, creator: None })
+            Some(Listed { uuid, saved: number(line.timestamp)?, creator: None, sighted: 0 })
         })?;
         Ok(Some(Index { events, etag }))
     }

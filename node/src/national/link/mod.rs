@@ -4,18 +4,23 @@
 //! Several hubs, each with a MISP, and links between those make rings. Two rules bring everything to rest there
 //! (`docs/decisions/0170-an-event-has-one-home.md`):
 //! 1. A hub publishes the events of organisations that are at home on its MISP, and of no others.
-//! 2. Over one link an event goes one way for good: what came from a server is never given to it, and what was given is never taken back.
+//! 2. Over one link an event goes one way for good: what came from a server is never given to it, and what was given is never published for it.
 
 mod book;
 mod feed;
+mod held;
 mod members;
+mod missing;
 mod onward;
 mod patience;
 mod pull;
 mod push;
+mod recall;
 mod server;
 mod settings;
+mod sightings;
 mod source;
+mod update;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
@@ -32,7 +37,7 @@ use crate::api::misp::{MispRun, MispServer, MispStatus, MispTest};
 use crate::hub_error::HubError;
 use crate::outbound::OutboundError;
 use book::Book;
-use settings::Settings;
+use settings::{Kind, Settings};
 use source::Source;
 
 pub(crate) use settings::{FeedSettings, MispSettings};
@@ -61,6 +66,8 @@ pub(crate) enum Direction {
     Pull,
     /// From this hub to the server.
     Push,
+    /// Likewise, and only what concerns events that the server has from this hub.
+    Update,
 }
 
 impl Links {
@@ -94,7 +101,7 @@ impl Link {
     fn new(settings: Settings, side: Arc<Side>) -> Self {
         let host = host(&side.parts);
         let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
-        let account = Account::of_link(&settings.name, organisation);
+        let account = Account::of_link(&settings.id, organisation);
         Self { settings, side, account, book: Mutex::default(), last: StdMutex::default() }
     }
 
@@ -108,34 +115,43 @@ impl Link {
         loop {
             rounds.tick().await;
             // Pulled first, so that what is at home there is known before anything is given.
-            let directions = [(Direction::Pull, self.settings.pull), (Direction::Push, self.settings.push)];
-            for (direction, _) in directions.into_iter().filter(|(_, is_on)| *is_on) {
-                let run = self.exchange(direction).await;
-                if let Some(error) = &run.error {
-                    tracing::warn!(
-                        server = self.settings.name,
-                        ?direction,
-                        error,
-                        "no events exchanged with a MISP server"
-                    );
-                    break;
-                }
+            let pulled = if self.settings.pull { Some(self.exchange_by_clock(Direction::Pull).await) } else { None };
+            let has_failed = pulled.as_ref().is_some_and(|run| run.error.is_some());
+            if self.settings.kind == Kind::Feed {
+                continue;
+            }
+            // What the server may not have any more is taken back whatever else is in the way.
+            let gives = self.settings.push && !has_failed;
+            let run = self.exchange_by_clock(if gives { Direction::Push } else { Direction::Update }).await;
+            if has_failed || (!gives && run.events.is_empty() && run.error.is_none()) {
+                // That is what somebody wants to read of.
+                self.remember(pulled);
             }
         }
+    }
+
+    /// Nobody waits for the answer: what went wrong is written into the log.
+    async fn exchange_by_clock(self: &Arc<Self>, direction: Direction) -> MispRun {
+        let run = self.exchange(direction).await;
+        if let Some(error) = &run.error {
+            tracing::warn!(server = self.settings.name, ?direction, error, "no events exchanged with a MISP server");
+        }
+        run
     }
 
     /// Exchanges events now.
     pub(crate) async fn exchange(self: &Arc<Self>, direction: Direction) -> MispRun {
         let mut held = self.book.lock().await;
-        let (mut dealt, error) = match self.open_book(&mut held) {
+        let (mut dealt, sightings, error) = match self.open_book(&mut held) {
             Ok(book) => {
                 let outcome = match direction {
                     Direction::Pull => pull::run(self, book).await,
-                    Direction::Push => push::run(self, book).await,
+                    Direction::Push => push::run(self, book, true).await,
+                    Direction::Update => push::run(self, book, false).await,
                 };
-                (book.take_changed(), outcome.err())
+                (book.take_changed(), book.take_sightings(), outcome.err())
             }
-            Err(fault) => (Vec::new(), Some(fault)),
+            Err(fault) => (Vec::new(), 0, Some(fault)),
         };
         let mut outcomes = BTreeMap::<String, usize>::new();
         dealt.iter().for_each(|event| *outcomes.entry(event.outcome.clone()).or_default() += 1);
@@ -146,17 +162,22 @@ impl Link {
             finished: self.side.parts.now().0,
             outcomes,
             events: dealt,
+            sightings,
             error,
             hint,
         };
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(run.clone());
+        self.remember(Some(run.clone()));
         run
+    }
+
+    fn remember(&self, run: Option<MispRun>) {
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = run;
     }
 
     /// What became of each event, and of the last exchange.
     pub(crate) fn status(&self) -> Result<MispStatus, HubError> {
         // As it is kept: a first exchange takes a while, and holds the other copy.
-        let book = Book::open(self.side.parts.store.clone(), &self.settings.name)?;
+        let book = Book::open(self.side.parts.store.clone(), &self.settings.id)?;
         let (outcomes, mut events) = (book.outcomes(), book.noteworthy());
         events.truncate(EVENTS_SHOWN_MAX);
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -207,7 +228,7 @@ impl Link {
     fn open_book<'b>(&self, held: &'b mut Option<Book>) -> Result<&'b mut Book, LinkError> {
         match held {
             Some(book) => Ok(book),
-            None => Ok(held.insert(Book::open(self.side.parts.store.clone(), &self.settings.name)?)),
+            None => Ok(held.insert(Book::open(self.side.parts.store.clone(), &self.settings.id)?)),
         }
     }
 }

@@ -4,8 +4,9 @@
 //! an unchanged list is one request.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use cresset_interop::misp::server::{Contribution, Creator};
+use cresset_interop::misp::server::{Contribution, Creator, forget_deleted};
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 use data_encoding::HEXLOWER;
@@ -15,7 +16,7 @@ use super::patience::Patience;
 use super::server::Listed;
 use super::settings::Kind;
 use super::source::Source;
-use super::{Link, LinkError, reason};
+use super::{Link, LinkError, missing, reason, sightings};
 use crate::api::socket::Caller;
 use crate::api::types::{PublishAnswer, PublishQuery};
 use crate::first_contact;
@@ -33,7 +34,7 @@ type Fate = (Outcome, String);
 const UNSHARED: [Outcome; 5] =
     [Outcome::Refused, Outcome::NotOurs, Outcome::Unreadable, Outcome::TooLarge, Outcome::Gone];
 
-pub(super) async fn run(link: &Link, book: &mut Book) -> Result<(), LinkError> {
+pub(super) async fn run(link: &Arc<Link>, book: &mut Book) -> Result<(), LinkError> {
     check_ready(link)?;
     let source = Source::connect(&link.settings)?;
     list(link, &source, book).await?;
@@ -41,6 +42,10 @@ pub(super) async fn run(link: &Link, book: &mut Book) -> Result<(), LinkError> {
     for (event, waiting) in book.with(&[Outcome::Waiting]) {
         match deal_with(link, &source, book, &event, &waiting).await {
             Ok((outcome, detail)) => {
+                let detail = match outcome {
+                    Outcome::Refused if waiting.is_theirs => missing::kept_elsewhere(link, &event, &detail),
+                    _ => detail,
+                };
                 let is_theirs = waiting.is_theirs || matches!(outcome, Outcome::Published | Outcome::OnHold);
                 book.note(vec![(event, Entry { is_theirs, ..Entry::new(waiting.version, outcome, detail) })])?;
                 patience.renew();
@@ -53,7 +58,8 @@ pub(super) async fn run(link: &Link, book: &mut Book) -> Result<(), LinkError> {
             }
         }
     }
-    Ok(())
+    missing::look(link, &source, book, &mut patience).await?;
+    sightings::hear(link, &source, book, &mut patience).await
 }
 
 /// Nothing is fetched that would be refused for a reason of this hub's own: it would count as refused for good.
@@ -79,6 +85,7 @@ async fn list(link: &Link, source: &Source, book: &mut Book) -> Result<(), LinkE
         book.note(unshared.map(|(event, entry)| (event, waiting(entry.version, Some(&entry)))).collect())?;
     }
     take_up_late_holds(link, book)?;
+    note_ended_holds(&link.side.parts, book)?;
     let known = book.mark().etag.clone().filter(|_| is_same_basis);
     if let Some(index) = source.index(known.as_deref()).await? {
         let at_home = source.at_home(&link.settings).await?;
@@ -88,6 +95,10 @@ async fn list(link: &Link, source: &Source, book: &mut Book) -> Result<(), LinkE
         let new = index.events.iter().filter(is_at_home).filter(|event| is_new(event, book));
         let new = new.map(|event| (event.uuid, waiting(event.saved, book.get(&event.uuid)))).collect();
         let left_out = book.note(new)?;
+        if link.settings.kind == Kind::Server {
+            missing::note(book, &index.events)?;
+            sightings::note_listed(book, &index.events)?;
+        }
         if left_out > 0 {
             tracing::warn!(server = link.settings.name, left_out, "the server has more events than this hub follows");
         }
@@ -116,14 +127,26 @@ fn take_up_late_holds(link: &Link, book: &mut Book) -> Result<(), LinkError> {
     Ok(())
 }
 
+/// What went out when its time had come is published like anything else.
+fn note_ended_holds(parts: &Parts, book: &mut Book) -> Result<(), LinkError> {
+    for (event, entry) in book.with(&[Outcome::OnHold]) {
+        if matches!(settled(parts, &event, &entry)?, Some((Outcome::Unchanged, _))) {
+            book.note(vec![(event, Entry { outcome: Outcome::Published, ..entry })])?;
+        }
+    }
+    Ok(())
+}
+
 fn waiting(version: u64, before: Option<&Entry>) -> Entry {
     let is_theirs = before.is_some_and(|before| before.is_theirs);
     Entry { is_theirs, ..Entry::new(version, Outcome::Waiting, "") }
 }
 
-/// Whether a version was not dealt with yet. What was offered to the server from here is never taken back.
+/// Whether a version was not dealt with yet. What was offered to the server from here is never published for it.
 fn is_new(event: &Listed, book: &Book) -> bool {
-    book.get(&event.uuid).is_none_or(|entry| entry.version != event.saved && !entry.outcome.was_offered())
+    book.get(&event.uuid).is_none_or(|entry| {
+        !entry.outcome.was_offered() && (entry.version != event.saved || entry.outcome.is_missing())
+    })
 }
 
 /// What it depends on, beside the event, that nobody gets it: policies, members and groups, settings, and how this program reads.
@@ -161,7 +184,11 @@ async fn deal_with(
     // Not before it is there: a slow server must not keep accounts from writing.
     let _upload = link.side.uploads.acquire().await.map_err(|_| LinkError::Stopped)?;
     let (own, now, spare) = (host(parts), parts.now(), *event);
-    let read = move || Contribution::read(&document, Creator::IfUnnamed(&own), spare, now);
+    let read = move || {
+        // What was deleted there was taken back: the others learn that it is gone, and not what it was.
+        let document = forget_deleted(&document)?.unwrap_or(document);
+        Contribution::read(&document, Creator::IfUnnamed(&own), spare, now)
+    };
     let read = tokio::task::spawn_blocking(read).await.map_err(|_| LinkError::Stopped)?;
     let contribution = match read {
         Ok(contribution) if contribution.uuid != *event => {
@@ -222,7 +249,7 @@ fn fate(answer: &PublishAnswer) -> Fate {
     let recipients: BTreeSet<&str> = recipients.map(|hub| hub.country.as_str()).collect();
     if recipients.is_empty() {
         // What keeps the event itself keeps everything in it.
-        let of_event = object.hubs.iter().flat_map(|hub| &hub.held).filter(|held| held.unit.position == 0);
+        let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
         let words: BTreeMap<&str, ()> = of_event.map(|held| (held.words.as_str(), ())).collect();
         let words: Vec<&str> = words.into_keys().collect();
         let words = if words.is_empty() { "there is no other hub".to_owned() } else { words.join("; ") };

@@ -1,128 +1,258 @@
-//! From the hubs to the server: what policy lets this hub's own organisation see.
+//! From the hubs to the server: what policy lets this hub's own organisation see. What the server was given and may not have any more is
+//! taken back before anything new is given.
 
-use std::ops::ControlFlow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_interop::misp::server::EventName;
+use cresset_interop::misp::server::{DocumentWriter, EventName, Fields, ServedEvent};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
-use super::book::{Book, Entry, Outcome};
+use super::book::{Book, Entry, Marks, Outcome};
 use super::patience::Patience;
 use super::server::Server;
 use super::settings::Kind;
-use super::{Link, LinkError, reason};
-use crate::national::reader::Reader;
+use super::update::{Deletion, complete};
+use super::{Link, LinkError, reason, recall, sightings};
+use crate::national::reader::{Extent, Reader};
 
 /// Events offered at a time.
 const OFFERED_MAX: usize = 1_000;
 
-pub(super) async fn run(link: &Arc<Link>, book: &mut Book) -> Result<(), LinkError> {
+/// Without `gives`, the server gets nothing but the next versions of what it has from here.
+pub(super) async fn run(link: &Arc<Link>, book: &mut Book, gives: bool) -> Result<(), LinkError> {
     if link.settings.kind == Kind::Feed {
         return Err(LinkError::NoServer);
     }
-    let shown = link.read(|reader| {
-        let mut events = Vec::new();
-        reader.index(&mut |record, _| {
-            events.push((record.object.uuid, record.object.version.0));
-            Ok(ControlFlow::Continue(()))
-        })?;
-        Ok(events)
-    });
-    let new = shown.await?.into_iter().filter(|(event, version)| is_new(event, *version, book));
-    let mut new: Vec<_> = new.collect();
-    new.sort_by_key(|(event, _)| book.get(event).map_or(0, |entry| entry.failures));
-    if new.is_empty() {
+    if !gives && !book.entries().any(|(_, entry)| entry.marks().was_given) {
+        return Ok(());
+    }
+    let shown = link.read(|reader| reader.extents()).await?;
+    let closed = recall::closed(link, book, &shown).await?;
+    let (updates, mut offers) = due(link, book, &shown);
+    offers.retain(|_| gives);
+    let is_told = !gives || !sightings::has_news(book, &shown);
+    if closed.is_empty() && updates.is_empty() && offers.is_empty() && is_told {
         // Not even a question: nothing changed.
         return Ok(());
     }
     let server = Server::connect(&link.settings)?;
-    if !server.version().await?.takes_others {
+    let version = server.version().await?;
+    if !version.takes_others {
         // It would put its own name on what others wrote.
         return Err(LinkError::NoSync);
     }
+    // Events that always fail in one step keep nothing from the next.
+    let recalled = recall::run(link, &server, book, closed).await;
+    let updated = give_all(link, &server, book, updates, &mut Patience::default()).await;
     let mut patience = Patience::default();
-    for offered in new.chunks(OFFERED_MAX) {
-        let wanted = server.wanted(offered).await?;
-        let known = offered.iter().filter(|(event, _)| !wanted.contains(event));
-        let known = known.map(|(event, version)| (*event, Entry::new(*version, Outcome::Known, "")));
+    for offered in offers.chunks(OFFERED_MAX) {
+        let names: Vec<(ObjectUuid, u64)> = offered.iter().map(|(event, extent)| (*event, extent.version)).collect();
+        let wanted = server.wanted(&names).await?;
+        let (wanted, known): (Vec<_>, Vec<_>) = offered.iter().copied().partition(|(event, _)| wanted.contains(event));
+        let known = known.into_iter().map(|(event, extent)| (event, Entry::new(extent.version, Outcome::Known, "")));
         book.note(known.collect())?;
-        for (event, version) in offered.iter().filter(|(event, _)| wanted.contains(event)) {
-            match give(link, &server, *event, *version).await {
-                Ok(given) => {
-                    book.note(given.map(|entry| (*event, entry)).into_iter().collect())?;
-                    patience.renew();
-                }
-                Err(error) => {
-                    let before = book.get(event).filter(|entry| entry.version == *version).cloned();
-                    let before = before.unwrap_or_else(|| Entry::new(*version, Outcome::Failed, ""));
-                    book.note(vec![(*event, before.failed(Outcome::Failed, reason(&error)))])?;
-                    patience.lose(error)?;
-                }
+        give_all(link, &server, book, wanted, &mut patience).await?;
+    }
+    if gives && version.takes_sightings {
+        sightings::tell(link, &server, book, &shown, &mut patience).await?;
+    }
+    recalled.and(updated)
+}
+
+type Shown = (ObjectUuid, Extent);
+
+/// Events whose copy on the server has to be looked at, and events that it may not have yet. What is at home there is never given.
+fn due(link: &Link, book: &Book, shown: &BTreeMap<ObjectUuid, Extent>) -> (Vec<Shown>, Vec<Shown>) {
+    let may_recall = recall::is_time(link);
+    let (mut updates, mut offers) = (Vec::new(), Vec::new());
+    for (event, extent) in shown {
+        let Some(entry) = book.get(event) else {
+            offers.push((*event, *extent));
+            continue;
+        };
+        if entry.outcome.is_from_there() {
+            continue;
+        }
+        let marks = entry.marks();
+        let is_to_do = entry.version < extent.version
+            || matches!(entry.outcome, Outcome::Failed | Outcome::StillThere | Outcome::TakenBack);
+        match marks.was_given {
+            true if is_to_do || (may_recall && marks.view != extent.view) => updates.push((*event, *extent)),
+            false if is_to_do => offers.push((*event, *extent)),
+            _ => {}
+        }
+    }
+    let failures = |(event, _): &Shown| book.get(event).map_or(0, |entry| entry.marks().missed);
+    updates.sort_by_key(failures);
+    offers.sort_by_key(failures);
+    (updates, offers)
+}
+
+async fn give_all(
+    link: &Arc<Link>,
+    server: &Server,
+    book: &mut Book,
+    events: Vec<Shown>,
+    patience: &mut Patience,
+) -> Result<(), LinkError> {
+    for (event, extent) in events {
+        let before = book.get(&event).cloned();
+        let mut marks = Marks { was_given: true, ..before.as_ref().map(Entry::marks).unwrap_or_default() };
+        let was_given = before.as_ref().is_some_and(|before| before.marks().was_given);
+        if !was_given {
+            // Noted first: after a stop in between, nobody would know that the server has it.
+            let begun = Entry::new(extent.version, Outcome::Failed, "the hub stopped while it gave this event");
+            if book.note(vec![(event, Entry { marks: Some(marks), ..begun })])? > 0 {
+                let (server, event) = (&link.settings.name, event.hyphenated());
+                tracing::warn!(server, event, "not given: there is no room to note it, and it could not be taken back");
+                continue;
+            }
+        }
+        match give(link, server, event, extent, before.as_ref(), &mut marks).await {
+            Ok(Some(entry)) => {
+                let was_given = was_given || entry.outcome != Outcome::Declined;
+                book.note(vec![(
+                    event,
+                    Entry { marks: Some(Marks { view: extent.view, was_given, missed: 0, ..marks }), ..entry },
+                )])?;
+                patience.renew();
+            }
+            // Withdrawn or marked more strictly in between: the next exchange sees to it.
+            Ok(None) => {
+                let hidden = Entry::new(extent.version, Outcome::Failed, "this hub cannot show it any more");
+                book.note(vec![(event, Entry { marks: Some(marks), ..hidden })])?;
+            }
+            Err(error) => {
+                let failed = match before {
+                    // Until the server says otherwise.
+                    Some(before) if before.outcome == Outcome::StillThere => Entry { detail: reason(&error), ..before },
+                    Some(before) if before.version == extent.version => before.failed(Outcome::Failed, reason(&error)),
+                    _ => Entry::new(extent.version, Outcome::Failed, "").failed(Outcome::Failed, reason(&error)),
+                };
+                book.note(vec![(event, Entry { marks: Some(marks.missed_again()), ..failed })])?;
+                patience.lose(error)?;
             }
         }
     }
     Ok(())
 }
 
-/// What is at home there is never given, and nothing is given twice.
-fn is_new(event: &ObjectUuid, version: u64, book: &Book) -> bool {
-    book.get(event).is_none_or(|entry| {
-        !entry.outcome.is_from_there() && (entry.version < version || entry.outcome == Outcome::Failed)
-    })
+/// Gives one event, and deletes what the server has of it and may not have any more. `None` if there is nothing to give. An error is about
+/// the server or the way to it: the event is given another time.
+async fn give(
+    link: &Arc<Link>,
+    server: &Server,
+    event: ObjectUuid,
+    extent: Extent,
+    before: Option<&Entry>,
+    marks: &mut Marks,
+) -> Result<Option<Entry>, LinkError> {
+    let entry = |outcome, detail: String| Ok(Some(Entry::new(extent.version, outcome, detail)));
+    let mut left = 0;
+    for deletion in [Deletion::Emptied, Deletion::Bare] {
+        let Some(held) = server.copy(&event).await? else {
+            let was_there = |before: &Entry| matches!(before.outcome, Outcome::Given | Outcome::StillThere);
+            if before.is_some_and(|before| was_there(before) && before.version == extent.version) {
+                // Its people deleted it. The next version is another matter.
+                return entry(Outcome::Given, String::new());
+            }
+            let Some(text) = link.read(move |reader| text(reader, event)).await? else { return Ok(None) };
+            if let Some(reason) = server.refusal(server.add(text).await).await? {
+                return entry(Outcome::Declined, reason);
+            }
+            marks.was_added = true;
+            return entry(Outcome::Given, String::new());
+        };
+        let Some(mut document) = link.read(move |reader| document(reader, event)).await? else { return Ok(None) };
+        let known = link.read(move |reader| reader.known_elements(&event)).await?;
+        let Some(fields) = document.get_mut("Event").and_then(Value::as_object_mut) else { return Ok(None) };
+        let update = complete(fields, &held, &known, deletion);
+        let is_settled = held.saved >= extent.version && !update.differs;
+        let is_to_wait = before.is_some_and(|before| before.version == extent.version && recall::is_to_wait(before));
+        if is_settled && update.removed.is_empty() {
+            return entry(Outcome::Given, String::new());
+        }
+        if is_settled || (is_to_wait && !update.removed.is_empty()) {
+            // Another version of the same would change nothing.
+            left = held.count_living(&|element| update.removed.contains(element));
+            break;
+        }
+        let refusal = server.refusal(server.edit(&event, &document).await).await?;
+        match refusal {
+            Some(reason) if update.removed.is_empty() => return entry(Outcome::Declined, reason),
+            Some(reason) => return Ok(Some(recall::refused(extent.version, &reason))),
+            None if update.removed.is_empty() => return entry(Outcome::Given, String::new()),
+            None => left = left_of(server, &event, &update.removed).await?,
+        }
+        if left == 0 {
+            return entry(Outcome::Given, String::new());
+        }
+    }
+    let before = before.cloned().unwrap_or_else(|| Entry::new(extent.version, Outcome::StillThere, ""));
+    Ok(Some(recall::still_there(&before, extent.version, left)))
 }
 
-/// Gives one event. An error is about the server or the way to it: the event is given another time.
-async fn give(link: &Arc<Link>, server: &Server, event: ObjectUuid, version: u64) -> Result<Option<Entry>, LinkError> {
-    let content = link.read(move |reader| reader.event(EventName::Uuid(event))).await?;
-    // Withdrawn or marked more strictly in between.
-    let Some(mut content) = content else { return Ok(None) };
-    content.leave_out_own_notes();
-    let mut document = content.into_document();
-    lower(&mut document);
-    if let Some(fields) = document.get_mut("Event").and_then(Value::as_object_mut) {
-        // Only what is locked takes its next version from another server.
-        fields.insert("locked".into(), true.into());
-    }
-    let Err(error) = server.put(&event, &document).await else {
-        return Ok(Some(Entry::new(version, Outcome::Given, "")));
-    };
-    match &error {
-        // Of the key, the hour or a proxy between, and not of this event.
-        LinkError::Refused { status: 401 | 408 | 413 | 429, .. } => Err(error),
-        // So does a key that has just lost its right.
-        LinkError::Refused { status: 403, .. } if !server.version().await?.takes_others => Err(LinkError::NoSync),
-        LinkError::Refused { status: 400..=499, .. } => {
-            Ok(Some(Entry::new(version, Outcome::Declined, reason(&error))))
+/// How many of these elements a server still shows.
+async fn left_of(server: &Server, event: &ObjectUuid, removed: &BTreeSet<ObjectUuid>) -> Result<usize, LinkError> {
+    let held = server.copy(event).await?;
+    Ok(held.map_or(0, |held| held.count_living(&|element| removed.contains(element))))
+}
+
+/// What the server may have of an event, to be compared with its copy.
+fn document(reader: &Reader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
+    let whole = reader.event(EventName::Uuid(event))?.and_then(|event| event.whole());
+    Ok(whole.map(|event| for_server(event).into_document()))
+}
+
+/// The same as text, made portion by portion.
+fn text(reader: &Reader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
+    Ok(reader.event(EventName::Uuid(event))?.and_then(|event| {
+        let mut text = Vec::new();
+        let mut document = DocumentWriter::new(&mut text).ok()?;
+        for portion in event.portions() {
+            document.add(for_server(portion.ok()?.into_owned())).ok()?;
         }
-        _ => Err(error),
-    }
+        document.finish(&Fields::new()).ok()?;
+        Some(text)
+    }))
+}
+
+/// As a server that pulls would store it.
+fn for_server(mut event: ServedEvent) -> ServedEvent {
+    event.leave_out_own_notes();
+    lower(event.fields_mut());
+    // Only what is locked takes its next version from another server.
+    event.fields_mut().insert("locked".into(), true.into());
+    event
 }
 
 /// A server that pulls stores an event one community further in; of what is given to it, the giver has to take that step.
-fn lower(element: &mut Value) {
-    match element {
-        Value::Object(fields) => {
-            if let Some(level) = fields.get_mut("distribution") {
-                // MISP and its clients write it as text or as a number.
-                match level.as_str().map_or_else(|| level.to_string(), str::to_owned).as_str() {
-                    "2" => *level = "1".into(),
-                    "1" => *level = "0".into(),
-                    _ => {}
-                }
-            }
-            fields.values_mut().for_each(lower);
+fn lower(element: &mut Fields) {
+    if let Some(level) = element.get_mut("distribution") {
+        // MISP and its clients write it as text or as a number.
+        match level.as_str().map_or_else(|| level.to_string(), str::to_owned).as_str() {
+            "2" => *level = "1".into(),
+            "1" => *level = "0".into(),
+            _ => {}
         }
-        Value::Array(members) => members.iter_mut().for_each(lower),
+    }
+    element.values_mut().for_each(lower_inside);
+}
+
+fn lower_inside(value: &mut Value) {
+    match value {
+        Value::Object(element) => lower(element),
+        Value::Array(members) => members.iter_mut().for_each(lower_inside),
         _ => {}
     }
 }
 
 impl Link {
     /// Reads as the server's account, on a thread of its own.
-    async fn read<T: Send + 'static>(
+    pub(super) async fn read<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Reader<'_>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, LinkError> {
@@ -149,7 +279,7 @@ mod tests {
     fn what_is_given_stands_one_community_further_in() {
         let mut event = json!({ "Event": { "distribution": "2", "Attribute": [{ "distribution": "5" }, { "distribution": 1 }],
             "Object": [{ "distribution": "3", "Attribute": [{ "distribution": "0" }] }] } });
-        lower(&mut event);
+        lower_inside(&mut event);
         let expected = json!({ "Event": { "distribution": "1", "Attribute": [{ "distribution": "5" }, { "distribution": "0" }],
             "Object": [{ "distribution": "3", "Attribute": [{ "distribution": "0" }] }] } });
         assert_eq!(event, expected);

@@ -10,15 +10,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::LinkError;
+use super::held::Held;
 use super::members::read_members;
 use super::settings::Settings;
+use super::{LinkError, reason};
 use crate::outbound::{Answer, Remote};
 
 /// Largest list of events: some 300,000.
 pub(super) const INDEX_BYTES_MAX: usize = 64 << 20;
 /// Largest event, as `events/add` of this hub takes it.
-pub(super) const EVENT_BYTES_MAX: usize = 64 << 20;
+pub(super) const EVENT_BYTES_MAX: usize = 128 << 20;
 /// Largest of all other answers.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// MISP's keys have 40 characters; others get a little room.
@@ -42,6 +43,8 @@ pub(super) struct Version {
     pub(super) version: String,
     /// Whether the key may hand in events of other organisations.
     pub(super) takes_others: bool,
+    /// Whether it may hand in sightings.
+    pub(super) takes_sightings: bool,
 }
 
 /// One line of the list of events.
@@ -52,6 +55,8 @@ pub(super) struct Listed {
     pub(super) saved: u64,
     /// Whose it is, where the list says so.
     pub(super) creator: Option<ObjectUuid>,
+    /// When a sighting of it was reported last; 0 for never.
+    pub(super) sighted: u64,
 }
 
 /// The list of published events, and the server's name for this state of it.
@@ -86,11 +91,17 @@ impl Server {
             version: String,
             #[serde(default)]
             perm_sync: bool,
+            #[serde(default)]
+            perm_sighting: bool,
         }
         const WHAT: &str = "getVersion";
         let answer = self.ask(WHAT, Method::GET, "servers/getVersion", None, ANSWER_BYTES_MAX).await?;
         let found: Found = read(WHAT, &answer)?;
-        Ok(Version { version: quote(&found.version), takes_others: found.perm_sync })
+        Ok(Version {
+            version: quote(&found.version),
+            takes_others: found.perm_sync,
+            takes_sightings: found.perm_sighting,
+        })
     }
 
     /// The published events, unless the list is the known one.
@@ -157,16 +168,87 @@ impl Server {
         Ok(wanted?.into_iter().collect())
     }
 
-    /// Hands in an event, or the next version of one that the server has.
-    pub(super) async fn put(&self, uuid: &ObjectUuid, event: &Value) -> Result<(), LinkError> {
-        let name = uuid.hyphenated();
-        let has = self.request(Method::HEAD, &format!("events/view/{name}"));
-        let (what, path) = match self.remote.send(has, ANSWER_BYTES_MAX).await?.status {
-            status if status.is_success() => ("events/edit", format!("events/edit/{name}/metadata:1")),
-            _ => ("events/add", "events/add/metadata:1".to_owned()),
-        };
-        let request = self.request(Method::POST, &path).json(event);
+    /// Whether the server has an event for this key, published or not.
+    pub(super) async fn has(&self, uuid: &ObjectUuid) -> Result<bool, LinkError> {
+        let request = self.request(Method::HEAD, &format!("events/view/{}", uuid.hyphenated()));
+        let answer = self.remote.send(request, ANSWER_BYTES_MAX).await?;
+        if answer.status == StatusCode::NOT_FOUND {
+            return Ok(false);
+        }
+        granted("events/view", answer).map(|_| true)
+    }
+
+    /// An event as the server has it, to be compared with what it should have.
+    pub(super) async fn copy(&self, uuid: &ObjectUuid) -> Result<Option<Held>, LinkError> {
+        let Some(body) = self.event(uuid).await? else { return Ok(None) };
+        let read = tokio::task::spawn_blocking(move || Held::read("events/view", &body)).await;
+        read.map_err(|_| LinkError::Stopped)?.map(Some)
+    }
+
+    /// Hands in an event that the server does not have.
+    pub(super) async fn add(&self, event: Vec<u8>) -> Result<(), LinkError> {
+        self.put("events/add", "events/add/metadata:1", event).await
+    }
+
+    /// Hands in the next version of one that it has.
+    pub(super) async fn edit(&self, uuid: &ObjectUuid, event: &Value) -> Result<(), LinkError> {
+        self.put(
+            "events/edit",
+            &format!("events/edit/{}/metadata:1", uuid.hyphenated()),
+            event.to_string().into_bytes(),
+        )
+        .await
+    }
+
+    async fn put(&self, what: &'static str, path: &str, event: Vec<u8>) -> Result<(), LinkError> {
+        let request = self.request(Method::POST, path).body(event);
         granted(what, self.remote.send(request, EVENT_BYTES_MAX).await?).map(drop)
+    }
+
+    /// Deletes an event.
+    pub(super) async fn delete(&self, uuid: &ObjectUuid) -> Result<(), LinkError> {
+        let path = format!("events/delete/{}", uuid.hyphenated());
+        self.ask("events/delete", Method::POST, &path, None, ANSWER_BYTES_MAX).await.map(drop)
+    }
+
+    /// The server's reason if it refused something for good. Any other error is about the key, the hour or a proxy between, and not about
+    /// what was asked.
+    pub(super) async fn refusal(&self, answer: Result<(), LinkError>) -> Result<Option<String>, LinkError> {
+        let Err(error) = answer else { return Ok(None) };
+        match &error {
+            LinkError::Refused { status: 401 | 408 | 413 | 429, .. } => Err(error),
+            // So does a key that has just lost its right.
+            LinkError::Refused { status: 403, .. } if !self.version().await?.takes_others => Err(LinkError::NoSync),
+            LinkError::Refused { status: 400..=499, .. } => Ok(Some(reason(&error))),
+            _ => Err(error),
+        }
+    }
+
+    /// What was seen of an event there, as this hub reads it from servers that push.
+    pub(super) async fn sightings(&self, event: &ObjectUuid) -> Result<Vec<u8>, LinkError> {
+        const WHAT: &str = "sightings/restSearch";
+        let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [event.hyphenated()] });
+        self.ask(WHAT, Method::POST, "sightings/restSearch/event", Some(&asked), ANSWER_BYTES_MAX).await
+    }
+
+    /// Which of these sightings of an event the server has.
+    pub(super) async fn known_sightings(
+        &self,
+        event: &ObjectUuid,
+        sightings: &[String],
+    ) -> Result<BTreeSet<ObjectUuid>, LinkError> {
+        const WHAT: &str = "sightings/filterSightingUuidsForPush";
+        let path = format!("{WHAT}/{}", event.hyphenated());
+        let answer = self.ask(WHAT, Method::POST, &path, Some(&json!(sightings)), ANSWER_BYTES_MAX).await?;
+        let known = read_members(WHAT, &answer, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());
+        Ok(known?.into_iter().collect())
+    }
+
+    /// Hands in sightings of an event.
+    pub(super) async fn add_sightings(&self, event: &ObjectUuid, sightings: &Value) -> Result<(), LinkError> {
+        const WHAT: &str = "sightings/bulkSaveSightings";
+        let path = format!("{WHAT}/{}", event.hyphenated());
+        self.ask(WHAT, Method::POST, &path, Some(sightings), ANSWER_BYTES_MAX).await.map(drop)
     }
 
     /// Other servers that it synchronises with.
@@ -202,6 +284,8 @@ struct Line<'a> {
     timestamp: Option<&'a RawValue>,
     #[serde(default)]
     orgc_uuid: Option<String>,
+    #[serde(borrow, default)]
+    sighting_timestamp: Option<&'a RawValue>,
 }
 
 impl Line<'_> {
@@ -210,6 +294,7 @@ impl Line<'_> {
             uuid: ObjectUuid::parse_hyphenated(&self.uuid).ok()?,
             saved: number(self.timestamp)?,
             creator: ObjectUuid::parse_hyphenated(self.orgc_uuid.as_deref()?).ok(),
+            sighted: number(self.sighting_timestamp).unwrap_or_default(),
         })
     }
 }

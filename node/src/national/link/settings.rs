@@ -20,6 +20,9 @@ const FEED_EVERY_S: u64 = 3_600;
 pub(crate) struct MispSettings {
     /// What people call it here.
     pub(crate) name: String,
+    /// Under what this hub remembers what became of its events: its first name, once it has another one.
+    #[serde(default)]
+    pub(crate) id: Option<String>,
     /// Its address.
     pub(crate) url: String,
     /// File with the API key of a sync user there.
@@ -53,6 +56,9 @@ pub(crate) struct MispSettings {
 pub(crate) struct FeedSettings {
     /// What people call it here.
     pub(crate) name: String,
+    /// Under what this hub remembers what became of its events: its first name, once it has another one.
+    #[serde(default)]
+    pub(crate) id: Option<String>,
     /// The address above its `manifest.json`.
     pub(crate) url: String,
     /// File with what it wants to see as `Authorization`.
@@ -84,6 +90,7 @@ pub(super) enum Kind {
 pub(super) struct Settings {
     pub(super) kind: Kind,
     pub(super) name: String,
+    pub(super) id: String,
     pub(super) url: String,
     pub(super) key_file: Option<PathBuf>,
     pub(super) way: Way,
@@ -95,18 +102,29 @@ pub(super) struct Settings {
 
 impl From<&MispSettings> for Settings {
     fn from(server: &MispSettings) -> Self {
-        let MispSettings { name, url, key_file, ca, networks, proxy, pull, push, every, organisations } =
+        let MispSettings { name, id, url, key_file, ca, networks, proxy, pull, push, every, organisations } =
             server.clone();
-        let way = Way { ca, reach: Reach(networks), proxy };
-        Self { kind: Kind::Server, name, url, key_file: Some(key_file), way, pull, push, every, organisations }
+        let (way, id) = (Way { ca, reach: Reach(networks), proxy }, id.unwrap_or_else(|| name.clone()));
+        Self { kind: Kind::Server, name, id, url, key_file: Some(key_file), way, pull, push, every, organisations }
     }
 }
 
 impl From<&FeedSettings> for Settings {
     fn from(feed: &FeedSettings) -> Self {
-        let FeedSettings { name, url, key_file, ca, networks, proxy, every } = feed.clone();
-        let way = Way { ca, reach: Reach(networks), proxy };
-        Self { kind: Kind::Feed, name, url, key_file, way, pull: true, push: false, every, organisations: Vec::new() }
+        let FeedSettings { name, id, url, key_file, ca, networks, proxy, every } = feed.clone();
+        let (way, id) = (Way { ca, reach: Reach(networks), proxy }, id.unwrap_or_else(|| name.clone()));
+        Self {
+            kind: Kind::Feed,
+            name,
+            id,
+            url,
+            key_file,
+            way,
+            pull: true,
+            push: false,
+            every,
+            organisations: Vec::new(),
+        }
     }
 }
 

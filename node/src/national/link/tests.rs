@@ -1,5 +1,9 @@
 //! A hub that runs alone, and a MISP server that answers what a test wants.
 
+mod missing;
+mod recall;
+mod sightings;
+
 use std::collections::BTreeMap;
 use std::sync::Mutex as StdMutex;
 
@@ -59,6 +63,41 @@ struct Content {
     knows_all: bool,
     /// Its status for whatever is given to it, if it takes nothing.
     refuses: Option<StatusCode>,
+    /// Whether it says yes to each next version, and changes nothing.
+    keeps_all: bool,
+    /// Whether the key may delete events.
+    deletes: bool,
+    /// Next versions that it was given.
+    edits: usize,
+    /// In the form in which `sightings/restSearch` answers.
+    sightings: Vec<Value>,
+}
+
+/// Saves a version as MISP does: what it does not name stays, and so does what was saved at the same time or later.
+fn save(held: &mut Value, given: &Value) {
+    let saved =
+        |element: &Value| element["timestamp"].as_str().and_then(|time| time.parse::<u64>().ok()).unwrap_or_default();
+    if saved(given) <= saved(held) {
+        return;
+    }
+    for (key, value) in given.as_object().unwrap() {
+        let Some(members) =
+            value.as_array().filter(|_| ["Attribute", "Object", "EventReport", "Tag"].contains(&&**key))
+        else {
+            held[key] = value.clone();
+            continue;
+        };
+        let name = if key == "Tag" { "name" } else { "uuid" };
+        let mut kept = held[key].as_array().cloned().unwrap_or_default();
+        for member in members {
+            match kept.iter().position(|known| known[name] == member[name]) {
+                Some(at) if key == "Tag" && member["deleted"] == true => drop(kept.remove(at)),
+                Some(at) => save(&mut kept[at], member),
+                None => kept.push(member.clone()),
+            }
+        }
+        held[key] = kept.into();
+    }
 }
 
 type Shared = Arc<StdMutex<Content>>;
@@ -74,20 +113,72 @@ fn routes(content: Shared) -> Router {
             return status.into_response();
         }
         content.taken.push(event.clone());
+        let uuid = event["Event"]["uuid"].as_str().unwrap().to_owned();
+        content.events.insert(uuid, event.to_string());
         Json(event).into_response()
+    };
+    let edit = |State(content): State<Shared>, Path(path): Path<Vec<(String, String)>>, Json(given): Json<Value>| async move {
+        let mut content = content.lock().unwrap();
+        content.edits += 1;
+        if let Some(status) = content.refuses {
+            return (status, Json(json!({ "message": "You do not have permission to do that." }))).into_response();
+        }
+        let keeps_all = content.keeps_all;
+        let event = content.events.get_mut(&path[0].1).unwrap();
+        let mut held: Value = serde_json::from_str(event).unwrap();
+        if !keeps_all {
+            save(&mut held["Event"], &given["Event"]);
+        }
+        *event = held.to_string();
+        Json(held).into_response()
+    };
+    let delete = |State(content): State<Shared>, Path(event): Path<String>| async move {
+        let mut content = content.lock().unwrap();
+        if !content.deletes {
+            return StatusCode::FORBIDDEN;
+        }
+        content.events.remove(&event);
+        StatusCode::OK
+    };
+    let reported = |State(content): State<Shared>, Json(asked): Json<Value>| async move {
+        let of_event = |line: &&Value| line["Sighting"]["event_uuid"] == asked["uuid"][0];
+        let content = content.lock().unwrap();
+        Json(json!({ "response": content.sightings.iter().filter(of_event).collect::<Vec<_>>() }))
+    };
+    let known = |State(content): State<Shared>, Json(offered): Json<Vec<Value>>| async move {
+        let content = content.lock().unwrap();
+        let known =
+            offered.into_iter().filter(|uuid| content.sightings.iter().any(|line| line["Sighting"]["uuid"] == *uuid));
+        Json(known.collect::<Vec<_>>())
+    };
+    let hear = |State(content): State<Shared>, Path(event): Path<String>, Json(given): Json<Vec<Value>>| async move {
+        let mut content = content.lock().unwrap();
+        for mut sighting in given {
+            sighting["event_uuid"] = json!(event);
+            content.sightings.push(json!({ "Sighting": sighting }));
+        }
+        Json(json!({ "saved": true }))
     };
     let wanted = |State(content): State<Shared>, Json(offers): Json<Vec<Value>>| async move {
         let new = offers.iter().filter(|_| !content.lock().unwrap().knows_all);
         Json(new.map(|offer| offer["Event"]["uuid"].clone()).collect::<Vec<_>>())
     };
     Router::new()
-        .route("/servers/getVersion", get(|| async { Json(json!({ "version": "2.5.1", "perm_sync": true })) }))
+        .route(
+            "/servers/getVersion",
+            get(|| async { Json(json!({ "version": "2.5.1", "perm_sync": true, "perm_sighting": true })) }),
+        )
         .route("/organisations/index/{*named}", get(organisations))
         .route("/events/index", post(index))
         .route("/events/view/{event}", any(view))
         .route("/events/view/{event}/{*named}", any(view))
         .route("/events/filterEventIdsForPush", post(wanted))
         .route("/events/add/{*named}", post(take))
+        .route("/events/edit/{event}/{*named}", post(edit))
+        .route("/events/delete/{event}", post(delete))
+        .route("/sightings/restSearch/event", post(reported))
+        .route("/sightings/filterSightingUuidsForPush/{event}", post(known))
+        .route("/sightings/bulkSaveSightings/{event}", post(hear))
         .route("/manifest.json", get(manifest))
         .route("/{event}", get(view))
         .with_state(content)
@@ -95,7 +186,13 @@ fn routes(content: Shared) -> Router {
 
 async fn index(State(content): State<Shared>, headers: HeaderMap) -> Response {
     let content = content.lock().unwrap();
-    let line = |(uuid, saved, creator): &(String, u64, &str)| json!({ "uuid": uuid, "timestamp": saved.to_string(), "published": true, "orgc_uuid": creator });
+    let line = |(uuid, saved, creator): &(String, u64, &str)| {
+        let sighted = content.sightings.iter().filter(|line| line["Sighting"]["event_uuid"] == **uuid).count();
+        json!({
+            "uuid": uuid, "timestamp": saved.to_string(), "published": true, "orgc_uuid": creator,
+            "sighting_timestamp": sighted.to_string(),
+        })
+    };
     let list = json!(content.list.iter().map(line).collect::<Vec<_>>()).to_string();
     let etag = format!("\"{}\"", HEXLOWER.encode(&domain::NATIVE.digest(&[list.as_bytes()])));
     if headers.get(IF_NONE_MATCH).is_some_and(|known| *known == *etag) {
@@ -149,6 +246,7 @@ impl Bench {
         let settings = Settings {
             kind,
             name: "national".into(),
+            id: "national".into(),
             url: server.url(),
             key_file: Some(key),
             way: server.way(),
@@ -281,6 +379,7 @@ async fn what_was_given_is_given_once_and_never_taken_back() {
     }
     assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "given".to_owned())].into());
     assert!(bench.exchange(Direction::Push).await.is_empty());
+    bench.content().viewed.clear();
     let taken = bench.content().taken.clone();
     // A server that pulls would store it like this.
     let given = &taken[0]["Event"];
@@ -378,7 +477,7 @@ fn hold_copy(parts: &Parts, uuid: &str) {
         observables: Vec::new(),
         retain_until: None,
     };
-    let object = NewObject { record, payload: vec![0].into(), observables: Vec::new() };
+    let object = NewObject { record, payload: zeroize::Zeroizing::new(vec![0]).into(), observables: Vec::new() };
     parts.store.receive(vec![Reception { object: Some(object), ..Reception::nothing(log, LeafIndex(0)) }]).unwrap();
 }
 

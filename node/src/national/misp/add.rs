@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
+use axum::response::Response;
 use cresset_interop::misp::server::{Contribution, Creator, EventName, Organisation};
 use cresset_policy::{ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
-use serde_json::Value;
 
 use super::refusal::Refusal;
 use super::upload::Upload;
@@ -15,6 +14,7 @@ use super::writing::{NOT_SAVED, Ready, answer, carry_out, forbidden, save, unrea
 use super::{reading, schemas};
 use crate::hub_error::HubError;
 use crate::national::Side;
+use crate::national::authenticate::Caller;
 use crate::national::contributions::{State as Standing, Turn};
 use crate::national::reader::Reader;
 
@@ -26,21 +26,20 @@ use crate::national::reader::Reader;
     request_body = Value,
     responses((status = 200, description = "The event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event(State(side): State<Arc<Side>>, upload: Upload) -> Result<Json<Value>, Refusal> {
+pub(super) async fn event(State(side): State<Arc<Side>>, upload: Upload) -> Result<Response, Refusal> {
     let work = async move {
-        let Upload { writer, is_brief, .. } = &upload;
-        let ready = take_in(&side, &upload).await?;
-        let saved = save(&side, writer, ready).await?;
-        answer(&side, writer, saved, *is_brief).await.map(Json)
+        let Upload { writer, is_brief, body, _place, .. } = upload;
+        let ready = take_in(&side, &writer, body).await?;
+        let saved = save(&side, &writer, ready).await?;
+        answer(&side, &writer, saved, is_brief).await
     };
-    // That a UUID is taken is said at once: whoever has it sees the event, or hears no more than that this does not work.
     carry_out(work).await
 }
 
 /// Reads an event that nobody has handed in before.
-async fn take_in(side: &Arc<Side>, upload: &Upload) -> Result<Ready, Refusal> {
+async fn take_in(side: &Arc<Side>, writer: &Caller, body: Vec<u8>) -> Result<Ready, Refusal> {
     let (now, spare) = (side.parts.now(), ObjectUuid(uuid::Uuid::new_v4().into_bytes()));
-    let (shared, body) = (side.clone(), upload.body.clone());
+    let shared = side.clone();
     let work = move |reader: &Reader<'_>| {
         let account = reader.account();
         let own = Organisation { uuid: account.organisation.uuid, name: account.organisation.name.clone() };
@@ -49,19 +48,24 @@ async fn take_in(side: &Arc<Side>, upload: &Upload) -> Result<Ready, Refusal> {
             _ => Creator::Always(&own),
         };
         let event = Contribution::read(&body, creator, spare, now).map_err(|error| unreadable(&error))?;
+        // A large one is not in memory twice.
+        drop(body);
         let Contribution { uuid, version, title, is_published, document } = event;
         let turn = Turn::take(&shared.parts, uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
-        let known = reader.own_contribution(EventName::Uuid(uuid)).map_err(HubError::from)?;
-        // One that is out is found below. Drafts of other organisations reserve nothing.
-        let is_open = known.is_some_and(|entry| entry.of.state != Standing::Published);
-        if !is_open && !reader.is_taken(&uuid)? {
-            return Ok(Ready { event: uuid, version, title, is_published, document, before: None, _turn: turn });
+        if reader.current(EventName::Uuid(uuid)).map_err(HubError::from)?.is_some() {
+            return Err(Refusal::event_exists(&uuid));
         }
-        // Whoever may not see what is there learns no more than that this does not work.
-        Err(match reader.current(EventName::Uuid(uuid)).map_err(HubError::from)? {
-            Some(_) => Refusal::event_exists(&uuid),
-            None => forbidden(NOT_SAVED),
-        })
+        // What other organisations have and the caller does not see keeps nobody from working on an event of the same UUID. A refusal
+        // would tell that it is there.
+        let known = reader.own_contribution(EventName::Uuid(uuid)).map_err(HubError::from)?;
+        let is_colleagues = match known {
+            Some(entry) => entry.of.state != Standing::Published || reader.is_taken(&uuid)?,
+            None => false,
+        };
+        match is_colleagues {
+            true => Err(forbidden(NOT_SAVED)),
+            false => Ok(Ready { event: uuid, version, title, is_published, document, before: None, _turn: turn }),
+        }
     };
-    reading(side.clone(), upload.writer.clone(), Surface::Misp, work).await
+    reading(side.clone(), writer.clone(), Surface::Misp, work).await
 }

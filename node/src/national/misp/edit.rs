@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{OriginalUri, State};
+use axum::response::Response;
 use cresset_interop::misp::server::{EventName, number_of};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::refusal::Refusal;
 use super::upload::Upload;
-use super::writing::{Ready, Saved, answer, carry_out, change, forbidden, save, subject};
+use super::writing::{Ready, Saved, answer, carry_out, change, forbidden, own_event, save, subject};
 use super::{reading, schemas};
 use crate::hub_error::HubError;
 use crate::national::Side;
@@ -31,12 +32,12 @@ const STAYS_OUT: &str = "What is out stays out: this takes nothing back from oth
     request_body = Value,
     responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event(State(side): State<Arc<Side>>, upload: Upload) -> Result<Json<Value>, Refusal> {
+pub(super) async fn event(State(side): State<Arc<Side>>, upload: Upload) -> Result<Response, Refusal> {
     let work = async move {
         let (name, body) = (upload.name()?, upload.body.clone());
         let ready = change(&side, &upload.writer, name, upload.is_push, move |_| Ok(body)).await?;
         let saved = save(&side, &upload.writer, ready).await?;
-        answer(&side, &upload.writer, saved, upload.is_brief).await.map(Json)
+        answer(&side, &upload.writer, saved, upload.is_brief).await
     };
     carry_out(work).await
 }
@@ -130,7 +131,7 @@ pub(super) async fn delete(
     let work = async move {
         let (name, shared) = (upload.name()?, side.clone());
         let delete = move |reader: &Reader<'_>| {
-            let subject = subject(&shared, reader, name)?;
+            let subject = own_event(&shared, reader, name)?;
             let (parts, event) = (&shared.parts, subject.entry.of.event);
             if subject.entry.of.state == Standing::OnHold {
                 contributions::take_back(parts, &subject.entry.of).map_err(HubError::from)?;

@@ -1,24 +1,26 @@
 //! The list of events, and single ones.
 
-use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use cresset_interop::misp::server::{Criteria, EventName, IndexEntry, Scope, is_true};
+use cresset_interop::misp::server::{
+    Criteria, DocumentWriter, EventName, Fields, IndexEntry, Scope, ServedEvent, SightingsByAttribute, is_true,
+};
 use cresset_policy::Surface;
 use cresset_protocol::domain;
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::HEXLOWER;
 use serde_json::Value;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::asked::Asked;
+use super::beat::wait_for_beat;
+use super::outlet::telling;
 use super::refusal::Refusal;
 use super::schemas;
 use super::search::RESULT_COUNT;
@@ -26,12 +28,11 @@ use super::{ANSWER_BYTES_MAX, reading};
 use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
-use crate::national::reader::Reader;
+use crate::national::contributions::Drafts;
+use crate::national::reader::{Reader, Shown};
 
 /// Octets of an entity tag: MISP's own have the length of a SHA-1.
 const ETAG_BYTES: usize = 20;
-/// Nobody hears sooner that there is no event: how long the hub looks would tell what is hidden from what is not there.
-pub(super) const NONE_AFTER: Duration = Duration::from_millis(250);
 
 /// The events that the caller may see; with `minimal` what a server that pulls compares.
 #[utoipa::path(
@@ -68,17 +69,24 @@ pub(super) async fn index(
             count += 1;
             if text.len() > ANSWER_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
-        let drafts = if with_drafts { reader.drafts().map_err(HubError::from)? } else { BTreeMap::new() };
+        let drafts = if with_drafts { reader.drafts().map_err(HubError::from)? } else { Drafts::default() };
         // Drafts are found by their own fields.
-        let is_found = |draft: &&IndexEntry| !criteria.asks_for_content() && criteria.may_hold(draft);
-        let is_full = drafts.values().filter(is_found).any(|draft| add(draft, None).is_break());
+        let is_asked = |draft: &&IndexEntry| !criteria.asks_for_content() && criteria.may_hold(draft);
+        let is_full = drafts.lines.values().filter(is_asked).any(|draft| add(draft, None).is_break());
         reader.index(&mut |record, entry| {
             let is_asked = !is_full
-                && !drafts.contains_key(&record.object.uuid)
+                && !drafts.lines.contains_key(&record.object.uuid)
                 && criteria.may_hold(&entry)
                 && (!criteria.asks_for_content()
-                    || reader.content(record)?.is_some_and(|event| criteria.accept_event(&event)));
-            Ok(if is_asked { add(&entry, reader.last_sighting(record)?) } else { ControlFlow::Continue(()) })
+                    || reader.content(record)?.is_some_and(|event| is_found(&event, &criteria)));
+            if !is_asked {
+                return Ok(ControlFlow::Continue(()));
+            }
+            let sighted = reader.last_sighting(record)?;
+            Ok(match drafts.overtaken.get(&record.object.uuid) {
+                Some(standing) => add(&entry.in_place_of_own(standing.clone()), sighted),
+                None => add(&entry, sighted),
+            })
         })?;
         if text.len() > ANSWER_BYTES_MAX {
             return Err(Refusal::too_long());
@@ -107,37 +115,95 @@ pub(super) async fn index(
     request_body = schemas::Shown,
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
-pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Json<Value>, Refusal> {
+pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
     let name = EventName::parse(&asked.subject).ok_or_else(Refusal::no_event)?;
     let asked_at = Instant::now();
     // A parameter of servers that pull: they take what is out.
     let is_pull = is_true(asked.fields.get("excludeLocalTags"));
     let with_sightings = is_true(asked.fields.get("includeSightings"));
-    let find = move |reader: &Reader<'_>| {
-        let event = if is_pull { reader.event(name)? } else { reader.current(name).map_err(HubError::from)? };
-        let Some(mut event) = event else { return Ok(None) };
-        if is_pull {
-            event.leave_out_own_notes();
-        }
-        if with_sightings {
-            event.add_sightings(&reader.sightings(&event)?);
-        }
-        Ok(Some(event))
-    };
-    let event = reading(side, caller, Surface::Misp, find);
-    let Some(mut event) = event.await? else {
-        sleep_until(asked_at + NONE_AFTER).await;
-        return Err(Refusal::no_event());
-    };
     let with_deleted = match asked.fields.get("deleted") {
         Some(Value::Array(states)) => states.iter().any(|state| is_true(Some(state))),
         state => is_true(state),
     };
-    if !with_deleted {
-        event.retain(|element| !is_true(element.get("deleted")));
+    let is_metadata = is_true(asked.fields.get("metadata"));
+    let find = move |reader: &Reader<'_>| {
+        let event = if is_pull { reader.event(name)? } else { reader.current(name).map_err(HubError::from)? };
+        let Some(event) = event else { return Ok(None) };
+        let seen = if with_sightings { reader.sightings(event.uuid())? } else { Vec::new() };
+        let mut sightings: SightingsByAttribute = seen.into_iter().collect();
+        let mut lacks_last_word = is_pull && ServedEvent::is_over(event.readable());
+        let change = move |portion: &mut ServedEvent| {
+            if is_pull {
+                portion.leave_out_own_notes();
+            }
+            if std::mem::take(&mut lacks_last_word) {
+                portion.add_last_word();
+            }
+            portion.add_sightings(&mut sightings);
+            if !with_deleted {
+                portion.retain(|element| !is_true(element.get("deleted")));
+            }
+            if is_metadata {
+                portion.retain_metadata();
+            }
+        };
+        Ok(Some((event, change)))
+    };
+    or_none(asked_at, document(side, caller, Surface::Misp, Fields::new(), find).await).await
+}
+
+/// Answers with one event, written while its client reads if it is large. `find` gives it as the caller sees it, and what is still to be done
+/// to each portion of it; `beside` stands beside `Event` in the answer. `None` if there is none.
+pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
+    side: Arc<Side>,
+    caller: Caller,
+    surface: Surface,
+    beside: Fields,
+    find: impl FnOnce(&Reader<'_>) -> Result<Option<(Shown, C)>, Refusal> + Send + 'static,
+) -> Result<Option<Response>, Refusal> {
+    let answer = telling(side, caller, surface, move |reader, out| {
+        let (event, change) = find(reader)?.ok_or_else(Refusal::no_event)?;
+        write(&event, change, &beside, out)
+    });
+    match answer.await {
+        Err(refusal) if refusal.is_nothing() => Ok(None),
+        answer => answer.map(Some),
     }
-    if is_true(asked.fields.get("metadata")) {
-        event.retain_metadata();
+}
+
+/// Writes an event, each portion as `change` leaves it.
+pub(super) fn write(
+    event: &Shown,
+    mut change: impl FnMut(&mut ServedEvent),
+    beside: &Fields,
+    out: &mut dyn Write,
+) -> Result<(), Refusal> {
+    let mut document = DocumentWriter::new(out).map_err(unread)?;
+    for portion in event.portions() {
+        let mut portion = portion.map_err(|_| Refusal::no_event())?.into_owned();
+        change(&mut portion);
+        document.add(portion).map_err(unread)?;
     }
-    Ok(Json(event.into_document()))
+    document.finish(beside).map_err(unread)
+}
+
+/// Nobody hears of it: the client is gone.
+pub(super) fn unread(_: io::Error) -> Refusal {
+    Refusal::stopped()
+}
+
+/// Says that there is no event, and no sooner than it takes to look for one.
+pub(super) async fn or_none(asked_at: Instant, answer: Result<Option<Response>, Refusal>) -> Result<Response, Refusal> {
+    match answer? {
+        Some(answer) => Ok(answer),
+        None => {
+            wait_for_beat(asked_at).await;
+            Err(Refusal::no_event())
+        }
+    }
+}
+
+/// Whether an event is what a search asks for.
+pub(super) fn is_found(event: &Shown, criteria: &Criteria) -> bool {
+    event.readable().any(|portion| criteria.accept_event(&portion))
 }

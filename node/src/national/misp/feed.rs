@@ -7,16 +7,18 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use cresset_interop::misp::server::{EventName, Fields, is_local, is_true};
+use axum::response::Response;
+use cresset_interop::misp::server::{EventName, Fields, ServedEvent, is_local, is_true};
 use cresset_policy::Surface;
 use serde_json::{Map, Value, json};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
-use super::events::NONE_AFTER;
+use super::events::{document, or_none};
 use super::refusal::Refusal;
 use super::{ANSWER_BYTES_MAX, reading, schemas};
 use crate::national::Side;
 use crate::national::authenticate::Caller;
+use crate::national::reader::Reader;
 
 /// The events of the feed, by UUID: what a server that fetches it compares.
 #[utoipa::path(
@@ -51,19 +53,19 @@ pub(super) async fn event(
     State(side): State<Arc<Side>>,
     caller: Caller,
     Path(file): Path<String>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Response, Refusal> {
     let asked_at = Instant::now();
     // Numbers are for clients of the API.
     let name = file.strip_suffix(".json").and_then(EventName::parse).filter(|name| matches!(name, EventName::Uuid(_)));
     let name = name.ok_or_else(Refusal::no_event)?;
-    let event = reading(side, caller, Surface::Feed, move |reader| Ok(reader.event(name)?));
-    let Some(mut event) = event.await? else {
-        sleep_until(asked_at + NONE_AFTER).await;
-        return Err(Refusal::no_event());
+    let find = move |reader: &Reader<'_>| {
+        let change = |portion: &mut ServedEvent| {
+            portion.retain(|element| !is_true(element.get("deleted")));
+            portion.leave_out_own_notes();
+        };
+        Ok(reader.event(name)?.map(|event| (event, change)))
     };
-    event.retain(|element| !is_true(element.get("deleted")));
-    event.leave_out_own_notes();
-    Ok(Json(event.into_document()))
+    or_none(asked_at, document(side, caller, Surface::Feed, Fields::new(), find).await).await
 }
 
 /// Numbers are numbers here, unlike everywhere else in MISP.

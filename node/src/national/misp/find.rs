@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
@@ -14,10 +13,11 @@ use cresset_policy::Surface;
 use cresset_provenance::objects::ObjectRecord;
 use serde::Serialize;
 use serde_json::Value;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use super::asked::Asked;
+use super::beat::wait_for_beat;
 use super::reading;
 use super::refusal::Refusal;
 use crate::hub::Hub;
@@ -30,8 +30,6 @@ const VALUES_MAX: usize = 1_000;
 const EVENTS_MAX: usize = 50;
 /// Attributes that are told of one event.
 const ATTRIBUTES_MAX: usize = 20;
-/// Answers come at whole multiples of this, so that nobody measures how much was looked at and kept back.
-const BEAT: Duration = Duration::from_millis(250);
 
 /// What to look for.
 #[derive(ToSchema)]
@@ -112,16 +110,21 @@ pub(super) async fn find(
         };
         let mut findings: Vec<Finding> = values.into_iter().zip(&sought).map(finding).collect();
         let keys: Vec<Vec<KeyRange>> = sought.iter().map(Sought::keys).collect();
-        reader.holders(&sought, &mut |record, event| {
-            let held = Held::of(event);
+        reader.holders(&sought, &mut |record, portion| {
+            let (held, uuid) = (Held::of(portion), record.object.uuid.hyphenated());
             for (finding, (sought, keys)) in findings.iter_mut().zip(sought.iter().zip(&keys)) {
                 let attributes = held.places(sought, keys);
                 if attributes.is_empty() {
                     continue;
                 }
-                match finding.events.len() < EVENTS_MAX {
-                    true => finding.events.push(holder(&hub, record, event, attributes)),
-                    false => finding.more = true,
+                let is_full = finding.events.len() >= EVENTS_MAX;
+                match finding.events.last_mut().filter(|last| last.uuid == uuid) {
+                    Some(known) => {
+                        known.attributes.extend(attributes);
+                        known.attributes.truncate(ATTRIBUTES_MAX);
+                    }
+                    None if is_full => finding.more = true,
+                    None => finding.events.push(holder(&hub, record, portion, attributes)),
                 }
             }
             Ok(ControlFlow::Continue(()))
@@ -129,8 +132,8 @@ pub(super) async fn find(
         Ok(Findings { values: findings })
     });
     let answer = answer.await;
-    let beats = asked_at.elapsed().as_millis() / BEAT.as_millis() + 1;
-    sleep_until(asked_at + BEAT * u32::try_from(beats).unwrap_or(u32::MAX)).await;
+    // Nobody measures how much was looked at and kept back.
+    wait_for_beat(asked_at).await;
     answer.map(Json)
 }
 
@@ -149,7 +152,7 @@ fn values(fields: &Fields) -> Result<Vec<String>, Refusal> {
     }
 }
 
-/// The values of an event under the keys of all that finds them. A thousand values are looked up in a large event, and not compared with
+/// The values of a portion of an event under the keys of all that finds them. A thousand values are looked up in a large event, and not compared with
 /// each of its own.
 struct Held {
     places: Vec<Place>,
@@ -199,7 +202,11 @@ impl Held {
 }
 
 fn holder(hub: &Hub, record: &ObjectRecord, event: &ServedEvent, attributes: Vec<Place>) -> Holder {
-    let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
+    /// An event stands in the answer once for each value that it holds.
+    const NAME_CHARS_MAX: usize = 256;
+    let text = |value: Option<&Value>| {
+        value.and_then(Value::as_str).unwrap_or_default().chars().take(NAME_CHARS_MAX).collect()
+    };
     // Which countries confirm it would tell whose it is: all but that one can.
     let anchoring = hub.anchoring(&record.object.log, record.object.index).ok();
     Holder {

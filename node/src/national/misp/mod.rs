@@ -2,12 +2,15 @@
 
 mod add;
 mod asked;
+mod beat;
 mod edit;
 mod elements;
 mod events;
 mod feed;
 mod find;
+mod galaxies;
 mod none;
+mod outlet;
 mod push;
 mod refusal;
 mod release;
@@ -25,7 +28,6 @@ mod writing;
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use cresset_policy::Surface;
 use utoipa_axum::routes;
 
@@ -36,7 +38,7 @@ use super::reader::Reader;
 
 pub(super) use refusal::{Refusal, no_such_route, word_refusals};
 
-/// Largest answer; more takes pages.
+/// Longest answer, large events not counted; more takes pages.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// All routes. Clients put parameters into the path (`/events/view/7/deleted:1`), so that most routes have a tail.
@@ -47,6 +49,8 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(session::types))
         .routes(routes!(session::echo))
         .routes(routes!(session::user))
+        .routes(routes!(session::users))
+        .routes(routes!(session::roles))
         .routes(also_at("/events", named(routes!(events::index))))
         .routes(named(routes!(events::view)))
         .routes(routes!(feed::manifest))
@@ -80,8 +84,13 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(sightings::take))
         .routes(named(routes!(none::proposals)))
         .routes(named(routes!(none::proposals_of_old_clients)))
+        .routes(routes!(none::servers))
+        .routes(routes!(none::feeds))
+        .routes(routes!(none::object_templates))
         .routes(also_at("/tags", routes!(tags::index)))
         .routes(routes!(tags::search))
+        .routes(also_at("/galaxies", named(routes!(galaxies::index))))
+        .routes(routes!(galaxies::view))
         .routes(also_at("/taxonomies", routes!(taxonomies::index)))
         .routes(routes!(taxonomies::view))
         .routes(also_at("/sharing_groups", routes!(sharing_groups::index)))
@@ -97,8 +106,7 @@ async fn reading<T: Send + 'static>(
     surface: Surface,
     work: impl FnOnce(&Reader<'_>) -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {
-    let stopped = || Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "The answer could not be finished.");
-    let permit = side.readers.clone().acquire_owned().await.map_err(|_| stopped())?;
+    let permit = side.readers.clone().acquire_owned().await.map_err(|_| Refusal::stopped())?;
     // Dropped with this future, when the client hangs up or its time is over.
     let asker = Arc::new(());
     let waiting = Arc::downgrade(&asker);
@@ -108,7 +116,7 @@ async fn reading<T: Send + 'static>(
     };
     let answer = tokio::task::spawn_blocking(work).await;
     drop(asker);
-    answer.map_err(|_| stopped())?
+    answer.map_err(|_| Refusal::stopped())?
 }
 
 #[cfg(test)]

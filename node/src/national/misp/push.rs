@@ -1,6 +1,6 @@
 //! What a MISP server asks before it pushes.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -50,31 +50,35 @@ fn seconds<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
 )]
 pub(super) async fn wanted(State(side): State<Arc<Side>>, upload: Upload) -> Result<Json<Vec<String>>, Refusal> {
     let work = async move {
-        let offers: Vec<Offer> = serde_json::from_slice(&upload.body)
+        let Upload { writer, body, _place, .. } = upload;
+        let offers: Vec<Offer> = serde_json::from_slice(&body)
             .map_err(|_| Refusal::bad_request("The body is no list of events with `uuid` and `timestamp`."))?;
         let choose = move |reader: &Reader<'_>| {
             // All of it in one go, so that no single answer takes longer for what is hidden.
-            let mut visible = HashSet::new();
+            let mut visible = HashMap::new();
             reader.index(&mut |record, _| {
-                visible.insert(record.object.uuid);
+                visible.insert(record.object.uuid, record.object.version.0);
                 Ok(ControlFlow::Continue(()))
             })?;
             let drafts = reader.drafts().map_err(HubError::from)?;
-            let mut own = reader.own_versions().map_err(HubError::from)?;
-            // How new a colleague's event is that the caller does not see is not for the caller.
-            own.retain(|event, _| visible.contains(event) || drafts.contains_key(event));
+            let own = reader.own_versions().map_err(HubError::from)?.into_iter().filter_map(|(event, version)| {
+                // How new a colleague's draft is that the caller does not see is not for the caller.
+                let version = drafts.lines.get(&event).map(|_| version).or_else(|| visible.get(&event).copied());
+                Some((event, version?))
+            });
+            let own = own.collect();
             Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
         };
-        let wanted: Vec<Offered> = reading(side, upload.writer.clone(), Surface::Misp, choose).await?;
+        let wanted: Vec<Offered> = reading(side, writer, Surface::Misp, choose).await?;
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };
     carry_out(work).await
 }
 
 /// An event of somebody else that the caller sees would be refused, and one that it does not see is not there.
-fn is_wanted(event: &Offered, own: &HashMap<ObjectUuid, u64>, visible: &HashSet<ObjectUuid>) -> bool {
+fn is_wanted(event: &Offered, own: &HashMap<ObjectUuid, u64>, visible: &HashMap<ObjectUuid, u64>) -> bool {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(&event.uuid) else { return false };
-    own.get(&uuid).map_or_else(|| !visible.contains(&uuid), |known| event.timestamp > *known)
+    own.get(&uuid).map_or_else(|| !visible.contains_key(&uuid), |known| event.timestamp > *known)
 }
 
 #[cfg(test)]
@@ -84,7 +88,7 @@ mod tests {
     #[test]
     fn a_server_pushes_what_is_new_or_newer_and_its_own() {
         let [own, foreign, hidden] = [1, 2, 3].map(|n| ObjectUuid([n; 16]));
-        let (versions, visible) = (HashMap::from([(own, 10)]), HashSet::from([own, foreign]));
+        let (versions, visible) = (HashMap::from([(own, 10)]), HashMap::from([(own, 10), (foreign, 10)]));
         let check = |uuid: String, time: &str, expected: bool| {
             let event = format!(r#"{{"uuid":"{uuid}","timestamp":{time}}}"#);
             let event: Offered = serde_json::from_str(&event).unwrap();

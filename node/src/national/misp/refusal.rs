@@ -53,6 +53,11 @@ impl Refusal {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "The answer is too long. Ask for pages with `limit` and `page`.")
     }
 
+    /// For work that ended without an answer.
+    pub(super) fn stopped() -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "The answer could not be finished.")
+    }
+
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }

@@ -22,7 +22,7 @@ pub(super) fn release(answer: &PublishAnswer) -> Result<Value, Refusal> {
         return Err(refused(&reasons(object)));
     }
     let mut held = BTreeMap::<&str, BTreeSet<usize>>::new();
-    for held_unit in object.hubs.iter().flat_map(|hub| &hub.held) {
+    for held_unit in object.hubs.iter().flat_map(|hub| hub.held.iter()) {
         held.entry(&held_unit.words).or_default().insert(held_unit.unit.position);
     }
     let held: BTreeMap<&str, usize> = held.into_iter().map(|(words, units)| (words, units.len())).collect();
@@ -46,7 +46,7 @@ fn advice(quality: &Quality) -> Vec<String> {
 
 /// Why no hub gets the event itself.
 fn reasons(object: &PublishedObject) -> String {
-    let of_event = object.hubs.iter().flat_map(|hub| &hub.held).filter(|held| held.unit.position == 0);
+    let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
     let words: BTreeSet<&str> = of_event.map(|held| held.words.as_str()).collect();
     if words.is_empty() {
         return "there is no other hub".to_owned();

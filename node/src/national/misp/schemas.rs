@@ -78,7 +78,7 @@ pub(super) struct Filters {
     /// Which page, from 1.
     #[schema(required = false)]
     page: u32,
-    /// `json`, `csv` or `text`.
+    /// `json`, `csv`, `text`, `suricata` or `stix2`.
     #[schema(required = false, rename = "returnFormat")]
     return_format: String,
 }
@@ -211,11 +211,28 @@ pub(super) struct EventLine {
     published: bool,
 }
 
-/// What a search found.
+/// A list.
 #[derive(ToSchema)]
 pub(super) struct Found {
-    /// A list of events or objects, or `{"Attribute": [..]}`.
+    /// Its members.
     response: Value,
+}
+
+/// What a search found: a `response`, or a STIX bundle.
+#[derive(ToSchema)]
+pub(super) struct Searched {
+    /// A list of events or objects, or `{"Attribute": [..]}`.
+    #[schema(required = false)]
+    response: Value,
+    /// `bundle`.
+    #[schema(required = false, rename = "type")]
+    kind: String,
+    /// Of the bundle.
+    #[schema(required = false)]
+    id: String,
+    /// Objects of STIX 2.1.
+    #[schema(required = false)]
+    objects: Vec<Value>,
 }
 
 /// Tags that stand on anything that the caller may see.
@@ -277,6 +294,43 @@ pub(super) struct Account {
     /// Its organisation.
     #[schema(rename = "Organisation")]
     organisation: Organisation,
+}
+
+/// One role.
+#[derive(ToSchema)]
+pub(super) struct RoleLine {
+    #[schema(rename = "Role")]
+    role: Value,
+}
+
+/// What galaxies to look for.
+#[derive(ToSchema)]
+pub(super) struct GalaxyText {
+    /// Part of a name, type, description or UUID.
+    #[schema(required = false)]
+    value: String,
+}
+
+/// One galaxy: a vocabulary whose entries have texts of their own.
+#[derive(ToSchema)]
+pub(super) struct GalaxyLine {
+    #[schema(rename = "Galaxy")]
+    galaxy: Galaxy,
+    /// Those that something visible belongs to.
+    #[schema(required = false, rename = "GalaxyCluster")]
+    clusters: Vec<Value>,
+}
+
+/// What a galaxy is.
+#[derive(ToSchema)]
+pub(super) struct Galaxy {
+    /// Number on this server.
+    id: String,
+    /// Its identity everywhere.
+    uuid: String,
+    /// For example `Threat Actor`.
+    #[schema(required = false)]
+    name: Value,
 }
 
 /// What became of an event that was handed in.

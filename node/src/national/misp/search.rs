@@ -1,30 +1,33 @@
-//! `restSearch`: events, attributes and objects, as JSON, as CSV, as a plain list of values, or as rules for intrusion detection.
+//! `restSearch`: events, attributes and objects, in MISP's own JSON and in the forms that other tools read.
 
+mod form;
+mod results;
+
+use std::borrow::Cow;
+use std::io::Write;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
-use axum::response::{IntoResponse, Response};
-use cresset_interop::misp::server::{
-    Criteria, Fields, Page, RULES_HEADING, Scope, ServedEvent, Table, is_true, suricata_rules,
-};
+use axum::response::Response;
+use cresset_interop::misp::server::{Criteria, EventName, Fields, Scope, ServedEvent, SightingsByAttribute, is_true};
 use cresset_interop::misp::warninglist::WarningLists;
-use cresset_policy::Surface;
-use serde_json::{Value, json};
+use cresset_provenance::StoreError;
+use serde_json::Value;
 
+use super::ANSWER_BYTES_MAX;
 use super::asked::Asked;
+use super::events::{unread, write};
+use super::outlet::{Outlet, telling};
 use super::refusal::Refusal;
 use super::schemas;
-use super::{ANSWER_BYTES_MAX, reading};
-use crate::national::Side;
 use crate::national::authenticate::Caller;
+use crate::national::reader::{Reader, Shown};
+use crate::national::{Side, host};
+use form::{Form, Format};
+use results::{Place, Results, find, find_event};
 
-/// Results of an answer.
-pub(super) const RESULT_COUNT: HeaderName = HeaderName::from_static("x-result-count");
-const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
-const MODULE: HeaderName = HeaderName::from_static("x-export-module-used");
-const FORMAT: HeaderName = HeaderName::from_static("x-response-format");
+pub(super) use form::RESULT_COUNT;
 
 /// Events that are what is asked for, or in which something is.
 #[utoipa::path(
@@ -32,7 +35,7 @@ const FORMAT: HeaderName = HeaderName::from_static("x-response-format");
     path = "/events/restSearch",
     tag = "Search",
     request_body = schemas::Filters,
-    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Found = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn events(side: State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
     search(side, caller, asked, Scope::Events).await
@@ -44,7 +47,7 @@ pub(super) async fn events(side: State<Arc<Side>>, caller: Caller, asked: Asked)
     path = "/attributes/restSearch",
     tag = "Search",
     request_body = schemas::Filters,
-    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Found = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn attributes(side: State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
     search(side, caller, asked, Scope::Attributes).await
@@ -56,7 +59,7 @@ pub(super) async fn attributes(side: State<Arc<Side>>, caller: Caller, asked: As
     path = "/objects/restSearch",
     tag = "Search",
     request_body = schemas::Filters,
-    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Found = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn objects(side: State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
     search(side, caller, asked, Scope::Objects).await
@@ -71,212 +74,131 @@ async fn search(
     let form = Form::of(&asked.fields, scope)?;
     let criteria = Criteria::read(&asked.fields, scope, side.parts.now().0)?;
     let is_without_listed = is_true(asked.fields.get("enforceWarninglist"));
-    let answer = reading(side, caller, form.format.surface(), move |reader| {
-        let (beginning, end) = form.ends();
-        let mut page = Results { text: beginning, ..Results::default() };
+    let answer = telling(side, caller, form.surface(), move |reader, out| {
+        let search = Search { reader, criteria, form, is_without_listed };
+        let mut page = Results::default();
         reader.index(&mut |record, entry| {
-            let mut event = if criteria.may_hold(&entry) { reader.content(record)? } else { None };
-            if let Some(event) = event.as_mut().filter(|_| form.with_sightings) {
-                event.add_sightings(&reader.sightings(event)?);
-            }
-            if let Some(event) = event.as_mut().filter(|_| is_without_listed) {
-                event.retain(|element| !is_listed(reader.parts().checks.lists(), element));
-            }
-            let found = event.map(|event| results(event, &criteria, scope, &form)).unwrap_or_default();
-            let is_full = !found.iter().all(|found| page.add(found, criteria.page, form.format));
-            let ends = is_full || page.text.len() > ANSWER_BYTES_MAX;
-            Ok(if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            let event = if search.criteria.may_hold(&entry) { reader.content(record)? } else { None };
+            let has_room = event.map_or(Ok(true), |event| search.look_into(&event, &mut page))?;
+            let goes_on = has_room && page.bytes() <= ANSWER_BYTES_MAX;
+            Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
-        if page.text.len() > ANSWER_BYTES_MAX {
+        if page.bytes() > ANSWER_BYTES_MAX {
             return Err(Refusal::too_long());
         }
-        page.text.push_str(end);
-        Ok(form.response(page))
+        out.headers = search.form.headers(page.count);
+        search.write(page, out)
     });
     answer.await
+}
+
+/// A search under way.
+struct Search<'r, 'a> {
+    reader: &'r Reader<'a>,
+    criteria: Criteria,
+    form: Form,
+    is_without_listed: bool,
+}
+
+impl Search<'_, '_> {
+    /// Adds what an event holds to the results. Whether there is room for more on the page.
+    fn look_into(&self, event: &Shown, page: &mut Results) -> Result<bool, StoreError> {
+        let Self { criteria, form, .. } = self;
+        let of_events = form.scope == Scope::Events;
+        if of_events && !event.readable().any(|portion| criteria.accept_event(&self.without_listed(portion))) {
+            return Ok(true);
+        }
+        match (form.format, event) {
+            (Format::Json, _) if of_events => return self.add_event(event, page),
+            // Its report names all of it: that is made of one portion, or not at all.
+            (Format::Stix, Shown::Large(_)) if of_events => {
+                let place = page.place_next(criteria.page, form.format);
+                page.is_too_long = place == Place::On;
+                return Ok(place == Place::Before);
+            }
+            _ => {}
+        }
+        let mut sightings = self.sightings(event)?;
+        for portion in event.readable() {
+            let mut portion = self.without_listed(portion);
+            if form.with_sightings {
+                portion.to_mut().add_sightings(&mut sightings);
+            }
+            let found = match form.format {
+                Format::Stix if of_events => find_event(portion.into_owned(), criteria),
+                _ => find(&portion, criteria, form),
+            };
+            if !page.add(found, criteria.page, form.format) || page.bytes() > ANSWER_BYTES_MAX {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds a whole event; a large one is made when it is written.
+    fn add_event(&self, event: &Shown, page: &mut Results) -> Result<bool, StoreError> {
+        match (page.place_next(self.criteria.page, self.form.format), event) {
+            (Place::Before, _) => Ok(true),
+            (Place::Behind, _) => Ok(false),
+            (Place::On, Shown::Large(_)) => {
+                page.large.push((std::mem::take(&mut page.text), *event.uuid()));
+                Ok(true)
+            }
+            // Into memory this always works.
+            (Place::On, Shown::Small(_)) => Ok(self.write_event(event, self.sightings(event)?, &mut page.text).is_ok()),
+        }
+    }
+
+    fn write_event(
+        &self,
+        event: &Shown,
+        mut sightings: SightingsByAttribute,
+        out: &mut dyn Write,
+    ) -> Result<(), Refusal> {
+        let change = |portion: &mut ServedEvent| {
+            portion.add_sightings(&mut sightings);
+            if self.is_without_listed {
+                self.leave_out_listed(portion);
+            }
+            portion.retain(|element| self.criteria.accept_deleted(element));
+            if self.criteria.metadata {
+                portion.retain_metadata();
+            }
+        };
+        write(event, change, &Fields::new(), out)
+    }
+
+    fn write(&self, page: Results, out: &mut Outlet) -> Result<(), Refusal> {
+        out.write_all(self.form.beginning().as_bytes()).map_err(unread)?;
+        for (before, uuid) in &page.large {
+            out.write_all(before).map_err(unread)?;
+            // A slow client gets here much later: version and policy of now count. If it is gone, whoever asks again gets an answer without it.
+            let event = self.reader.anew().event(EventName::Uuid(*uuid))?.ok_or_else(Refusal::stopped)?;
+            self.write_event(&event, self.sightings(&event)?, out)?;
+        }
+        let end = page.end(&self.form, &host(self.reader.parts()));
+        out.write_all(&end).map_err(unread)
+    }
+
+    fn sightings(&self, event: &Shown) -> Result<SightingsByAttribute, StoreError> {
+        let seen = if self.form.with_sightings { self.reader.sightings(event.uuid())? } else { Vec::new() };
+        Ok(seen.into_iter().collect())
+    }
+
+    fn without_listed<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Cow<'e, ServedEvent> {
+        if self.is_without_listed {
+            self.leave_out_listed(portion.to_mut());
+        }
+        portion
+    }
+
+    fn leave_out_listed(&self, portion: &mut ServedEvent) {
+        portion.retain(|element| !is_listed(self.reader.parts().checks.lists(), element));
+    }
 }
 
 /// Whether an attribute is on a warning list.
 fn is_listed(lists: &WarningLists, attribute: &Fields) -> bool {
     let text = |key: &str| attribute.get(key).and_then(Value::as_str);
     text("type").zip(text("value")).is_some_and(|(type_name, value)| !lists.find(type_name, value).is_empty())
-}
-
-/// The form of an answer, and with it what the content is taken for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Format {
-    Json,
-    Csv,
-    /// One value a line: what goes into block lists.
-    Text,
-    /// Rules for intrusion detection.
-    Suricata,
-}
-
-impl Format {
-    fn of(asked: &Fields) -> Result<Self, Refusal> {
-        match asked.get("returnFormat").and_then(Value::as_str).unwrap_or("json") {
-            "json" => Ok(Self::Json),
-            "csv" => Ok(Self::Csv),
-            "text" => Ok(Self::Text),
-            "suricata" => Ok(Self::Suricata),
-            _ => Err(Refusal::bad_request("This server answers in the formats json, csv, text and suricata.")),
-        }
-    }
-
-    fn surface(self) -> Surface {
-        match self {
-            Self::Json => Surface::Misp,
-            Self::Csv => Surface::Csv,
-            Self::Text => Surface::BlockList,
-            Self::Suricata => Surface::IdsRules,
-        }
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Json => "json",
-            Self::Csv => "csv",
-            Self::Text => "text",
-            Self::Suricata => "suricata",
-        }
-    }
-}
-
-/// What a search finds in one event, each result as it stands in the answer.
-fn results(mut event: ServedEvent, criteria: &Criteria, scope: Scope, form: &Form) -> Vec<String> {
-    if !criteria.accept_event(&event) {
-        return Vec::new();
-    }
-    if (form.format, scope) == (Format::Json, Scope::Events) {
-        event.retain(|element| criteria.accept_deleted(element));
-        if criteria.metadata {
-            event.retain_metadata();
-        }
-        return vec![event.into_document().to_string()];
-    }
-    let accepts = |object: Option<&Fields>, attribute: &Fields| match scope {
-        // Of an event that is found everything is told.
-        Scope::Events => criteria.accept_deleted(attribute),
-        Scope::Attributes | Scope::Objects => criteria.accept_attribute(&event, object, attribute),
-    };
-    let accepted = event.attributes().filter(|(object, attribute)| accepts(*object, attribute));
-    match (form.format, scope) {
-        (Format::Csv, _) => {
-            accepted.map(|(object, attribute)| form.table.row(event.fields(), object, attribute)).collect()
-        }
-        (Format::Text, _) => accepted.filter_map(|(_, attribute)| value_line(attribute)).collect(),
-        (Format::Suricata, _) => {
-            accepted.filter_map(|(_, attribute)| suricata_rules(event.fields(), attribute)).collect()
-        }
-        (Format::Json, Scope::Attributes) => {
-            accepted.map(|(_, attribute)| attribute_document(&event, attribute).to_string()).collect()
-        }
-        (Format::Json, Scope::Objects | Scope::Events) => {
-            let is_found = |object: &&Fields| attributes_of(object).any(|attribute| accepts(Some(object), attribute));
-            event.objects().filter(is_found).map(|object| json!({ "Object": object }).to_string()).collect()
-        }
-    }
-}
-
-fn attributes_of(object: &Fields) -> impl Iterator<Item = &Fields> {
-    object.get("Attribute").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
-}
-
-/// An attribute with its event around it.
-fn attribute_document(event: &ServedEvent, attribute: &Fields) -> Value {
-    const EVENT_FIELDS: [&str; 7] = ["org_id", "distribution", "publish_timestamp", "id", "info", "orgc_id", "uuid"];
-    let around = EVENT_FIELDS.into_iter().filter_map(|key| Some((key.to_owned(), event.fields().get(key)?.clone())));
-    let mut attribute = attribute.clone();
-    attribute.retain(|key, _| !["Galaxy", "ShadowAttribute"].contains(&key.as_str()));
-    attribute.insert("Event".into(), Value::Object(around.collect()));
-    Value::Object(attribute)
-}
-
-/// A value with a line break in it would be two: it stays out.
-fn value_line(attribute: &Fields) -> Option<String> {
-    let value = attribute.get("value")?.as_str()?;
-    (!value.contains(['\n', '\r'])).then(|| format!("{value}\n"))
-}
-
-/// How an answer is written.
-struct Form {
-    scope: Scope,
-    format: Format,
-    table: Table,
-    headerless: bool,
-    with_sightings: bool,
-}
-
-impl Form {
-    fn of(asked: &Fields, scope: Scope) -> Result<Self, Refusal> {
-        Ok(Self {
-            scope,
-            format: Format::of(asked)?,
-            table: Table::new(asked.get("requested_attributes"), is_true(asked.get("includeContext"))),
-            headerless: is_true(asked.get("headerless")),
-            with_sightings: is_true(asked.get("includeSightings")),
-        })
-    }
-
-    /// What stands around the results.
-    fn ends(&self) -> (String, &'static str) {
-        match (self.format, self.scope) {
-            (Format::Json, Scope::Attributes) => ("{\"response\":{\"Attribute\":[".to_owned(), "]}}"),
-            (Format::Json, _) => ("{\"response\":[".to_owned(), "]}"),
-            (Format::Csv, _) if !self.headerless => (self.table.heading(), ""),
-            (Format::Suricata, _) => (RULES_HEADING.to_owned(), ""),
-            _ => (String::new(), ""),
-        }
-    }
-
-    fn response(&self, results: Results) -> Response {
-        let (content_type, extension) = match self.format {
-            Format::Json => ("application/json; charset=UTF-8", "json"),
-            Format::Csv => ("text/csv; charset=UTF-8", "csv"),
-            Format::Text => ("text/plain; charset=UTF-8", "txt"),
-            Format::Suricata => ("text/plain; charset=UTF-8", "rules"),
-        };
-        let scope = match self.scope {
-            Scope::Events => "event",
-            Scope::Attributes => "attribute",
-            Scope::Objects => "object",
-        };
-        let headers = [
-            (CONTENT_TYPE, content_type.to_owned()),
-            (CONTENT_DISPOSITION, format!("attachment; filename=\"misp.{scope}.list.{extension}\"")),
-            (RESULT_COUNT, results.count.to_string()),
-            (SKIPPED_COUNT, "0".to_owned()),
-            (MODULE, self.format.name().to_owned()),
-            (FORMAT, extension.to_owned()),
-        ];
-        (headers, results.text).into_response()
-    }
-}
-
-/// The results of the page that was asked for.
-#[derive(Default)]
-struct Results {
-    passed_over: usize,
-    count: usize,
-    text: String,
-}
-
-impl Results {
-    /// Whether there is room for more on the page.
-    fn add(&mut self, found: &str, page: Page, format: Format) -> bool {
-        if self.passed_over < page.skipped() {
-            self.passed_over += 1;
-            return true;
-        }
-        if self.count >= page.taken() {
-            return false;
-        }
-        if self.count > 0 && format == Format::Json {
-            self.text.push(',');
-        }
-        self.text.push_str(found);
-        self.count += 1;
-        true
-    }
 }

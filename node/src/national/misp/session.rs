@@ -74,8 +74,43 @@ pub(super) async fn user(Caller(account): Caller, Path(user): Path<String>) -> R
     if asked != "me" && asked != id {
         return Err(Refusal::new(StatusCode::NOT_FOUND, "Invalid user"));
     }
+    Ok(Json(user_line(&account)))
+}
+
+/// The accounts that the caller may see here: its own. Administrators look after others at `/accounts`.
+#[utoipa::path(get, path = "/admin/users/index", tag = "Accounts", responses((status = 200, description = "The caller.", body = [schemas::Account])))]
+pub(super) async fn users(Caller(account): Caller) -> Json<Vec<Value>> {
+    Json(vec![user_line(&account)])
+}
+
+/// What accounts may do: the caller's own role.
+#[utoipa::path(get, path = "/roles/index", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleLine])))]
+pub(super) async fn roles(Caller(account): Caller) -> Json<Value> {
+    Json(json!([{ "Role": role(&account) }]))
+}
+
+fn user_line(account: &Account) -> Value {
     let organisation = Organisation { uuid: account.organisation.uuid, name: account.organisation.name.clone() };
-    let role = json!({
+    json!({
+        "User": {
+            "id": user_number(account),
+            "org_id": number_of(&organisation.uuid).to_string(),
+            "email": account.name,
+            "authkey": "*****",
+            "role_id": "1",
+            "disabled": false,
+            "autoalert": false,
+            "contactalert": false,
+            "date_created": account.created.to_string(),
+        },
+        "Role": role(account),
+        "UserSetting": {},
+        "Organisation": organisation_line(&organisation),
+    })
+}
+
+fn role(account: &Account) -> Value {
+    json!({
         "id": "1",
         "name": match (account.publishes, account.contributes) {
             (true, _) => "Publisher",
@@ -94,24 +129,7 @@ pub(super) async fn user(Caller(account): Caller, Path(user): Path<String>) -> R
         "perm_sighting": true,
         "perm_sharing_group": false,
         "perm_analyst_data": false,
-    });
-    let organisation_id = number_of(&organisation.uuid).to_string();
-    Ok(Json(json!({
-        "User": {
-            "id": id,
-            "org_id": organisation_id,
-            "email": account.name,
-            "authkey": "*****",
-            "role_id": "1",
-            "disabled": false,
-            "autoalert": false,
-            "contactalert": false,
-            "date_created": account.created.to_string(),
-        },
-        "Role": role,
-        "UserSetting": {},
-        "Organisation": organisation_line(&organisation),
-    })))
+    })
 }
 
 /// The organisations that a caller knows anyway: the hub's and its own.

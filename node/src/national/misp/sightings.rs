@@ -10,21 +10,21 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_interop::misp::server::{
-    EventName, ServedEvent, ServedSighting, Sighted, SightingCriteria, SightingReport, pushed_sightings,
+    EventName, ServedSighting, Sighted, SightingCriteria, SightingReport, pushed_sightings,
 };
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::asked::{self, Asked};
-use super::events::NONE_AFTER;
+use super::beat::wait_for_beat;
 use super::refusal::Refusal;
 use super::search::RESULT_COUNT;
 use super::{ANSWER_BYTES_MAX, reading, schemas};
 use crate::national::Side;
 use crate::national::authenticate::Caller;
-use crate::national::reader::Reader;
+use crate::national::reader::{Reader, Shown};
 
 /// Largest list of sightings that a server pushes at once.
 const PUSHED_BYTES_MAX: usize = 8 << 20;
@@ -66,7 +66,7 @@ pub(super) async fn add(State(side): State<Arc<Side>>, caller: Caller, asked: As
     match added.await?.last() {
         Some(added) => Ok(Json(json!({ "Sighting": added.fields() }))),
         None => {
-            sleep_until(asked_at + NONE_AFTER).await;
+            wait_for_beat(asked_at).await;
             Err(Refusal::new(StatusCode::NOT_FOUND, "No valid attributes found that match the criteria."))
         }
     }
@@ -239,11 +239,11 @@ async fn find(
     let asked_at = Instant::now();
     let found = reading(side, caller, Surface::Misp, move |reader| {
         let (mut found, mut bytes) = (Vec::new(), 0);
-        let mut add = |event: ServedEvent, attribute: Option<ObjectUuid>| {
-            let seen = reader.sightings(&event)?.into_iter();
+        let mut add = |event: Shown, attribute: Option<ObjectUuid>| {
+            let seen = reader.sightings(event.uuid())?.into_iter();
             let seen = seen.filter(|seen| attribute.is_none_or(|uuid| uuid == seen.sighting.attribute));
             let seen: Vec<ServedSighting> = seen.filter(|seen| criteria.accept(seen)).collect();
-            for one in about(seen, event, &criteria) {
+            for one in about(seen, &event, &criteria) {
                 bytes += one.bytes();
                 found.push(one);
                 if bytes > ANSWER_BYTES_MAX {
@@ -278,7 +278,7 @@ async fn find(
     let found = found.await?;
     if found.is_empty() {
         // How long the hub looked would tell what is hidden from what is not there.
-        sleep_until(asked_at + NONE_AFTER).await;
+        wait_for_beat(asked_at).await;
     }
     Ok(found)
 }
@@ -294,24 +294,27 @@ fn sighted(reader: &Reader<'_>) -> Result<Vec<ObjectUuid>, Refusal> {
 }
 
 /// Sightings of one event, each with what was asked for of its attribute and the event.
-fn about(
-    seen: Vec<ServedSighting>,
-    mut event: ServedEvent,
-    criteria: &SightingCriteria,
-) -> impl Iterator<Item = Found> + use<> {
+fn about(seen: Vec<ServedSighting>, event: &Shown, criteria: &SightingCriteria) -> impl Iterator<Item = Found> + use<> {
     let uuids: HashSet<String> = seen.iter().map(|seen| seen.sighting.attribute.hyphenated()).collect();
-    let attributes = event.attributes().filter_map(|(_, fields)| {
-        let uuid = fields.get("uuid").and_then(Value::as_str).filter(|uuid| uuids.contains(*uuid))?;
-        let whole = criteria.with_attribute.then(|| Value::Object(fields.clone()));
-        Some((uuid.to_owned(), (fields.get("value").cloned().unwrap_or_default(), whole)))
-    });
-    let attributes: HashMap<String, (Value, Option<Value>)> = attributes.collect();
-    event.retain_metadata();
-    let event = criteria.with_event.then(|| Value::Object(event.fields().clone()));
+    let (mut attributes, mut outline) = (HashMap::<String, (Value, Option<Value>)>::new(), None);
+    // Most events have no sightings.
+    let portions = (!seen.is_empty()).then(|| event.readable());
+    for portion in portions.into_iter().flatten() {
+        attributes.extend(portion.attributes().filter_map(|(_, fields)| {
+            let uuid = fields.get("uuid").and_then(Value::as_str).filter(|uuid| uuids.contains(*uuid))?;
+            let whole = criteria.with_attribute.then(|| Value::Object(fields.clone()));
+            Some((uuid.to_owned(), (fields.get("value").cloned().unwrap_or_default(), whole)))
+        }));
+        if criteria.with_event {
+            let mut portion = portion.into_owned();
+            portion.retain_metadata();
+            outline = Some(Value::Object(portion.fields().clone()));
+        }
+    }
     seen.into_iter().map(move |sighting| {
         let about = attributes.get(&sighting.sighting.attribute.hyphenated()).cloned();
         let (value, attribute) = about.unwrap_or_default();
-        Found { sighting, value, attribute, event: event.clone() }
+        Found { sighting, value, attribute, event: outline.clone() }
     })
 }
 
@@ -342,7 +345,7 @@ pub(super) async fn known(
     let offered: Vec<String> =
         serde_json::from_slice(&asked::read(body, OFFERED_BYTES_MAX).await?).map_err(unreadable)?;
     let known = of_event(side, caller, &event, move |reader, event| {
-        let here = reader.sightings(event)?.into_iter().map(|seen| seen.sighting.uuid.hyphenated());
+        let here = reader.sightings(event.uuid())?.into_iter().map(|seen| seen.sighting.uuid.hyphenated());
         let here: HashSet<String> = here.collect();
         Ok(offered.into_iter().filter(|uuid| here.contains(&uuid.to_ascii_lowercase())).collect())
     });
@@ -381,7 +384,7 @@ async fn of_event<T: Send + 'static>(
     side: Arc<Side>,
     caller: Caller,
     event: &str,
-    work: impl FnOnce(&Reader<'_>, &ServedEvent) -> Result<T, Refusal> + Send + 'static,
+    work: impl FnOnce(&Reader<'_>, &Shown) -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {
     let name = EventName::parse(event).ok_or_else(Refusal::no_event)?;
     let asked_at = Instant::now();
@@ -391,7 +394,7 @@ async fn of_event<T: Send + 'static>(
     match done.await? {
         Some(done) => Ok(done),
         None => {
-            sleep_until(asked_at + NONE_AFTER).await;
+            wait_for_beat(asked_at).await;
             Err(Refusal::no_event())
         }
     }

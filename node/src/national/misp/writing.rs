@@ -6,20 +6,23 @@
 use std::error::Error as _;
 use std::sync::Arc;
 
+use axum::Json;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use cresset_interop::ParseError;
-use cresset_interop::misp::server::{EventName, MergeError, Merged, Sender, ServedEvent, Stamp, merge, number_of};
+use cresset_interop::misp::server::{
+    EventName, Fields, MergeError, Merged, Sender, ServedEvent, Stamp, merge, number_of,
+};
 use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
-use super::events::NONE_AFTER;
+use super::beat::wait_for_beat;
+use super::events::document;
 use super::reading;
 use super::refusal::Refusal;
 use super::release::release;
-use crate::api::socket;
-use crate::api::types::PublishQuery;
 use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
@@ -27,7 +30,7 @@ use crate::national::contributions::{self, Contribution, Entry, State, Turn};
 use crate::national::reader::{Act, Reader};
 use crate::publish;
 
-/// All that is said of an event that somebody else has, or hands in at this moment.
+/// All that is said of an event that somebody else hands in at this moment, or that a colleague keeps from the caller.
 pub(super) const NOT_SAVED: &str = "Event could not be saved.";
 
 /// An event that the caller may change, and nobody else until this is dropped.
@@ -72,9 +75,9 @@ pub(super) async fn carry_out<T: Send + 'static>(
     work: impl Future<Output = Result<T, Refusal>> + Send + 'static,
 ) -> Result<T, Refusal> {
     let asked_at = Instant::now();
-    let outcome = tokio::spawn(work).await.map_err(|_| stopped())?;
+    let outcome = tokio::spawn(work).await.map_err(|_| Refusal::stopped())?;
     if matches!(&outcome, Err(refusal) if refusal.is_nothing()) {
-        sleep_until(asked_at + NONE_AFTER).await;
+        wait_for_beat(asked_at).await;
     }
     outcome
 }
@@ -98,6 +101,15 @@ pub(super) async fn change(
 
 /// The event that a caller wants to change.
 pub(super) fn subject(side: &Arc<Side>, reader: &Reader<'_>, name: EventName) -> Result<Subject, Refusal> {
+    let subject = own_event(side, reader, name)?;
+    match reader.is_overtaken(&subject.entry)? {
+        true => Err(forbidden(contributions::OVERTAKEN)),
+        false => Ok(subject),
+    }
+}
+
+/// The same, also where an event of somebody else stands in its place: such a one can only be deleted.
+pub(super) fn own_event(side: &Arc<Side>, reader: &Reader<'_>, name: EventName) -> Result<Subject, Refusal> {
     let parts = &side.parts;
     let Some(known) = reader.own_contribution(name).map_err(HubError::from)? else {
         return Err(not_theirs(reader, name)?);
@@ -121,7 +133,7 @@ pub(super) fn subject(side: &Arc<Side>, reader: &Reader<'_>, name: EventName) ->
             (after, document, reader.draft(&entry)?)
         }
     };
-    let shown = shown.ok_or_else(Refusal::no_event)?;
+    let shown = shown.and_then(|event| event.whole()).ok_or_else(Refusal::no_event)?;
     Ok(Subject { entry, document, shown, after, turn })
 }
 
@@ -166,11 +178,21 @@ impl Subject {
 }
 
 /// Keeps a document as a draft, hands it to the operators, or publishes it: as the client wants and the account may.
+///
+/// The operators also get what somebody else has published under the same UUID. Whose it is may be hidden from the caller, who hears no
+/// more than that an operator decides.
 pub(super) async fn save(side: &Arc<Side>, caller: &Caller, ready: Ready) -> Result<Saved, Refusal> {
-    match ready.is_published && caller.0.publishes {
+    match ready.is_published && caller.0.publishes && !is_of_others(side, caller, ready.event).await? {
         true => publish_now(side, caller, ready).await,
         false => keep(side.clone(), caller.clone(), ready).await,
     }
+}
+
+async fn is_of_others(side: &Arc<Side>, caller: &Caller, event: ObjectUuid) -> Result<bool, Refusal> {
+    let (parts, organisation) = (side.parts.clone(), caller.0.organisation.uuid);
+    let look = move || contributions::is_of_others(&parts, &event, &organisation);
+    let looked = tokio::task::spawn_blocking(look).await.map_err(|_| Refusal::stopped())?;
+    Ok(looked.map_err(HubError::from)?)
 }
 
 async fn keep(side: Arc<Side>, caller: Caller, ready: Ready) -> Result<Saved, Refusal> {
@@ -185,28 +207,21 @@ async fn keep(side: Arc<Side>, caller: Caller, ready: Ready) -> Result<Saved, Re
         tracing::info!(account = %caller.0.id, event = %ready.event.hyphenated(), state = state.name(), "an event of the national side is kept");
         Ok(Saved { event: ready.event, title: ready.title, state, release: None })
     };
-    tokio::task::spawn_blocking(work).await.map_err(|_| stopped())?
+    tokio::task::spawn_blocking(work).await.map_err(|_| Refusal::stopped())?
 }
 
 async fn publish_now(side: &Arc<Side>, caller: &Caller, mut ready: Ready) -> Result<Saved, Refusal> {
     // Whether it is put on hold shows when it is published, and its organisation goes on seeing it then.
-    let copy = ready.document.clone();
-    let document = std::mem::take(&mut ready.document);
+    let document = Arc::new(std::mem::take(&mut ready.document));
     let (shared, claimed) = (side.clone(), contribution(side, caller, &ready, State::Published));
     let claim = move || {
         let parts = &shared.parts;
-        let is_taken = contributions::is_of_others(parts, &claimed.event, &claimed.organisation);
-        if is_taken.map_err(HubError::from)? {
-            // Whose it is may be hidden from the caller.
-            return Err(forbidden(NOT_SAVED));
-        }
         take_back(&shared, &ready)?;
         let before = parts.contributions.claim(&parts.store, &claimed).map_err(HubError::from)?;
-        Ok((ready, claimed, before))
+        Ok::<_, Refusal>((ready, claimed, before))
     };
-    let (ready, claimed, before) = tokio::task::spawn_blocking(claim).await.map_err(|_| stopped())??;
-    // No Unix user asks: whoever hands events in can approve nothing.
-    let published = side.hub.publish(socket::Caller { uid: None }, document, PublishQuery::default()).await;
+    let (ready, claimed, before) = tokio::task::spawn_blocking(claim).await.map_err(|_| Refusal::stopped())??;
+    let published = side.hub.publish_handed_in(document.clone()).await;
     let published = published.map_err(Refusal::from).and_then(|answer| Ok((release(&answer)?, answer)));
     let (release, answer) = match published {
         Ok(published) => published,
@@ -217,7 +232,7 @@ async fn publish_now(side: &Arc<Side>, caller: &Caller, mut ready: Ready) -> Res
     let contribution = contribution(side, caller, &ready, state.clone());
     let (parts, event) = (side.parts.clone(), ready.event);
     let is_on_hold = state == State::OnHold;
-    let remember = move || contributions::released(&parts, contribution, is_on_hold, copy);
+    let remember = move || contributions::released(&parts, contribution, is_on_hold, document);
     if let Ok(Err(error)) = tokio::task::spawn_blocking(remember).await {
         // It is out already.
         tracing::error!(event = %event.hyphenated(), %error, "nobody will be able to change a published event");
@@ -247,10 +262,10 @@ async fn disclaim(side: &Arc<Side>, claimed: Contribution, before: Option<Entry>
     };
     match tokio::task::spawn_blocking(disclaim).await {
         Ok(Ok(false)) => refusal,
-        // It came from another hub meanwhile: the refusal may name the owner of what is hidden from the caller.
+        // It came from another hub in that moment: the refusal may name the owner of what is hidden from the caller.
         Ok(Ok(true)) => forbidden(NOT_SAVED),
         Ok(Err(error)) => HubError::from(error).into(),
-        Err(_) => stopped(),
+        Err(_) => Refusal::stopped(),
     }
 }
 
@@ -271,34 +286,43 @@ fn contribution(side: &Side, caller: &Caller, ready: &Ready, state: State) -> Co
 /// What the caller sees of an event that was saved.
 pub(super) async fn show(side: &Arc<Side>, caller: &Caller, saved: &Saved) -> Result<Option<ServedEvent>, Refusal> {
     let name = EventName::Uuid(saved.event);
-    let current = move |reader: &Reader<'_>| Ok(reader.current(name).map_err(HubError::from)?);
+    let current = move |reader: &Reader<'_>| {
+        let event = reader.current(name).map_err(HubError::from)?;
+        Ok(event.and_then(|event| event.whole()))
+    };
     reading(side.clone(), caller.clone(), Surface::Misp, current).await
 }
 
 /// The answer to a whole event: the event as the caller sees it now, and who gets it.
-pub(super) async fn answer(side: &Arc<Side>, caller: &Caller, saved: Saved, is_brief: bool) -> Result<Value, Refusal> {
-    let event = match show(side, caller, &saved).await? {
-        Some(mut event) if is_brief => {
-            event.retain_metadata();
-            let mut fields = event.fields().clone();
-            // MISP leaves these in, and empty.
-            fields.extend(["RelatedEvent", "CryptographicKey"].map(|list| (list.to_owned(), json!([]))));
-            Value::Object(fields)
-        }
-        Some(event) => Value::Object(event.fields().clone()),
+pub(super) async fn answer(
+    side: &Arc<Side>,
+    caller: &Caller,
+    saved: Saved,
+    is_brief: bool,
+) -> Result<Response, Refusal> {
+    let name = EventName::Uuid(saved.event);
+    let find = move |reader: &Reader<'_>| {
+        let change = move |portion: &mut ServedEvent| {
+            if is_brief {
+                portion.retain_outline();
+            }
+        };
+        Ok(reader.current(name).map_err(HubError::from)?.map(|event| (event, change)))
+    };
+    let release: Fields = saved.release.map(|release| ("Release".to_owned(), release)).into_iter().collect();
+    let shown = document(side.clone(), caller.clone(), Surface::Misp, release.clone(), find).await?;
+    Ok(shown.unwrap_or_else(|| {
         // It waits for the log.
-        None => json!({
+        let event = json!({
             "id": number_of(&saved.event).to_string(),
             "uuid": saved.event.hyphenated(),
             "info": saved.title,
             "published": false,
-        }),
-    };
-    let mut answer = json!({ "Event": event });
-    if let (Some(release), Some(fields)) = (saved.release, answer.as_object_mut()) {
-        fields.insert("Release".to_owned(), release);
-    }
-    Ok(answer)
+        });
+        let mut answer = Fields::from_iter([("Event".to_owned(), event)]);
+        answer.extend(release);
+        Json(answer).into_response()
+    }))
 }
 
 pub(super) fn forbidden(message: impl Into<String>) -> Refusal {
@@ -308,8 +332,4 @@ pub(super) fn forbidden(message: impl Into<String>) -> Refusal {
 pub(super) fn unreadable(error: &ParseError) -> Refusal {
     let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
     Refusal::bad_request(format!("The event cannot be read: {error}{cause}."))
-}
-
-fn stopped() -> Refusal {
-    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "The answer could not be finished.")
 }

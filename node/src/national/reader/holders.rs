@@ -8,11 +8,11 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::{Reader, Step};
+use super::{Reader, Shown, Step};
 use crate::observables::{candidates, is_current};
 
 impl Reader<'_> {
-    /// Visits every event that may hold one of the values and that the caller sees. Only its content says whether it does.
+    /// Visits every event that may hold one of the values and that the caller sees, portion by portion. Only its content says whether it does.
     pub(in crate::national) fn holders(
         &self,
         sought: &[Sought],
@@ -20,9 +20,14 @@ impl Reader<'_> {
     ) -> Result<(), StoreError> {
         let store = &self.parts().store;
         let found = candidates(store, sought)?;
-        let mut show = |record: &ObjectRecord| match self.is_known_hidden(record) {
-            true => Ok(ControlFlow::Continue(())),
-            false => self.content(record)?.map_or(Ok(ControlFlow::Continue(())), |event| visit(record, &event)),
+        let mut show = |record: &ObjectRecord| {
+            let event = if self.is_known_hidden(record) { None } else { self.content(record)? };
+            for portion in event.iter().flat_map(Shown::readable) {
+                if visit(record, &portion)?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+            Ok(ControlFlow::Continue(()))
         };
         if !found.cut.is_empty() || !is_current(store)? {
             // However many hidden events hold a value: what the caller sees is found.

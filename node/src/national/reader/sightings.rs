@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use cresset_interop::misp::server::{
-    EventName, Fields, Organisation, ServedEvent, ServedSighting, SightingReport, first_uuid,
-};
+use cresset_interop::misp::server::{EventName, Fields, Organisation, ServedSighting, SightingReport, first_uuid};
 use cresset_interop::observable::Sought;
 use cresset_interop::sightings::Sighting;
 use cresset_policy::{MarkingClass, Obligation};
@@ -16,7 +14,7 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use serde_json::Value;
 
-use super::{Reader, Verdict};
+use super::{Reader, Shown, Verdict};
 use crate::national::host;
 use crate::observables::candidates;
 use crate::sightings::{self, Reported, Reporter};
@@ -40,8 +38,8 @@ impl Reader<'_> {
     }
 
     /// What was seen of an event, as far as the caller sees it.
-    pub(in crate::national) fn sightings(&self, event: &ServedEvent) -> Result<Vec<ServedSighting>, StoreError> {
-        let (uuid, mut newest) = (event.uuid(), None);
+    pub(in crate::national) fn sightings(&self, uuid: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
+        let mut newest = None;
         self.each_served(uuid, &mut |record| {
             newest = (record.object.uuid == *uuid).then_some(record);
             Ok(ControlFlow::Break(()))
@@ -56,6 +54,32 @@ impl Reader<'_> {
     pub(in crate::national) fn last_sighting(&self, record: &ObjectRecord) -> Result<Option<UnixSeconds>, StoreError> {
         let seen = self.seen(record, &mut Reporters::new(self))?;
         Ok(seen.iter().map(|reported| reported.stored).max())
+    }
+
+    /// The same for a server on which others read them, too: as somebody behind this hub would see them, who hears of hubs alone.
+    pub(in crate::national) fn sightings_for_others(
+        &self,
+        event: &ObjectUuid,
+    ) -> Result<Vec<ServedSighting>, StoreError> {
+        let host = host(self.parts());
+        let mut seen = self.sightings(event)?;
+        for sighting in &mut seen {
+            sighting.source.clear();
+            if self.organisation(&HubId(sighting.reporter.uuid.0)).is_none() {
+                sighting.reporter = host.clone();
+            }
+        }
+        Ok(seen)
+    }
+
+    /// A number for what was seen of an event, as far as the caller sees it: another one when something is added. 0 for nothing.
+    pub(super) fn sightings_mark(&self, record: &ObjectRecord) -> Result<u64, StoreError> {
+        let seen = self.seen(record, &mut Reporters::new(self))?;
+        let number = |reported: &Reported| {
+            let uuid = reported.sighting.uuid.0;
+            uuid.last_chunk().map_or(0, |last| u64::from_be_bytes(*last))
+        };
+        Ok(seen.iter().map(number).fold(0, |all, one| all ^ one))
     }
 
     /// Sightings whose attribute the caller sees, with the time at which that was seen.
@@ -104,8 +128,10 @@ impl Reader<'_> {
         let mut places = Vec::new();
         for uuid in candidates(&self.parts().store, &[Sought::read(value)])?.objects.into_keys() {
             let Some(event) = self.event(EventName::Uuid(uuid))? else { continue };
-            let found = event.attributes().map(|(_, fields)| fields).filter(has_it).filter_map(uuid_of);
-            places.extend(found.map(|attribute| Place { event: uuid, attribute }));
+            for portion in event.readable() {
+                let found = portion.attributes().map(|(_, fields)| fields).filter(has_it).filter_map(uuid_of);
+                places.extend(found.map(|attribute| Place { event: uuid, attribute }));
+            }
         }
         places.truncate(PLACES_MAX);
         Ok(places)
@@ -130,10 +156,13 @@ impl Reader<'_> {
     /// Adds sightings that the caller passes on, as far as it sees their attributes in this event.
     pub(in crate::national) fn take_sightings(
         &self,
-        event: &ServedEvent,
+        event: &Shown,
         mut pushed: Vec<(Sighting, String)>,
     ) -> Result<usize, StoreError> {
-        let attributes: HashSet<ObjectUuid> = event.attributes().filter_map(|(_, fields)| uuid_of(fields)).collect();
+        let mut attributes = HashSet::<ObjectUuid>::new();
+        for portion in event.readable() {
+            attributes.extend(portion.attributes().filter_map(|(_, fields)| uuid_of(fields)));
+        }
         pushed.retain(|(sighting, _)| attributes.contains(&sighting.attribute));
         Ok(self.add(pushed)?.len())
     }

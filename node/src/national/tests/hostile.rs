@@ -170,3 +170,31 @@ async fn an_event_of_20_000_attributes_is_taken_and_found() {
     let (_, found) = bench.send(&writer, "/attributes/restSearch", br#"{"value":"h19999.example.org"}"#).await;
     assert_eq!(found.matches("\"value\"").count(), 1, "{found}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_event_that_would_fill_the_memory_is_refused() {
+    let bench = Bench::open().await;
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
+    let keys: String = (0..2_000).map(|n| format!(r#""{n}":1,"#)).collect();
+    for (field, reason) in [
+        (format!(r#""x":[{{"name":"{}","y":[{}0]}}]"#, "n".repeat(1 << 20), "0,".repeat(50_000)), "holds too much"),
+        (format!(r#""Attribute":[{{"x":[{}0]}},{{}}]"#, "0,".repeat(600_000)), "holds too much"),
+        (format!(r#""Object":[{{"Attribute":[{}{{}}]}}]"#, "{},".repeat(40_000)), "holds too much"),
+        (format!(r#"{keys}"x":1"#), "keys in one object"),
+    ] {
+        let (status, text) = bench.send(&writer, "/events/add", &around(&field)).await;
+        assert!(status.is_client_error() && text.contains(reason), "{field:.40}: {status} {text:.200}");
+    }
+}
+
+/// Each attribute that is found repeats the title: 20 GB for all of these.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_makes_no_more_than_it_answers() {
+    let bench = Bench::open().await;
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
+    let attributes = vec![json!({ "type": "domain", "value": "a.example" }); 2_500];
+    let event = json!({ "info": "x ".repeat(4 << 20), "published": true, "Tag": [{ "name": "tlp:green" }], "Attribute": attributes });
+    assert_eq!(bench.send(&writer, "/events/add/metadata:1", event.to_string().as_bytes()).await.0, StatusCode::OK);
+    assert_eq!(bench.send(&writer, "/attributes/restSearch", br#"{"limit":1}"#).await.0, StatusCode::OK);
+    assert_eq!(bench.send(&writer, "/attributes/restSearch", b"{}").await.0, StatusCode::PAYLOAD_TOO_LARGE);
+}

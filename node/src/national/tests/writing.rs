@@ -284,6 +284,10 @@ async fn a_server_pushes_new_events_and_newer_versions_of_its_own() {
     assert_eq!(wanted("1790000100").await, json!([DRAFT]));
     assert_eq!(push(&edit, &event).await.0, StatusCode::OK);
     assert_eq!(wanted("1790000100").await, json!([]));
+    // Another server would refuse an event in which nothing lives, and keep the attribute.
+    let pulled = format!("/events/view/{DRAFT}/deleted[]:0/deleted[]:1/excludeLocalTags:1");
+    let pulled = bench.call(&server, "GET", &pulled, Value::Null).await.1;
+    assert_eq!(values(&pulled["Event"]), ["a.example", "All that was shared here until 2026-09-21 was deleted."]);
     let event = bench.view(&server).await.unwrap();
     assert_eq!(
         (&event["timestamp"], values(&event).len(), &event["published"]),
@@ -431,22 +435,124 @@ async fn a_draft_reserves_nothing_against_other_organisations() {
         bench.done(key, "/events/add", squat(uuid)).await;
     }
     bench.done(&owner, "/events/add", event(DRAFT, "Official", "tlp:green")).await;
-    // Hidden from the squatter, whose draft must not tell.
-    bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
-    for taken in [DRAFT, SECRET] {
-        let handed_in = bench.done(&squatter, &format!("/events/publish/{taken}"), Value::Null).await;
+    // Hidden from both, whose drafts must not tell.
+    bench.publish(event(SECRET, SECRET_TITLE, "tlp:red")).await;
+    for author in [&squatter, &owner] {
+        let handed_in = bench.done(author, &format!("/events/publish/{SECRET}"), Value::Null).await;
         assert!(handed_in["message"].as_str().unwrap().starts_with("Event submitted"), "{handed_in}");
-        let id = hub.contributions(&bench.accounts).unwrap().contributions[0].id;
-        let order = PublishContribution { id, group: None, to: None, dry_run: false };
+        let waiting = hub.contributions(&bench.accounts).unwrap().contributions.remove(0);
+        assert!(waiting.taken, "{waiting:?}");
+        let order = PublishContribution { id: waiting.id, group: None, to: None, dry_run: false };
         let refused = hub.publish_contribution(OPERATOR, order).await.unwrap_err();
         assert!(refused.message.contains("somebody else publishes"), "{refused}");
-        let deleted = bench.done(&squatter, &format!("/events/delete/{taken}"), Value::Null).await;
+        let deleted = bench.done(author, &format!("/events/delete/{SECRET}"), Value::Null).await;
         assert_eq!(deleted["message"], "Event deleted.");
     }
-    let (status, refused) = bench.call(&owner, "POST", &format!("/events/publish/{SECRET}"), Value::Null).await;
-    assert_eq!((status, &refused["message"]), (StatusCode::FORBIDDEN, &json!("Event could not be saved.")));
     bench.done(&owner, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
     assert_eq!(bench.out(), ["Official", "Second"]);
+}
+
+/// The same UUID in two organisations: the one that published counts, for those who see it.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_of_others_stands_in_the_place_of_a_draft() {
+    let bench = Bench::open().await;
+    let (owner, author) =
+        (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&["contributes", "need to know"]));
+    let colleague = bench.stranger(&["contributes"]);
+    let (mut mine, attribute) = (event(DRAFT, "Mine", "tlp:amber"), json!({ "type": "domain", "value": "a.example" }));
+    mine["published"] = json!(false);
+    mine["Attribute"] = json!([{ "uuid": ATTRIBUTE, "type": "domain", "category": "Other", "value": "mine.example" }]);
+    bench.done(&author, "/events/add", mine).await;
+    bench.done(&owner, "/events/add", event(DRAFT, "Official", "tlp:green")).await;
+
+    let seen = bench.view(&author).await.unwrap();
+    let own = &seen["Contribution"];
+    assert_eq!(
+        (&seen["info"], &seen["published"], &own["state"]),
+        (&json!("Official"), &json!(true), &json!("overtaken"))
+    );
+    assert!(own["reason"].as_str().unwrap().contains("another UUID"), "{own}");
+    // Nothing of their work is lost.
+    assert_eq!((&own["Event"]["info"], values(&own["Event"])), (&json!("Mine"), vec!["mine.example"]));
+    let listed = bench.call(&author, "GET", "/events", Value::Null).await.1;
+    let [line] = listed.as_array().unwrap().as_slice() else { panic!("{listed}") };
+    assert_eq!((&line["info"], &line["Contribution"]["state"]), (&json!("Official"), &json!("overtaken")));
+    // Who does not see the draft hears nothing of it.
+    assert!(bench.view(&colleague).await.unwrap()["Contribution"].is_null());
+    let listed = bench.call(&colleague, "GET", "/events", Value::Null).await.1;
+    assert!(listed[0]["info"] == "Official" && listed[0]["Contribution"].is_null(), "{listed}");
+
+    for (target, body) in [
+        (format!("/events/edit/{DRAFT}"), json!({ "info": "Mine still" })),
+        (format!("/events/publish/{DRAFT}"), Value::Null),
+        (format!("/attributes/add/{DRAFT}"), attribute),
+    ] {
+        let (status, refused) = bench.call(&author, "POST", &target, body).await;
+        assert!(
+            status == StatusCode::FORBIDDEN && refused["message"].as_str().unwrap().contains("another UUID"),
+            "{refused}"
+        );
+    }
+    let offer = json!([{ "Event": { "uuid": DRAFT, "timestamp": "99999999999" } }]);
+    assert_eq!(bench.done(&author, "/events/filterEventIdsForPush", offer).await, json!([]));
+    // A tag is a note on the event that they see.
+    let tag = json!({ "uuid": DRAFT, "tag": "case:7" });
+    assert!(
+        bench.done(&author, "/tags/attachTagToObject", tag).await["message"].as_str().unwrap().starts_with("Local")
+    );
+    bench.done(&author, &format!("/events/delete/{DRAFT}"), Value::Null).await;
+    let seen = bench.view(&author).await.unwrap();
+    assert_eq!((&seen["info"], &seen["Contribution"]), (&json!("Official"), &Value::Null));
+}
+
+/// Whoever knows a UUID from elsewhere must not find out that this hub has the event.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hidden_event_keeps_nobody_from_its_uuid() {
+    let bench = Bench::open().await;
+    bench.publish(event(SECRET, SECRET_TITLE, "tlp:red")).await;
+    let (contributor, publisher) =
+        (bench.stranger(&["contributes", "need to know"]), bench.account(AccountKind::Organisation, &["publishes"]));
+    let told = async |key: &str, uuid: &str, is_published: bool| {
+        let mut event = event(uuid, "Mine", "tlp:green");
+        event["published"] = json!(is_published);
+        let (added, text) = bench.ask(key, "POST", "/events/add", &event).await;
+        let seen = bench.ask(key, "GET", &format!("/events/view/{uuid}"), &Value::Null).await.1;
+        let listed = bench.ask(key, "GET", "/events", &Value::Null).await.1;
+        let deleted = bench.ask(key, "POST", &format!("/events/delete/{uuid}"), &Value::Null).await.1;
+        let told = [text, seen, listed, deleted].map(|text| without_moments(&text.replace(uuid, "UUID")));
+        (added.status, told)
+    };
+    // Their numbers are the same.
+    assert_eq!(SECRET[..13], UNKNOWN[..13]);
+    for (key, is_published) in [(&contributor, false), (&contributor, true), (&publisher, false)] {
+        let (status, hidden) = told(key, SECRET, is_published).await;
+        assert_eq!((status, &hidden), (StatusCode::OK, &told(key, UNKNOWN, is_published).await.1));
+    }
+    // It cannot go out. Its author hears that an operator decides, and the operator why.
+    let added = bench.done(&publisher, "/events/add", event(SECRET, "Mine", "tlp:green")).await;
+    assert_eq!(
+        (&added["Event"]["info"], &added["Event"]["Contribution"]["state"]),
+        (&json!("Mine"), &json!("submitted"))
+    );
+    let waiting = bench.alone.node.hub.contributions(&bench.accounts).unwrap().contributions;
+    assert!(waiting.len() == 1 && waiting[0].taken, "{waiting:?}");
+}
+
+/// An answer without the second in which it was made.
+fn without_moments(text: &str) -> String {
+    fn clear(value: &mut Value) {
+        match value {
+            Value::Object(fields) => {
+                fields.remove("since");
+                fields.values_mut().for_each(clear);
+            }
+            Value::Array(members) => members.iter_mut().for_each(clear),
+            _ => {}
+        }
+    }
+    let mut answer = serde_json::from_str(text).unwrap();
+    clear(&mut answer);
+    answer.to_string()
 }
 
 /// By halving the time that it offers, a server would find out when a colleague's event was changed.

@@ -13,11 +13,13 @@ use super::keys::KeySet;
 use crate::outbound::{OutboundError, Remote};
 
 /// Largest key set.
-const KEYS_BYTES_MAX: usize = 1 << 20;
+pub(super) const KEYS_BYTES_MAX: usize = 1 << 20;
 /// After so long a key set is read again: a key that the provider took back must not count for ever.
-const FRESH_FOR: Duration = Duration::from_secs(600);
+pub(super) const FRESH_FOR: Duration = Duration::from_secs(600);
+/// So long keys count while they cannot be read again. Whoever has a key that was taken back may also stand between hub and provider.
+pub(super) const COUNT_FOR: Duration = Duration::from_secs(24 * 3_600);
 /// No sooner is it read again, whatever tokens name.
-const PAUSE: Duration = Duration::from_secs(30);
+pub(super) const PAUSE: Duration = Duration::from_secs(30);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Where the provider's keys come from.
@@ -43,15 +45,20 @@ struct Reading {
 impl Keyring {
     /// Reads the keys if they are in a file. A provider that is away now is asked when somebody calls.
     pub(super) fn open(source: Source) -> Result<Self, TokensError> {
-        let keys = match &source {
-            Source::File(path) => read_file(path)?,
-            Source::Server { .. } => KeySet::default(),
+        let (keys, done) = match &source {
+            Source::File(path) => (read_file(path)?, Some(Instant::now())),
+            Source::Server { .. } => (KeySet::default(), None),
         };
-        Ok(Self { source, keys: RwLock::new(Arc::new(keys)), reading: Arc::default() })
+        let reading = Mutex::new(Reading { done, tried: None });
+        Ok(Self { source, keys: RwLock::new(Arc::new(keys)), reading: Arc::new(reading) })
     }
 
     pub(super) fn keys(&self) -> Arc<KeySet> {
         self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn replace(&self, keys: KeySet) {
+        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
     }
 
     /// Reads the keys again if they are old, or do not have the one that is asked for.
@@ -62,7 +69,7 @@ impl Keyring {
             Err(_) if self.keys().is_empty() => self.reading.clone().lock_owned().await,
             Err(_) => return,
         };
-        let is_over = |since: Option<Instant>, span| since.is_none_or(|since| since.elapsed() >= span);
+        let is_over = |since: Option<Instant>, span: Duration| since.is_none_or(|since| since.elapsed() >= span);
         let is_wanted = is_over(reading.done, FRESH_FOR) || self.keys().find(named).is_none();
         if !is_wanted || !is_over(reading.tried, PAUSE) {
             return;
@@ -72,11 +79,15 @@ impl Keyring {
         let read = async move {
             match keyring.read().await {
                 Ok(keys) => {
-                    *keyring.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+                    keyring.replace(keys);
                     reading.done = Some(Instant::now());
                 }
+                Err(error) if is_over(reading.done, COUNT_FOR) => {
+                    keyring.replace(KeySet::default());
+                    tracing::error!(%error, "the identity provider's keys cannot be read: no token counts until they can");
+                }
                 Err(error) => {
-                    tracing::warn!(%error, "the identity provider's keys cannot be read: the last ones still count");
+                    tracing::warn!(%error, "the identity provider's keys cannot be read: the last ones count for a day");
                 }
             }
         };
@@ -84,6 +95,14 @@ impl Keyring {
         if tokio::spawn(read).await.is_err() {
             tracing::error!("reading the identity provider's keys came to no end");
         }
+    }
+
+    /// As if so much time had passed.
+    #[cfg(test)]
+    pub(super) fn pass(&self, span: Duration) {
+        let mut reading = self.reading.try_lock().unwrap();
+        let Reading { done, tried } = *reading;
+        *reading = Reading { done: done.map(|done| done - span), tried: tried.map(|tried| tried - span) };
     }
 
     async fn read(&self) -> Result<KeySet, TokensError> {

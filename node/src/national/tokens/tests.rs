@@ -1,5 +1,7 @@
 //! One test per way in which a token can be wrong.
 
+mod fetching;
+
 use axum::Router;
 use axum::routing::get;
 use data_encoding::BASE64URL_NOPAD;

@@ -38,7 +38,7 @@ pub(super) fn run(story: &Story, topology: &Topology, network: &mut Network<'_>)
     for _ in 0..2 {
         let refused = output(network.hub(HERE).command(&["publish"]).arg(&third))?;
         let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-        ensure!(refused.status.code() == Some(1) && said.contains("wrong marking"), "it says {said}");
+        ensure!(refused.status.code() == Some(6) && said.contains("wrong marking"), "it says {said}");
         network.stop(HERE)?;
         network.restart(HERE)?;
     }

@@ -11,7 +11,7 @@ use super::newcomers::Newcomers;
 use super::number::derived_uuid;
 use super::tokens::Tokens;
 use crate::format::ParseError;
-use crate::json::{Kind, Value, parse};
+use crate::json::{Kind, Value, parse_large};
 use crate::misp::units::is_true;
 use crate::misp::{WRAPPER, not_misp, single};
 
@@ -46,7 +46,7 @@ impl Contribution {
     /// # Errors
     /// Anything but one event in strict JSON.
     pub fn read(native: &[u8], creator: Creator<'_>, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
-        let document = parse(native)?;
+        let document = parse_large(native)?;
         let event = single(&document)?;
         let event = event.get(WRAPPER).unwrap_or(event);
         let Kind::Object(members) = &event.kind else { return Err(not_misp("`Event` is not an object")) };

@@ -1,10 +1,15 @@
 //! Events that are not out: shown to those who work on them, in the form of published ones.
 
+use std::sync::Arc;
+
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::units::Units;
 use serde_json::Value;
 
+use super::markings::Markings;
 use super::moment::date_of;
-use super::{Fields, IndexEntry, LISTS, ServedEvent, TITLE_MISSING, number_of};
+use super::{Fields, IndexEntry, ServedEvent, TITLE_MISSING, add_lists, number_of};
 
 /// Member of an event that says how far it has come.
 pub(super) const STANDING: &str = "Contribution";
@@ -22,13 +27,23 @@ impl ServedEvent {
             ("attribute_count", "0".to_owned()),
         ];
         let mut fields: Fields = stated.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect();
-        fields.extend(LISTS.map(|list| (list.to_owned(), Value::Array(Vec::new()))));
-        Self { uuid, fields }
+        add_lists(&mut fields);
+        Self { uuid, fields, markings: Arc::new(Markings::of(&Units::default(), &Marking::new(Tlp::Red))) }
     }
 
     /// The same event, not published; `standing` says why.
     pub fn into_draft(mut self, standing: Value) -> Self {
         mark(&mut self.fields, standing);
+        self
+    }
+
+    /// This event, which somebody else published under the UUID of one that the reader's organisation works on. That one goes along
+    /// within `standing`, which says so: it cannot be shown in its own place.
+    pub fn in_place_of(mut self, own: Self, mut standing: Value) -> Self {
+        if let Some(standing) = standing.as_object_mut() {
+            standing.insert("Event".to_owned(), Value::Object(own.fields));
+        }
+        self.fields.insert(STANDING.to_owned(), standing);
         self
     }
 }
@@ -39,6 +54,13 @@ impl IndexEntry {
         let mut draft = self.clone();
         mark(&mut draft.event, standing);
         draft
+    }
+
+    /// The line of an event that stands in the place of one that the reader's organisation works on; `standing` says so.
+    pub fn in_place_of_own(&self, standing: Value) -> Self {
+        let mut line = self.clone();
+        line.event.insert(STANDING.to_owned(), standing);
+        line
     }
 }
 

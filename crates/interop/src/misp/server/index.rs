@@ -1,5 +1,6 @@
 //! One line of the list of events.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Fields, ServedEvent};
 
 /// An event without its content, as `events/index` lists it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct IndexEntry {
     pub(super) event: Fields,
     /// Name and colour of each tag on an attribute, and on how many.
@@ -51,6 +52,23 @@ impl From<&ServedEvent> for IndexEntry {
 }
 
 impl IndexEntry {
+    /// The line of an event that comes in portions.
+    ///
+    /// # Errors
+    /// The first that a portion has.
+    pub fn of<P: Borrow<ServedEvent>, E>(portions: impl IntoIterator<Item = Result<P, E>>) -> Result<Self, E> {
+        let mut whole = Self::default();
+        for portion in portions {
+            let Self { event, attribute_tags } = Self::from(portion?.borrow());
+            // The last one has counted all attributes.
+            whole.event = event;
+            for (tag, uses) in attribute_tags {
+                *whole.attribute_tags.entry(tag).or_default() += uses;
+            }
+        }
+        Ok(whole)
+    }
+
     /// The fields that an [`super::Criteria`] looks at, named as in the event.
     pub fn fields(&self) -> &Fields {
         &self.event

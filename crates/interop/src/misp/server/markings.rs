@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::units::Units;
 
+use super::element::uuid_of;
+use super::{Fields, ServedEvent};
 use crate::misp::{Distribution, Receiver, write_labels};
 
 /// Labels of one element.
@@ -13,12 +16,14 @@ use crate::misp::{Distribution, Receiver, write_labels};
 pub(super) struct ElementLabels {
     pub(super) tags: Vec<String>,
     distribution: Distribution,
+    /// What they say in MISP's words; other formats have more, or fewer.
+    marking: Marking,
 }
 
 impl ElementLabels {
     fn of(marking: &Marking) -> Self {
         let labels = write_labels(marking, Receiver::Pulls).labels;
-        Self { tags: labels.tags, distribution: labels.distribution }
+        Self { tags: labels.tags, distribution: labels.distribution, marking: marking.clone() }
     }
 
     /// MISP's number for how far it may go. Sharing groups of hubs are none of MISP's: their content stays with whoever gets it.
@@ -37,6 +42,7 @@ impl ElementLabels {
 }
 
 /// The labels of all elements; most have one of a few markings.
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Markings {
     container: ElementLabels,
     /// Of elements that have no UUID to be found by: as strict as any of them.
@@ -49,12 +55,12 @@ pub(super) struct Markings {
 
 impl Markings {
     /// `strictest` stands in where the units have no container.
-    pub(super) fn of(units: &[Unit], strictest: &Marking) -> Self {
-        let container = units.iter().find(|unit| unit.kind == UnitKind::Container).map(|unit| &unit.marking);
-        let container = container.unwrap_or(strictest);
+    pub(super) fn of(units: &Units, strictest: &Marking) -> Self {
+        let container = units.iter().find(|unit| unit.kind == UnitKind::Container);
+        let container = container.as_ref().map_or(strictest, |unit| &unit.marking);
         let (mut elements, mut others) = (HashMap::<ObjectUuid, Marking>::new(), HashMap::new());
         let mut nameless = container.clone();
-        for unit in units {
+        for unit in units.iter() {
             let merged = match (unit.kind, unit.uuid) {
                 (UnitKind::Attribute | UnitKind::Object, Some(_)) => &mut elements,
                 (UnitKind::Attribute | UnitKind::Object, None) => {
@@ -65,7 +71,7 @@ impl Markings {
                 _ => continue,
             };
             // Elements of one UUID share what is stricter.
-            merged.extend(unit.uuid.map(|uuid| (uuid, merged.get(&uuid).unwrap_or(container).merge(&unit.marking))));
+            merged.extend(unit.uuid.map(|uuid| (uuid, unit.marking.merge(merged.get(&uuid).unwrap_or(container)))));
         }
         let (mut written, mut places) = (Vec::new(), BTreeMap::<Marking, usize>::new());
         let mut place = |marking: Marking| {
@@ -96,5 +102,23 @@ impl Markings {
 
     pub(super) fn element(&self, uuid: Option<&ObjectUuid>) -> &ElementLabels {
         uuid.and_then(|uuid| self.written.get(*self.by_uuid.get(uuid)?)).unwrap_or(&self.nameless)
+    }
+}
+
+impl ServedEvent {
+    /// Effective marking of the event itself.
+    pub(crate) fn marking(&self) -> &Marking {
+        &self.markings.container.marking
+    }
+
+    /// Effective marking of an attribute or object in it.
+    pub(crate) fn marking_of(&self, element: &Fields) -> &Marking {
+        &self.markings.element(uuid_of(element).as_ref()).marking
+    }
+
+    /// As strict as anything in it.
+    pub(crate) fn strictest_marking(&self) -> Marking {
+        let nameless = self.markings.nameless.marking.clone();
+        self.markings.written.iter().fold(nameless, |strictest, labels| strictest.merge(&labels.marking))
     }
 }

@@ -6,10 +6,14 @@
 
 mod contribution;
 mod criteria;
+mod deleted;
+mod document;
 mod draft;
 mod edits;
 mod element;
+mod galaxies;
 mod index;
+mod last_word;
 mod limits;
 mod local_tags;
 mod markings;
@@ -18,6 +22,7 @@ mod moment;
 mod newcomers;
 mod number;
 mod own_notes;
+mod portions;
 mod sighting;
 mod suricata;
 mod table;
@@ -26,24 +31,30 @@ mod terms;
 mod tokens;
 mod values;
 
+use std::sync::Arc;
+
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::object::publish_share::PublishShare;
 use serde_json::{Map, Value};
 
-use crate::format::{Format, RebuildError};
-use crate::misp::MispFormat;
+use crate::format::RebuildError;
+use crate::misp::portions::CONTENT;
 use element::{Around, set_defaults};
 use markings::Markings;
 
 pub use contribution::{Contribution, Creator};
 pub use criteria::{Criteria, CriteriaError, EventName, Page, Scope, SightingCriteria, TagCriteria};
+pub use deleted::{DELETABLE, DELETED, forget_all, forget_deleted, nothing_said};
+pub use document::DocumentWriter;
 pub use edits::{Addition, Edit, Element, ElementList};
 pub use element::is_true;
+pub use galaxies::Galaxies;
 pub use index::IndexEntry;
 pub use merge::{MergeError, Merged, Sender, Stamp, merge};
 pub use number::{first_uuid, number_of, number_of_name};
 pub use own_notes::is_local;
-pub use sighting::{ServedSighting, Sighted, SightingReport, pushed_sightings};
+pub use portions::Portions;
+pub use sighting::{ServedSighting, Sighted, SightingReport, SightingsByAttribute, pushed_sightings};
 pub use suricata::{RULES_HEADING, suricata_rules};
 pub use table::Table;
 pub use taxonomy::{Taxonomy, TaxonomyError};
@@ -71,42 +82,26 @@ pub struct Shelf<'a> {
     pub published: UnixSeconds,
 }
 
-/// One event, complete: identity, numbers and defaults on every element.
+/// One event or a portion of one, complete: identity, numbers and defaults on every element.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServedEvent {
     uuid: ObjectUuid,
     fields: Fields,
+    markings: Arc<Markings>,
 }
 
-/// Parts that an event always has, if only empty.
-const LISTS: [&str; 7] =
-    ["Attribute", "Object", "ShadowAttribute", "RelatedEvent", "Galaxy", "EventReport", "CryptographicKey"];
 const TITLE_MISSING: &str = "(not disclosed)";
 
 impl ServedEvent {
-    /// Rebuilds a view and completes it. Takes the view, so that a large one is gone before its event is there.
-    ///
-    /// # Errors
-    /// As [`Format::rebuild`].
-    pub fn new(view: VerifiedView, shelf: Shelf<'_>) -> Result<Self, RebuildError> {
-        let (document, share) = (MispFormat.rebuild(&view)?, view.share());
-        let (uuid, version, markings) = (share.uuid, share.version, Markings::of(view.units(), &share.marking));
-        drop(view);
-        Self::completed(uuid, version, &document, &markings, shelf)
-    }
-
     fn completed(
-        uuid: ObjectUuid,
-        version: ObjectVersion,
+        share: &PublishShare,
         document: &[u8],
-        markings: &Markings,
+        markings: Arc<Markings>,
         shelf: Shelf<'_>,
     ) -> Result<Self, RebuildError> {
-        let mut event = Self { uuid, fields: event_fields(document)? };
-        event.complete(shelf, version, markings);
-        event.complete_elements(markings);
-        let count = event.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))).count();
-        event.fields.insert("attribute_count".into(), count.to_string().into());
+        let mut event = Self { uuid: share.uuid, fields: event_fields(document)?, markings: markings.clone() };
+        event.complete(shelf, share.version, &markings);
+        event.complete_elements(&markings);
         Ok(event)
     }
 
@@ -118,6 +113,11 @@ impl ServedEvent {
     /// The event's own fields and lists.
     pub fn fields(&self) -> &Fields {
         &self.fields
+    }
+
+    /// The same, to be changed.
+    pub fn fields_mut(&mut self) -> &mut Fields {
+        &mut self.fields
     }
 
     /// `{"Event": {..}}`.
@@ -151,7 +151,16 @@ impl ServedEvent {
 
     /// Leaves the event's own fields and labels.
     pub fn retain_metadata(&mut self) {
-        self.fields.retain(|key, _| !LISTS.contains(&key.as_str()) || key == "Galaxy");
+        self.fields.retain(|key, _| !CONTENT.contains(&key.as_str()));
+    }
+
+    /// Leaves what MISP answers to a server that pushes: the same, and two lists of content, which are empty.
+    pub fn retain_outline(&mut self) {
+        self.retain_metadata();
+        set_defaults(
+            &mut self.fields,
+            ["RelatedEvent", "CryptographicKey"].map(|list| (list, Value::Array(Vec::new()))),
+        );
     }
 
     fn complete(&mut self, shelf: Shelf<'_>, version: ObjectVersion, markings: &Markings) {
@@ -193,7 +202,7 @@ impl ServedEvent {
             ("protected", Value::Null),
         ];
         set_defaults(fields, defaults);
-        set_defaults(fields, LISTS.map(|list| (list, Value::Array(Vec::new()))));
+        add_lists(fields);
         element::label(fields, markings.container(), None);
     }
 
@@ -212,6 +221,12 @@ impl ServedEvent {
         }
         limits::limit(&mut self.fields, markings);
     }
+}
+
+/// Adds the lists that an event always has, if only empty.
+fn add_lists(event: &mut Fields) {
+    set_defaults(event, CONTENT.map(|list| (list, Value::Array(Vec::new()))));
+    set_defaults(event, [("Galaxy", Value::Array(Vec::new()))]);
 }
 
 fn event_fields(document: &[u8]) -> Result<Fields, RebuildError> {
@@ -260,4 +275,4 @@ fn retain(fields: &mut Fields, list: &str, keep: &impl Fn(&Fields) -> bool) {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -32,9 +32,9 @@ impl Newcomers {
     pub(super) fn write_field(&mut self, key: &str, value: &Value<'_>, out: &mut Tokens) {
         out.key(key);
         match &value.kind {
-            Kind::Array(elements) if holds_elements(key) => {
+            Kind::Array(_) | Kind::Long(_) if holds_elements(key) => {
                 out.open('[');
-                elements.iter().for_each(|element| self.write(element, out));
+                value.members().for_each(|element| self.write(&element, out));
                 out.close(']');
             }
             _ => out.value(value.raw),

@@ -201,16 +201,27 @@ impl ServedSighting {
     }
 }
 
-impl ServedEvent {
-    /// Puts sightings to their attributes.
-    pub fn add_sightings(&mut self, sightings: &[ServedSighting]) {
-        let mut by_attribute = HashMap::<ObjectUuid, Vec<Value>>::new();
+/// Sightings of one event on their way to its attributes.
+#[derive(Clone, Debug, Default)]
+pub struct SightingsByAttribute(HashMap<ObjectUuid, Vec<ServedSighting>>);
+
+impl FromIterator<ServedSighting> for SightingsByAttribute {
+    fn from_iter<T: IntoIterator<Item = ServedSighting>>(sightings: T) -> Self {
+        let mut by_attribute = HashMap::<ObjectUuid, Vec<ServedSighting>>::new();
         for sighting in sightings {
-            let seen = by_attribute.entry(sighting.sighting.attribute).or_default();
-            seen.push(Value::Object(sighting.with_reporter()));
+            by_attribute.entry(sighting.sighting.attribute).or_default().push(sighting);
         }
+        Self(by_attribute)
+    }
+}
+
+impl ServedEvent {
+    /// Puts sightings to those of their attributes that are here, and takes them out of `waiting`.
+    pub fn add_sightings(&mut self, waiting: &mut SightingsByAttribute) {
         let mut add = |attribute: &mut Fields| {
-            if let Some(seen) = uuid_of(attribute).and_then(|uuid| by_attribute.remove(&uuid)) {
+            let seen = uuid_of(attribute).and_then(|uuid| waiting.0.remove(&uuid)).unwrap_or_default();
+            let seen: Vec<Value> = seen.iter().map(|sighting| sighting.with_reporter().into()).collect();
+            if !seen.is_empty() {
                 // The own organisation also sees those that stand in the event itself.
                 match attribute.entry("Sighting").or_insert_with(|| Value::Array(Vec::new())) {
                     Value::Array(known) => known.extend(seen),

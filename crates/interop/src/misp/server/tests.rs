@@ -1,28 +1,38 @@
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
+use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::{ViewPayload, verify};
+use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_protocol::suite::Suite;
 use serde_json::json;
 
 use super::*;
-use crate::Parsed;
+use crate::misp::MispFormat;
+use crate::{Format, Parsed};
 
-fn served(parsed: &Parsed) -> ServedEvent {
+/// What a recipient gets of an event.
+pub(super) fn view_of(parsed: &Parsed, keep: &dyn Fn(&Unit) -> bool) -> VerifiedView {
     let object = &parsed.object;
     let tree = AttributeTree::build(object, AttributeSeed::new([1; 32])).unwrap();
-    let strictest = object.units.iter().map(|unit| unit.marking.clone()).reduce(|a, b| a.merge(&b)).unwrap();
     let published = PublishedObject::new(object, &tree);
-    let share = PublishShare::new(Suite::Hybrid2026, published, strictest);
-    let payload = ViewPayload::from_bytes(&tree.full_view().to_bytes()).unwrap();
-    let host = Organisation { uuid: ObjectUuid([7; 16]), name: "AT hub.at.example".to_owned() };
-    let creator = Organisation { uuid: ObjectUuid([8; 16]), name: "EE hub.ee.example".to_owned() };
-    let shelf = Shelf { host: &host, creator: &creator, published: UnixSeconds(1_795_000_000) };
-    ServedEvent::new(verify(&payload, &share).unwrap(), shelf).unwrap()
+    let share = PublishShare::new(Suite::Hybrid2026, published, object.strictest_marking());
+    let payload = tree.view(&|_, unit| keep(unit)).unwrap().to_bytes();
+    verify(&payload, &share).unwrap()
 }
 
-pub(super) fn serve(event: Value) -> ServedEvent {
+pub(super) fn on_shelf<T>(take: impl FnOnce(Shelf<'_>) -> T) -> T {
+    let host = Organisation { uuid: ObjectUuid([7; 16]), name: "AT hub.at.example".to_owned() };
+    let creator = Organisation { uuid: ObjectUuid([8; 16]), name: "EE hub.ee.example".to_owned() };
+    take(Shelf { host: &host, creator: &creator, published: UnixSeconds(1_795_000_000) })
+}
+
+fn served(parsed: &Parsed) -> ServedEvent {
+    let portions = on_shelf(|shelf| Portions::new(view_of(parsed, &|_| true), shelf)).unwrap();
+    ServedEvent::joined(portions.iter()).unwrap().unwrap()
+}
+
+pub(crate) fn serve(event: Value) -> ServedEvent {
     served(&MispFormat.parse_one(event.to_string().as_bytes()).unwrap())
 }
 
@@ -192,10 +202,24 @@ const SERVER_FIELDS: [&str; 17] = [
 
 #[test]
 fn every_event_of_the_corpus_keeps_what_it_says() {
+    let (mut events, mut attributes) = (0, 0);
+    for (path, parsed) in corpus() {
+        let whole: Value = serde_json::from_slice(&rebuilt(&parsed)).unwrap();
+        let event = served(&parsed);
+        assert_kept(whole.get("Event").unwrap_or(&whole), &Value::Object(event.fields().clone()), &path);
+        attributes += event.attributes().count();
+        events += 1;
+    }
+    println!("{events} events, {attributes} attributes");
+    // All that `tests/misp.rs` parses; the other files of the corpus are refused there, each with its reason.
+    assert!([0, 28].contains(&events), "{events}");
+}
+
+/// Every event of the shared corpus, with its file.
+pub(super) fn corpus() -> Vec<(PathBuf, Parsed)> {
     let folder = std::env::var("CRESSET_TEST_DATA")
         .map_or_else(|_| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared"), PathBuf::from);
-    let mut folders = vec![folder.join("corpus/misp")];
-    let (mut events, mut attributes) = (0, 0);
+    let (mut folders, mut events) = (vec![folder.join("corpus/misp")], Vec::new());
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder).into_iter().flatten() {
             let path = entry.unwrap().path();
@@ -203,24 +227,19 @@ fn every_event_of_the_corpus_keeps_what_it_says() {
                 folders.push(path);
                 continue;
             }
-            for parsed in MispFormat.parse_all(&std::fs::read(&path).unwrap()).into_iter().flatten() {
-                let whole: Value = serde_json::from_slice(&rebuilt(&parsed)).unwrap();
-                let event = served(&parsed);
-                assert_kept(whole.get("Event").unwrap_or(&whole), &Value::Object(event.fields().clone()), &path);
-                attributes += event.attributes().count();
-                events += 1;
-            }
+            let parsed = MispFormat.parse_all(&std::fs::read(&path).unwrap());
+            events.extend(parsed.into_iter().flatten().map(|parsed| (path.clone(), parsed)));
         }
     }
-    println!("{events} events, {attributes} attributes");
-    // All that `tests/misp.rs` parses; the other files of the corpus are refused there, each with its reason.
-    assert!([0, 28].contains(&events), "{events}");
+    events
 }
 
 fn rebuilt(parsed: &Parsed) -> Vec<u8> {
     let mut document = crate::json::DocumentBuilder::default();
-    for attribute in parsed.object.units.iter().flat_map(|unit| &unit.attributes) {
-        document.insert(&attribute.path, &attribute.value).unwrap();
+    for unit in parsed.object.units.iter() {
+        for attribute in &unit.attributes {
+            document.insert(&attribute.path, &attribute.value).unwrap();
+        }
     }
     document.finish().unwrap()
 }

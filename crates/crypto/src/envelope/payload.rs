@@ -1,0 +1,139 @@
+//! The plaintext of an envelope on its way into segments. One segment of it is in memory.
+
+use std::io::{self, Read, Write};
+use std::mem;
+
+use aws_lc_rs::digest::{Context, Digest, SHA256};
+use cresset_protocol::envelope::{PlaintextFront, SEGMENT_TAG_BYTES};
+use cresset_protocol::limits::SEGMENT_BYTES;
+use cresset_protocol::log::record::Opening;
+use zeroize::Zeroizing;
+
+use super::encrypt::EncryptError;
+
+/// What an envelope carries. The key of an envelope depends on all of its content, so that a payload larger than a segment
+/// is written twice: once to find the key, once to be encrypted.
+pub trait Payload {
+    /// How many octets [`Payload::write_to`] writes.
+    fn payload_bytes(&self) -> u64;
+
+    /// Writes everything, and the same each time.
+    ///
+    /// # Errors
+    /// Those of `out`, and the payload's own.
+    fn write_to(&self, out: &mut dyn Write) -> io::Result<()>;
+}
+
+impl<T: AsRef<[u8]>> Payload for T {
+    fn payload_bytes(&self) -> u64 {
+        self.as_ref().len() as u64
+    }
+
+    fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        out.write_all(self.as_ref())
+    }
+}
+
+/// Takes a full segment, which has room for its tag at the end.
+pub(super) type TakeSegment<'a> = dyn FnMut(&mut [u8]) -> io::Result<()> + 'a;
+
+/// A padded plaintext.
+pub(super) struct Plaintext<'a> {
+    front: PlaintextFront,
+    payload: &'a dyn Payload,
+    payload_bytes: u64,
+    /// Allocated once: growing would leave copies of a secret behind.
+    segment: Zeroizing<Vec<u8>>,
+    filled: usize,
+}
+
+impl<'a> Plaintext<'a> {
+    pub(super) fn new(opening: &Opening, payload: &'a dyn Payload) -> Result<Self, EncryptError> {
+        let payload_bytes = payload.payload_bytes();
+        let front = PlaintextFront::new(opening, payload_bytes)?;
+        let text_bytes = front.padded_bytes.min(SEGMENT_BYTES.into()) as usize;
+        let segment = Zeroizing::new(vec![0; text_bytes + SEGMENT_TAG_BYTES]);
+        Ok(Self { front, payload, payload_bytes, segment, filled: 0 })
+    }
+
+    pub(super) fn padded_bytes(&self) -> u64 {
+        self.front.padded_bytes
+    }
+
+    /// Writes the plaintext from its beginning. `take` gets every segment that has another behind it; the last stays for
+    /// [`Self::into_last_segment`]. Returns the digest of the content.
+    pub(super) fn write(&mut self, take: &mut TakeSegment<'_>) -> Result<Digest, EncryptError> {
+        let PlaintextFront { length, content, padded_bytes } = &self.front;
+        let mut segments = Segments {
+            segment: &mut self.segment,
+            filled: 0,
+            // The length is no part of the content.
+            digested: length.len(),
+            digest: Context::new(&SHA256),
+            room: *padded_bytes,
+            take,
+        };
+        segments.write_all(length)?;
+        segments.write_all(content)?;
+        let padding = segments.room.checked_sub(self.payload_bytes);
+        self.payload.write_to(&mut segments)?;
+        if Some(segments.room) != padding {
+            return Err(EncryptError::Payload);
+        }
+        segments.digest_filled();
+        let digest = segments.digest.clone().finish();
+        io::copy(&mut io::repeat(0).take(segments.room), &mut segments)?;
+        self.filled = segments.filled;
+        Ok(digest)
+    }
+
+    /// With room for its tag.
+    pub(super) fn into_last_segment(mut self) -> Zeroizing<Vec<u8>> {
+        self.segment.truncate(self.filled + SEGMENT_TAG_BYTES);
+        self.segment
+    }
+}
+
+/// Cuts what is written into segments.
+struct Segments<'a, 't> {
+    segment: &'a mut [u8],
+    filled: usize,
+    /// As far as this the segment went into the digest, which takes much at once because payloads come in small parts.
+    digested: usize,
+    digest: Context,
+    /// Octets that still belong into the plaintext.
+    room: u64,
+    take: &'a mut TakeSegment<'t>,
+}
+
+impl Segments<'_, '_> {
+    fn digest_filled(&mut self) {
+        self.digest.update(self.segment.get(self.digested..self.filled).unwrap_or_default());
+        self.digested = self.filled;
+    }
+}
+
+impl Write for Segments<'_, '_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // After an error there is no right room any more, so that a payload cannot pass over it.
+        let room = mem::replace(&mut self.room, u64::MAX).checked_sub(bytes.len() as u64);
+        let room = room.ok_or_else(|| io::Error::other(EncryptError::Payload))?;
+        let text_bytes = self.segment.len() - SEGMENT_TAG_BYTES;
+        let mut rest = bytes;
+        while !rest.is_empty() {
+            if self.filled == text_bytes {
+                self.digest_filled();
+                (self.take)(self.segment)?;
+                (self.filled, self.digested) = (0, 0);
+            }
+            let free = self.segment.get_mut(self.filled..text_bytes).unwrap_or_default();
+            self.filled += rest.read(free)?;
+        }
+        self.room = room;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,163 @@
+//! The payload of an opened envelope, decrypted while it is read. One segment of it is in memory.
+
+use std::fmt;
+use std::io::{self, BufRead, Read};
+use std::ops::Range;
+
+use cresset_protocol::envelope::{BodyLayout, ContentError, SEGMENT_TAG_BYTES, SegmentDigests};
+use zeroize::Zeroizing;
+
+use super::cipher::SegmentCipher;
+use super::open::OpenError;
+
+/// Reads a payload.
+///
+/// Each segment is authenticated before anything of it comes out, and the last one only after the padding behind the
+/// payload was checked: whoever got [`PayloadReader::len`] octets has what the origin encrypted, all of it. An error, from
+/// which there is no way on, holds an [`OpenError`]; what came out before it is to be thrown away.
+pub struct PayloadReader<R> {
+    later: LaterSegments<R>,
+    segment: Zeroizing<Vec<u8>>,
+    /// What of the segment is payload and was not read.
+    unread: Range<usize>,
+    /// Octets of payload in later segments. Some are left after an error.
+    missing: u64,
+    state: Result<(), OpenError>,
+}
+
+/// The segments that were not decrypted yet.
+pub(super) struct LaterSegments<R> {
+    /// Stands at the beginning of the next piece.
+    pub(super) body: R,
+    pub(super) layout: BodyLayout,
+    pub(super) digests: SegmentDigests,
+    pub(super) piece: u32,
+    pub(super) cipher: SegmentCipher,
+}
+
+impl<R: Read> PayloadReader<R> {
+    /// Begins with the first segment, decrypted in place, and where in the plaintext the payload lies.
+    pub(super) fn new(
+        later: LaterSegments<R>,
+        segment: Zeroizing<Vec<u8>>,
+        payload: Range<u64>,
+    ) -> Result<Self, OpenError> {
+        let missing = payload.end - payload.start;
+        let mut reader = Self { later, segment, unread: 0..0, missing, state: Ok(()) };
+        reader.enter_segment(payload.start as usize)?;
+        Ok(reader)
+    }
+
+    /// Octets that are still to be read.
+    pub fn len(&self) -> u64 {
+        self.unread.len() as u64 + self.missing
+    }
+
+    /// Whether everything was read.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Reads the rest into memory.
+    ///
+    /// # Errors
+    /// [`OpenError`].
+    pub fn into_vec(mut self) -> Result<Zeroizing<Vec<u8>>, OpenError> {
+        if self.missing == 0 {
+            let len = self.unread.len();
+            self.segment.copy_within(self.unread, 0);
+            // Else parts of the record stayed there for whoever takes the bytes out of their wrapper.
+            self.segment.get_mut(len..).unwrap_or_default().fill(0);
+            self.segment.truncate(len);
+            return Ok(self.segment);
+        }
+        // Allocated once: growing would leave copies of a secret behind.
+        let mut out = Zeroizing::new(vec![0; self.len() as usize]);
+        self.read_exact(&mut out)?;
+        Ok(out)
+    }
+
+    /// Reads the rest and keeps nothing, to see whether it is in order.
+    pub(super) fn check(mut self) -> Result<(), OpenError> {
+        while !self.is_empty() {
+            let read = self.fill()?.len();
+            self.consume(read);
+        }
+        Ok(())
+    }
+
+    fn fill(&mut self) -> Result<&[u8], OpenError> {
+        if self.unread.is_empty() && self.missing > 0 && self.state.is_ok() {
+            self.state = self.next_segment();
+        }
+        self.state.clone()?;
+        Ok(self.segment.get(self.unread.clone()).unwrap_or_default())
+    }
+
+    fn next_segment(&mut self) -> Result<(), OpenError> {
+        if !self.later.decrypt_next(&mut self.segment)? {
+            return Err(ContentError::Length.into());
+        }
+        self.enter_segment(0)
+    }
+
+    /// Takes what is payload in a segment just decrypted. With the end of the payload comes everything behind it.
+    fn enter_segment(&mut self, start: usize) -> Result<(), OpenError> {
+        let text = self.segment.get(start..self.segment.len() - SEGMENT_TAG_BYTES).unwrap_or_default();
+        let here = text.len().min(usize::try_from(self.missing).unwrap_or(usize::MAX));
+        check_padding(text.get(here..))?;
+        let missing = self.missing - here as u64;
+        if missing == 0 {
+            let mut segment = Zeroizing::new(Vec::new());
+            while self.later.decrypt_next(&mut segment)? {
+                check_padding(segment.get(..segment.len() - SEGMENT_TAG_BYTES))?;
+            }
+        }
+        (self.unread, self.missing) = (start..start + here, missing);
+        Ok(())
+    }
+}
+
+impl<R: Read> LaterSegments<R> {
+    /// Puts the next segment into a buffer, its text in front. `false` if there is none.
+    fn decrypt_next(&mut self, segment: &mut Vec<u8>) -> Result<bool, OpenError> {
+        let Some(piece) = self.layout.piece(self.piece) else { return Ok(false) };
+        segment.resize((piece.end - piece.start) as usize, 0);
+        self.body.read_exact(segment)?;
+        // It was right when the envelope was opened. Should it have changed since, the origin is not to blame.
+        self.digests.check_piece(self.piece, segment)?;
+        self.piece += 1;
+        self.cipher.decrypt(segment).ok_or(OpenError::Decrypt)?;
+        Ok(true)
+    }
+}
+
+fn check_padding(padding: Option<&[u8]>) -> Result<(), ContentError> {
+    let is_right = padding.is_some_and(|padding| padding.iter().all(|byte| *byte == 0));
+    if is_right { Ok(()) } else { Err(ContentError::Padding) }
+}
+
+impl<R: Read> Read for PayloadReader<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.fill_buf()?.read(out)?;
+        self.consume(read);
+        Ok(read)
+    }
+}
+
+/// Gives out the decrypted segment itself: a buffer around this reader would only keep another copy of a secret.
+impl<R: Read> BufRead for PayloadReader<R> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        self.fill().map_err(io::Error::other)
+    }
+
+    fn consume(&mut self, read: usize) {
+        self.unread.start = self.unread.start.saturating_add(read).min(self.unread.end);
+    }
+}
+
+impl<R> fmt::Debug for PayloadReader<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PayloadReader(..)")
+    }
+}

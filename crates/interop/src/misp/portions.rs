@@ -1,0 +1,163 @@
+//! Events in portions: as a document a large one takes many times the room of its units.
+//!
+//! Every portion has all that is the event's own, and a run of elements of its lists, each with everything that belongs to it. In a redacted
+//! copy the units of one element can stand far apart, so that all are looked at first.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
+
+use super::units::ELEMENT_UNITS_MAX;
+use super::{WRAPPER, document_of, is_wrapped};
+use crate::format::RebuildError;
+use crate::json::DocumentBuilder;
+
+/// Lists that are an event's content, in the order in which portions have them. All else is the event's own.
+pub(super) const CONTENT: [&str; 6] =
+    ["Attribute", "Object", "ShadowAttribute", "RelatedEvent", "EventReport", "CryptographicKey"];
+
+/// Bits that tell these lists apart.
+const LIST_BITS: u32 = usize::BITS - CONTENT.len().leading_zeros();
+
+/// Room for the elements of a portion, as values in memory: some thousand attributes.
+const PORTION_BYTES: usize = 8 << 20;
+/// What a value takes beside its text.
+const VALUE_BYTES: usize = 128;
+/// What an element takes beside its values: a server has much to add.
+const ELEMENT_BYTES: usize = 2 << 10;
+
+/// Which units of a view make each portion of its event.
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    is_wrapped: bool,
+    /// Units that are the event's own.
+    own: Units,
+    /// Portion and number of each of the others, ascending.
+    placed: Vec<(u32, u32)>,
+    /// Whether a number is in it that no [`serde_json::Value`] holds.
+    pub(super) has_strange_number: bool,
+}
+
+/// An element on its way into a portion.
+struct Element {
+    list: usize,
+    /// Attributes and objects in it, itself included.
+    members: usize,
+    bytes: usize,
+}
+
+impl Plan {
+    /// Plans portions of the usual size.
+    ///
+    /// # Errors
+    /// A unit that stands in several elements: nobody could say whose labels count.
+    pub(super) fn of(view: &VerifiedView) -> Result<Self, RebuildError> {
+        Self::with_room(view, PORTION_BYTES)
+    }
+
+    pub(super) fn with_room(view: &VerifiedView, room: usize) -> Result<Self, RebuildError> {
+        let is_wrapped = is_wrapped(view.units());
+        let (mut own, mut own_bytes, mut has_strange_number) = (Units::default(), 0, false);
+        let (mut elements, mut placed) = (Vec::<Element>::new(), Vec::new());
+        // By digest: two elements of one list that share one come into the same portion, which does no harm.
+        let (mut known, digests) = (HashMap::<u64, u32>::new(), RandomState::new());
+        for (number, unit) in (0..).zip(view.units().iter()) {
+            has_strange_number |= unit.attributes.iter().any(|attribute| is_strange_number(&attribute.value));
+            let bytes = unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum::<usize>();
+            let Some((list, step)) = place_of(&unit, is_wrapped)? else {
+                own_bytes += bytes;
+                own.push(unit.into_owned());
+                continue;
+            };
+            let next = elements.len() as u32;
+            let element = *known.entry(digests.hash_one(step) << LIST_BITS | list as u64).or_insert(next);
+            if element == next {
+                elements.push(Element { list, members: 0, bytes: 0 });
+            }
+            if let Some(element) = elements.get_mut(element as usize) {
+                let is_member = element.members == 0 || matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
+                element.members += usize::from(is_member);
+                element.bytes += bytes + if is_member { ELEMENT_BYTES } else { 0 };
+                if element.members > ELEMENT_UNITS_MAX {
+                    return Err(RebuildError::Overfull);
+                }
+            }
+            placed.push((element, number));
+        }
+        // What every portion repeats is at most half of it.
+        let portions = portions_of(&elements, room.max(own_bytes));
+        for (place, _) in &mut placed {
+            *place = portions.get(*place as usize).copied().unwrap_or_default();
+        }
+        placed.sort_unstable();
+        Ok(Self { is_wrapped, own, placed, has_strange_number })
+    }
+
+    /// Number of portions; an event without any element has one, too.
+    pub(super) fn len(&self) -> u32 {
+        self.placed.last().map_or(1, |(last, _)| last + 1)
+    }
+
+    /// The document of one portion of the view that this was planned for.
+    ///
+    /// # Errors
+    /// Units that make no document.
+    pub(super) fn document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
+        let start = self.placed.partition_point(|(of, _)| *of < portion);
+        let placed = self.placed.get(start..).unwrap_or_default().iter();
+        let numbers = placed.take_while(|(of, _)| *of == portion).map(|(_, number)| *number as usize);
+        document_of(view, self.is_wrapped, self.own.iter().chain(view.units().at(numbers)))
+    }
+}
+
+/// The portion of each element. Lists follow each other, and elements of one stay in their order.
+fn portions_of(elements: &[Element], room: usize) -> Vec<u32> {
+    let mut portions = vec![0; elements.len()];
+    let (mut portion, mut held) = (0, 0);
+    for list in 0..CONTENT.len() {
+        let of_list = elements.iter().zip(&mut portions).filter(|(element, _)| element.list == list);
+        for (element, place) in of_list {
+            if held > 0 && held + element.bytes > room {
+                (portion, held) = (portion + 1, 0);
+            }
+            held += element.bytes;
+            *place = portion;
+        }
+    }
+    portions
+}
+
+/// The element of the event's content that a unit stands in; `None` for what is the event's own.
+fn place_of(unit: &Unit, is_wrapped: bool) -> Result<Option<(usize, &PathStep)>, RebuildError> {
+    let mut places = unit.attributes.iter().map(|attribute| place(attribute, is_wrapped));
+    let first = places.next().flatten();
+    let is_one = places.all(|place| place == first) && (first.is_none() || unit.kind != UnitKind::Container);
+    if is_one { Ok(first) } else { Err(RebuildError::Astride) }
+}
+
+fn place(attribute: &Attribute, is_wrapped: bool) -> Option<(usize, &PathStep)> {
+    let path = match attribute.path.as_slice() {
+        [PathStep::Key(wrapper), inside @ ..] if is_wrapped && wrapper == WRAPPER => inside,
+        _ if is_wrapped => return None,
+        path => path,
+    };
+    match path {
+        [PathStep::Key(list), step @ (PathStep::Uuid(_) | PathStep::Tag(_) | PathStep::Ordinal(_)), ..] => {
+            Some((CONTENT.iter().position(|known| known == list)?, step))
+        }
+        _ => None,
+    }
+}
+
+/// Shorter numbers without an exponent are never out of range.
+const PLAIN_DIGITS: usize = 300;
+
+/// Whether a token is a number beyond all that readers of JSON hold.
+fn is_strange_number(token: &str) -> bool {
+    token.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        && (token.len() > PLAIN_DIGITS || token.contains(['e', 'E']))
+        && serde_json::from_str::<f64>(token).is_err()
+}

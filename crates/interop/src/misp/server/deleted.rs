@@ -1,0 +1,252 @@
+//! Deleted elements without what they said. Whoever deletes something takes it back: others learn that it is gone, and not what it was.
+//!
+//! What remains of an element is its identity and who may know of it, so that servers that have it delete it, too.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use serde_json::json;
+
+use super::Fields;
+use super::tokens::Tokens;
+use super::values::fields_of;
+use crate::format::ParseError;
+use crate::json::{Kind, Value, parse_large};
+use crate::misp::labels::TAG_KEYS;
+use crate::misp::references::{COPIES, copied_in, uuid_at};
+use crate::misp::units::is_true;
+use crate::misp::{WRAPPER, single};
+
+/// Lists whose members MISP marks as deleted.
+pub const DELETABLE: [&str; 3] = ["Attribute", "Object", "EventReport"];
+
+/// Stands where a deleted element said something.
+pub const DELETED: &str = "deleted";
+
+/// Lists whose members have a copy of another element in them.
+const REFERRING: [&str; 2] = ["ObjectReference", "Relationship"];
+/// Fields that say which element it is.
+const IDENTITY: [&str; 3] = ["uuid", "timestamp", "object_relation"];
+/// Fields that say, beside tags, who may know of something.
+const REACH: [&str; 4] = ["distribution", "sharing_group_id", "sharing_group_uuid", "SharingGroup"];
+/// Fields of objects that say nothing but which template they follow.
+const TEMPLATE: [&str; 5] = ["name", "meta-category", "description", "template_uuid", "template_version"];
+/// Fields of an event that say whose it is and what MISP needs of every event.
+const EVENT: [&str; 6] = ["uuid", "Orgc", "date", "analysis", "threat_level_id", "published"];
+
+/// What becomes of the elements in something.
+#[derive(Clone, Copy)]
+enum Content<'a> {
+    /// Each stays, unless it says that it is deleted. References lose their copies of these.
+    Stays(&'a BTreeSet<ObjectUuid>),
+    /// They went with it.
+    Gone,
+    /// They go now. A server takes no notice of an element that is not newer than its own.
+    GoesAt(UnixSeconds),
+}
+
+/// What a deleted member of one of the [`DELETABLE`] lists says, in MISP's own words for it.
+pub fn nothing_said(list: &str) -> Fields {
+    let said = match list {
+        "Attribute" => {
+            json!({ "category": "Other", "type": "comment", "value": DELETED, "comment": "", "to_ids": false })
+        }
+        "EventReport" => json!({ "name": DELETED, "content": "" }),
+        _ => json!({ "comment": DELETED }),
+    };
+    let mut said = if let serde_json::Value::Object(said) = said { said } else { Fields::new() };
+    said.insert("deleted".to_owned(), true.into());
+    said
+}
+
+/// An event without what its deleted elements say; `None` if it has none.
+///
+/// # Errors
+/// Anything but one event in strict JSON.
+pub fn forget_deleted(document: &[u8]) -> Result<Option<Vec<u8>>, ParseError> {
+    let parsed = parse_large(document)?;
+    let event = single(&parsed)?;
+    let event = event.get(WRAPPER).unwrap_or(event);
+    if !has_deleted(event) {
+        return Ok(None);
+    }
+    let mut gone = BTreeSet::new();
+    add_gone(event, &mut gone);
+    let mut out = Tokens::with_capacity(document.len());
+    open_event(&mut out);
+    fields_of(event).for_each(|(key, value)| write_field(key, value, Content::Stays(&gone), &mut out));
+    out.close('}');
+    out.close('}');
+    Ok(Some(out.finish()))
+}
+
+/// The last version of an event: all that it held is deleted, and nothing of it is said.
+///
+/// # Errors
+/// Anything but one event in strict JSON.
+pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseError> {
+    let parsed = parse_large(document)?;
+    let event = single(&parsed)?;
+    let event = event.get(WRAPPER).unwrap_or(event);
+    let mut out = Tokens::default();
+    open_event(&mut out);
+    out.text("info", DELETED);
+    out.text("timestamp", &now.to_string());
+    let kept = fields_of(event).filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
+    kept.for_each(|(key, value)| write_field(key, value, Content::GoesAt(now), &mut out));
+    out.close('}');
+    out.close('}');
+    Ok(out.finish())
+}
+
+fn open_event(out: &mut Tokens) {
+    out.open('{');
+    out.key(WRAPPER);
+    out.open('{');
+}
+
+fn is_label(key: &str) -> bool {
+    REACH.contains(&key) || TAG_KEYS.contains(&key)
+}
+
+fn has_deleted(element: &Value<'_>) -> bool {
+    let mut members = DELETABLE.iter().filter_map(|list| element.get(list)).flat_map(Value::members);
+    members.any(|member| is_true(member.get("deleted")) || has_deleted(&member))
+}
+
+fn add_gone(element: &Value<'_>, gone: &mut BTreeSet<ObjectUuid>) {
+    for member in DELETABLE.iter().filter_map(|list| element.get(list)).flat_map(Value::members) {
+        if is_true(member.get("deleted")) || is_true(element.get("deleted")) {
+            gone.extend(uuid_at(&member, "uuid"));
+        }
+        add_gone(&member, gone);
+    }
+}
+
+/// Writes a field of an event or object.
+fn write_field(key: &str, value: &Value<'_>, content: Content<'_>, out: &mut Tokens) {
+    out.key(key);
+    match value.kind {
+        Kind::Array(_) | Kind::Long(_) if DELETABLE.contains(&key) || REFERRING.contains(&key) => {
+            out.open('[');
+            value.members().for_each(|member| write_member(key, &member, content, out));
+            out.close(']');
+        }
+        _ => out.value(value.raw),
+    }
+}
+
+fn write_member(list: &str, member: &Value<'_>, around: Content<'_>, out: &mut Tokens) {
+    let (content, has_copy) = match around {
+        Content::Stays(_) if DELETABLE.contains(&list) && is_true(member.get("deleted")) => (Content::Gone, false),
+        Content::Stays(_) if !matches!(member.kind, Kind::Object(_)) => return out.value(member.raw),
+        Content::Stays(gone) => (around, copied_in(member).any(|uuid| gone.contains(&uuid))),
+        _ => (around, false),
+    };
+    let is_gone = !matches!(content, Content::Stays(_));
+    let is_of_template = |key: &str| list == "Object" && (key == "Attribute" || TEMPLATE.contains(&key));
+    let remains = |key: &str| !is_gone || IDENTITY.contains(&key) || is_label(key) || is_of_template(key);
+    out.open('{');
+    for (key, value) in fields_of(member).filter(|(key, _)| remains(key)) {
+        match content {
+            Content::GoesAt(now) if key == "timestamp" => {
+                let saved = value.text_or_number().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
+                out.text(key, &now.0.max(saved.saturating_add(1)).to_string());
+            }
+            _ if has_copy && COPIES.contains(&key) => {}
+            _ => write_field(key, value, content, out),
+        }
+    }
+    if is_gone {
+        for (key, value) in nothing_said(list) {
+            out.key(&key);
+            out.value(&value.to_string());
+        }
+    }
+    out.close('}');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Format;
+    use crate::misp::MispFormat;
+
+    fn event() -> serde_json::Value {
+        let attribute = |number: u8, deleted: serde_json::Value| {
+            json!({
+                "uuid": format!("0b1c2d3e-0000-4000-8000-0000000000{number:02}"), "type": "domain", "value": format!("secret{number}.example"),
+                "comment": "secret words", "timestamp": "7", "Tag": [{ "name": "tlp:green" }], "deleted": deleted,
+            })
+        };
+        json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "info": "secret title", "timestamp": "9", "Tag": [{ "name": "tlp:green" }],
+            "Orgc": { "name": "CERT", "uuid": "0b1c2d3e-0000-4000-8000-0000000000ff" }, "x": 1.0,
+            "Attribute": [attribute(2, json!(false)), attribute(3, json!("1"))],
+            "Object": [
+                { "uuid": "0b1c2d3e-0000-4000-8000-000000000004", "name": "file", "comment": "kept", "Attribute": [attribute(5, json!(true)), attribute(6, json!("0"))] },
+                { "uuid": "0b1c2d3e-0000-4000-8000-000000000007", "name": "file", "comment": "secret words", "deleted": 1, "Attribute": [attribute(8, json!(false))] },
+            ],
+            "EventReport": [{ "uuid": "0b1c2d3e-0000-4000-8000-000000000009", "name": "secret name", "content": "secret words", "deleted": true }],
+        }})
+    }
+
+    fn uuids(text: &str) -> usize {
+        text.matches("0b1c2d3e-0000-4000-8000-0000000000").count()
+    }
+
+    #[test]
+    fn of_what_is_deleted_only_its_identity_remains() {
+        let native = event().to_string();
+        let text = String::from_utf8(forget_deleted(native.as_bytes()).unwrap().unwrap()).unwrap();
+        let gone = ["secret3", "secret5", "secret8", "secret name"];
+        assert!(gone.iter().all(|word| !text.contains(word)), "{text}");
+        assert!(
+            ["secret2", "secret6", "secret title", "kept", r#""x":1.0"#].iter().all(|word| text.contains(word)),
+            "{text}"
+        );
+        // Of two attributes that remain.
+        assert_eq!((text.matches("secret words").count(), uuids(&text)), (2, uuids(&native)));
+        let read: serde_json::Value = serde_json::from_str(&text).unwrap();
+        let gone = &read["Event"]["Object"][1]["Attribute"][0];
+        assert_eq!(
+            (&gone["deleted"], &gone["value"], &gone["Tag"][0]["name"]),
+            (&json!(true), &json!(DELETED), &json!("tlp:green"))
+        );
+        let units = |native: &[u8]| MispFormat.parse_one(native).unwrap().object.units.len();
+        assert_eq!(units(text.as_bytes()), units(native.as_bytes()));
+    }
+
+    #[test]
+    fn what_holds_nothing_deleted_stays_as_it_is() {
+        let mut event = event();
+        event["Event"]["Attribute"].as_array_mut().unwrap().truncate(1);
+        event["Event"]["Object"] = json!([]);
+        event["Event"]["EventReport"] = json!([]);
+        assert_eq!(forget_deleted(event.to_string().as_bytes()).unwrap(), None);
+        assert!(["", "[]", "{}", "[1]"].iter().all(|text| forget_deleted(text.as_bytes()).is_err()));
+    }
+
+    #[test]
+    fn a_last_version_says_nothing_and_names_everything() {
+        let native = event().to_string();
+        let last = forget_all(native.as_bytes(), UnixSeconds(11)).unwrap();
+        let text = String::from_utf8(last.clone()).unwrap();
+        assert!(!text.contains("secret") && !text.contains("kept"), "{text}");
+        assert_eq!(uuids(&text), uuids(&native));
+        assert_eq!(MispFormat.parse_one(&last).unwrap().object.version.0, 11);
+        assert!(!text.contains(r#""timestamp":"7""#), "a server would keep these: {text}");
+    }
+
+    #[test]
+    fn in_a_long_list_too_the_value_goes_and_every_label_stays() {
+        let mut event = event();
+        event["Event"]["Attribute"][0]["comment"] = json!("x".repeat(100_000));
+        let copy = event["Event"]["Attribute"][1].clone();
+        event["Event"]["Object"][0]["ObjectReference"] =
+            json!([{ "referenced_uuid": copy["uuid"], "Attribute": copy }]);
+        event["Event"]["Attribute"][1]["AttributeTag"] = json!([{ "Tag": { "name": "tlp:red" } }]);
+        let text = String::from_utf8(forget_deleted(event.to_string().as_bytes()).unwrap().unwrap()).unwrap();
+        assert!(!text.contains("secret3") && text.contains("tlp:red"));
+    }
+}

@@ -1,0 +1,81 @@
+//! Writes an event as the answer of a server, while its portions are made.
+
+use std::io::{self, Write};
+
+use serde_json::Value;
+
+use super::{Fields, ServedEvent};
+use crate::misp::WRAPPER;
+use crate::misp::portions::CONTENT;
+
+/// An answer under way. Elements are written as they come, the event's own fields behind them: only then all attributes are counted.
+#[derive(Debug)]
+pub struct DocumentWriter<W> {
+    out: W,
+    /// Lists that have begun, the open one last.
+    lists: Vec<&'static str>,
+    /// Fields of the last portion that are not written yet.
+    fields: Fields,
+}
+
+impl<W: Write> DocumentWriter<W> {
+    /// Begins `{"Event": {..}}`.
+    ///
+    /// # Errors
+    /// Those of `out`, here and below.
+    pub fn new(mut out: W) -> io::Result<Self> {
+        write!(out, "{{\"{WRAPPER}\":{{")?;
+        Ok(Self { out, lists: Vec::new(), fields: Fields::new() })
+    }
+
+    /// Writes the elements of a portion. Portions come in the order in which they are made.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn add(&mut self, portion: ServedEvent) -> io::Result<()> {
+        self.fields = portion.fields;
+        for list in CONTENT {
+            let members = match self.fields.get_mut(list) {
+                Some(Value::Array(members)) => std::mem::take(members),
+                _ => continue,
+            };
+            for member in members {
+                if self.lists.last() == Some(&list) {
+                    self.out.write_all(b",")?;
+                } else {
+                    self.out.write_all(if self.lists.is_empty() { b"" } else { b"]," })?;
+                    write!(self.out, "\"{list}\":[")?;
+                    self.lists.push(list);
+                }
+                serde_json::to_writer(&mut self.out, &member)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the event's own fields, and `beside` the event what else there is to say.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn finish(mut self, beside: &Fields) -> io::Result<()> {
+        let mut is_first = self.lists.is_empty();
+        self.out.write_all(if is_first { b"" } else { b"]" })?;
+        let Self { mut out, lists, fields } = self;
+        for (key, value) in fields.iter().filter(|(key, _)| !lists.contains(&key.as_str())) {
+            out.write_all(if std::mem::take(&mut is_first) { b"" } else { b"," })?;
+            write_field(&mut out, key, value)?;
+        }
+        out.write_all(b"}")?;
+        for (key, value) in beside {
+            out.write_all(b",")?;
+            write_field(&mut out, key, value)?;
+        }
+        out.write_all(b"}")
+    }
+}
+
+fn write_field(out: &mut impl Write, key: &str, value: &Value) -> io::Result<()> {
+    serde_json::to_writer(&mut *out, key)?;
+    out.write_all(b":")?;
+    Ok(serde_json::to_writer(out, value)?)
+}

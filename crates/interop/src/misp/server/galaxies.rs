@@ -1,0 +1,148 @@
+//! Galaxies: vocabularies whose entries, the clusters, have texts of their own. An event brings along what it uses of them.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::element::{label, uuid_of};
+use super::{EventName, Fields, IndexEntry, ServedEvent, is_true, members, number_of};
+
+/// What the names of clusters' tags begin with.
+const TAG_PREFIX: &str = "misp-galaxy:";
+const CLUSTERS: &str = "GalaxyCluster";
+
+impl IndexEntry {
+    /// Whether anything in the event belongs to a cluster.
+    pub fn has_galaxies(&self) -> bool {
+        let on_attributes = self.attribute_tags().keys().cloned();
+        self.event_tags().chain(on_attributes).any(|(name, _)| name.starts_with(TAG_PREFIX))
+    }
+}
+
+/// Galaxies that some events use.
+#[derive(Clone, Debug, Default)]
+pub struct Galaxies {
+    /// The only one that is wanted, with its clusters.
+    wanted: Option<EventName>,
+    by_uuid: BTreeMap<ObjectUuid, Galaxy>,
+    len: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Galaxy {
+    fields: Fields,
+    /// By UUID.
+    clusters: BTreeMap<ObjectUuid, Fields>,
+}
+
+impl Galaxies {
+    /// Gathers one galaxy, with the clusters that the events use.
+    pub fn only(wanted: EventName) -> Self {
+        Self { wanted: Some(wanted), ..Self::default() }
+    }
+
+    /// Adds what an event uses. What deleted attributes belong to is gone with them.
+    pub fn add(&mut self, event: &ServedEvent) {
+        let living = event.attributes().map(|(_, attribute)| attribute).filter(|of| !is_true(of.get("deleted")));
+        for galaxy in std::iter::once(event.fields()).chain(living).flat_map(|element| members(element, "Galaxy")) {
+            let Some(uuid) = uuid_of(galaxy).filter(|uuid| self.wanted.is_none_or(|wanted| wanted.is_of(uuid))) else {
+                continue;
+            };
+            let known = self.by_uuid.entry(uuid).or_insert_with(|| {
+                let fields = apart(event, galaxy, &uuid, &[CLUSTERS]);
+                self.len += json!(fields).to_string().len();
+                Galaxy { fields, clusters: BTreeMap::new() }
+            });
+            for cluster in members(galaxy, CLUSTERS).filter(|_| self.wanted.is_some()) {
+                let Some(cluster_uuid) = uuid_of(cluster) else { continue };
+                known.clusters.entry(cluster_uuid).or_insert_with(|| {
+                    let mut fields = apart(event, cluster, &cluster_uuid, &[]);
+                    fields.insert("galaxy_id".into(), number_of(&uuid).to_string().into());
+                    self.len += json!(fields).to_string().len();
+                    fields
+                });
+            }
+        }
+    }
+
+    /// Octets that they take in an answer, about.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether no event used any.
+    pub fn is_empty(&self) -> bool {
+        self.by_uuid.is_empty()
+    }
+
+    /// `{"Galaxy": {..}}` for each, or `{"Galaxy": {..}, "GalaxyCluster": [..]}` for the one that was wanted.
+    pub fn into_documents(self) -> impl Iterator<Item = Value> {
+        let with_clusters = self.wanted.is_some();
+        self.by_uuid.into_values().map(move |Galaxy { fields, clusters }| match with_clusters {
+            true => json!({ "Galaxy": fields, CLUSTERS: clusters.into_values().collect::<Vec<_>>() }),
+            false => json!({ "Galaxy": fields }),
+        })
+    }
+}
+
+/// An element outside its event: under the number that it has on this server, and with the labels that it had from what stood around it.
+fn apart(event: &ServedEvent, element: &Fields, uuid: &ObjectUuid, without: &[&str]) -> Fields {
+    let kept = element.iter().filter(|(key, _)| !without.contains(&key.as_str()));
+    let mut fields: Fields = kept.map(|(key, value)| (key.clone(), value.clone())).collect();
+    fields.insert("id".into(), number_of(uuid).to_string().into());
+    label(&mut fields, event.markings.of_other(uuid).unwrap_or(event.markings.container()), None);
+    fields
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::serve;
+    use super::*;
+
+    const GALAXY: &str = "0b1c2d3e-0000-4000-8000-0000000000a1";
+
+    fn galaxy(clusters: &[u8]) -> Value {
+        let uuid = |number: &u8| format!("0b1c2d3e-0000-4000-8000-0000000000c{number}");
+        let cluster = |number: &u8| json!({ "uuid": uuid(number), "value": number.to_string() });
+        let clusters: Vec<Value> = clusters.iter().map(cluster).collect();
+        json!([{ "id": "7", "uuid": GALAXY, "name": "Tool", "type": "tool", CLUSTERS: clusters }])
+    }
+
+    fn event() -> ServedEvent {
+        let tag = json!([{ "name": "misp-galaxy:tool=\"2\"" }]);
+        let attribute = |deleted: bool, clusters: &[u8]| {
+            let galaxies = galaxy(clusters);
+            json!({ "type": "text", "value": "x", "deleted": deleted, "Tag": tag, "Galaxy": galaxies })
+        };
+        serve(json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "x", "Galaxy": galaxy(&[1]),
+            "Attribute": [attribute(false, &[1, 2]), attribute(true, &[3])],
+        }}))
+    }
+
+    #[test]
+    fn what_events_use_of_a_galaxy_comes_together() {
+        let event = event();
+        assert!(IndexEntry::from(&event).has_galaxies());
+        let name = EventName::parse(GALAXY).unwrap();
+        let gather = |mut galaxies: Galaxies| {
+            galaxies.add(&event);
+            galaxies.add(&event);
+            galaxies.into_documents().collect::<Vec<_>>()
+        };
+        let number = number_of(&ObjectUuid::parse_hyphenated(GALAXY).unwrap());
+        let [all] = gather(Galaxies::default()).try_into().unwrap();
+        assert_eq!(
+            all,
+            json!({ "Galaxy": { "id": number.to_string(), "uuid": GALAXY, "name": "Tool", "type": "tool" } })
+        );
+        for name in [name, EventName::Number(number)] {
+            let [one] = gather(Galaxies::only(name)).try_into().unwrap();
+            let values: Vec<&Value> =
+                one[CLUSTERS].as_array().unwrap().iter().map(|cluster| &cluster["value"]).collect();
+            assert_eq!(values, ["1", "2"]);
+        }
+        assert!(gather(Galaxies::only(EventName::Number(7))).is_empty());
+    }
+}

@@ -1,0 +1,89 @@
+//! Events in which everything was deleted, for servers that pull.
+
+use std::borrow::Borrow;
+
+use serde_json::{Value, json};
+
+use super::moment::date_of;
+use super::number::derived_uuid;
+use super::{Fields, ServedEvent, is_true, members, number_of};
+
+impl ServedEvent {
+    /// Adds a comment, for an event that [is over](Self::is_over). MISP's servers refuse an event in which nothing lives, and would go on with
+    /// what they have of it.
+    pub fn add_last_word(&mut self) {
+        let uuid = derived_uuid(&[b"last word", &self.uuid.0]);
+        let timestamp = self.fields.get("timestamp").and_then(Value::as_str).unwrap_or_default();
+        // Stays true if the event goes on: servers keep what a later version does not name.
+        let words =
+            format!("All that was shared here until {} was deleted.", date_of(timestamp.parse().unwrap_or_default()));
+        let word = json!({
+            "id": number_of(&uuid).to_string(),
+            "event_id": number_of(&self.uuid).to_string(),
+            "object_id": "0",
+            "object_relation": null,
+            "uuid": uuid.hyphenated(),
+            "type": "comment",
+            "category": "Other",
+            "value": words,
+            "comment": "",
+            "to_ids": false,
+            "timestamp": timestamp,
+            "distribution": "5",
+            "sharing_group_id": "0",
+            "deleted": false,
+            "disable_correlation": true,
+            "first_seen": null,
+            "last_seen": null,
+        });
+        if let Some(attributes) = self.fields.get_mut("Attribute").and_then(Value::as_array_mut) {
+            attributes.push(word);
+        }
+    }
+
+    /// Whether the portions of an event hold something, and all of it was deleted. Looks no further than the first in which something lives.
+    pub fn is_over(portions: impl IntoIterator<Item = impl Borrow<Self>>) -> bool {
+        let mut portions = portions.into_iter().filter_map(|portion| portion.borrow().is_all_deleted()).peekable();
+        portions.peek().is_some() && portions.all(|is_deleted| is_deleted)
+    }
+
+    /// `None` where there is nothing.
+    fn is_all_deleted(&self) -> Option<bool> {
+        let is_deleted = |element: &Fields| is_true(element.get("deleted"));
+        let attributes =
+            self.attributes().map(|(object, attribute)| is_deleted(attribute) || object.is_some_and(is_deleted));
+        let mut elements = attributes.chain(members(&self.fields, "EventReport").map(is_deleted)).peekable();
+        elements.peek().is_some().then(|| elements.all(|is_deleted| is_deleted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::tests::serve;
+
+    #[test]
+    fn only_where_nothing_lives_there_is_a_last_word() {
+        let attribute = |is_deleted: bool| json!({ "type": "domain", "value": "a.example", "deleted": is_deleted });
+        let gone = json!({ "name": "file", "deleted": true, "Attribute": [attribute(false)] });
+        let object = json!({ "name": "file", "Attribute": [attribute(false)] });
+        let report = json!({ "name": "x", "content": "x", "deleted": false });
+        for (attributes, objects, reports, expected) in [
+            (json!([attribute(true)]), json!([gone]), json!([]), true),
+            (json!([attribute(true), attribute(false)]), json!([]), json!([]), false),
+            (json!([attribute(true)]), json!([object]), json!([]), false),
+            (json!([attribute(true)]), json!([]), json!([report]), false),
+            (json!([]), json!([]), json!([]), false),
+        ] {
+            let mut event = serve(json!({ "Event": {
+                "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "x",
+                "Attribute": attributes, "Object": objects, "EventReport": reports,
+            }}));
+            assert_eq!(super::ServedEvent::is_over([&event]), expected, "{event:?}");
+            event.add_last_word();
+            let text = event.into_document().to_string();
+            assert!(text.contains("All that was shared here until 1970-01-01 was deleted."), "{text}");
+        }
+    }
+}

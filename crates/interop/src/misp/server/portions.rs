@@ -1,0 +1,108 @@
+//! Events in portions: as JSON values all of a large one would fill the memory.
+
+use std::sync::Arc;
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::view::VerifiedView;
+use serde_json::Value;
+
+use super::markings::Markings;
+use super::{Organisation, ServedEvent, Shelf, is_true};
+use crate::format::RebuildError;
+use crate::misp::check_format;
+use crate::misp::portions::{CONTENT, Plan};
+
+/// An event as a server answers it, made portion by portion.
+///
+/// Each portion has the event's own fields and labels, and a part of its elements, complete as in the whole event. A small event is one
+/// portion. Attributes come first, then objects, then all else.
+#[derive(Clone, Debug)]
+pub struct Portions {
+    view: VerifiedView,
+    plan: Plan,
+    markings: Arc<Markings>,
+    host: Organisation,
+    creator: Organisation,
+    published: UnixSeconds,
+}
+
+impl Portions {
+    /// Looks through a view of an event.
+    ///
+    /// # Errors
+    /// A view of another format, and one that makes no JSON that others read. Paths that contradict each other show only when their portion
+    /// is made.
+    pub fn new(view: VerifiedView, shelf: Shelf<'_>) -> Result<Self, RebuildError> {
+        check_format(&view)?;
+        let plan = Plan::of(&view)?;
+        Self::planned(view, plan, shelf)
+    }
+
+    pub(super) fn planned(view: VerifiedView, plan: Plan, shelf: Shelf<'_>) -> Result<Self, RebuildError> {
+        if plan.has_strange_number {
+            return Err(RebuildError::Number);
+        }
+        let markings = Arc::new(Markings::of(view.units(), &view.share().marking));
+        let Shelf { host, creator, published } = shelf;
+        Ok(Self { view, plan, markings, host: host.clone(), creator: creator.clone(), published })
+    }
+
+    /// The event's identity everywhere.
+    pub fn uuid(&self) -> &ObjectUuid {
+        &self.view.share().uuid
+    }
+
+    /// Whether the whole event is one portion.
+    pub fn is_one(&self) -> bool {
+        self.plan.len() == 1
+    }
+
+    /// Makes all portions, one when the one before is done with. `attribute_count` counts up to its portion: that of the last one is the
+    /// event's.
+    ///
+    /// # Errors
+    /// As [`crate::Format::rebuild`].
+    pub fn iter(&self) -> impl Iterator<Item = Result<ServedEvent, RebuildError>> {
+        let mut count = 0;
+        (0..self.plan.len()).map(move |number| {
+            let mut event = self.portion(number)?;
+            count += event.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))).count();
+            event.fields.insert(COUNT.to_owned(), count.to_string().into());
+            Ok(event)
+        })
+    }
+
+    fn portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
+        let document = self.plan.document(&self.view, number)?.finish().unwrap_or_else(|| b"{}".to_vec());
+        let shelf = Shelf { host: &self.host, creator: &self.creator, published: self.published };
+        ServedEvent::completed(self.view.share(), &document, self.markings.clone(), shelf)
+    }
+}
+
+const COUNT: &str = "attribute_count";
+
+impl ServedEvent {
+    /// Puts portions together; `None` where there is none.
+    ///
+    /// # Errors
+    /// The first that a portion has.
+    pub fn joined<E>(portions: impl IntoIterator<Item = Result<Self, E>>) -> Result<Option<Self>, E> {
+        let mut portions = portions.into_iter();
+        let Some(mut whole) = portions.next().transpose()? else { return Ok(None) };
+        for portion in portions {
+            let Self { mut fields, .. } = portion?;
+            for list in CONTENT {
+                if let (Some(Value::Array(members)), Some(Value::Array(more))) =
+                    (whole.fields.get_mut(list), fields.get_mut(list))
+                {
+                    members.append(more);
+                }
+            }
+            whole.fields.extend(fields.remove_entry(COUNT));
+        }
+        Ok(Some(whole))
+    }
+}
+
+#[cfg(test)]
+mod tests;

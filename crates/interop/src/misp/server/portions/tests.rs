@@ -1,0 +1,132 @@
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::Tlp;
+use serde_json::json;
+
+use super::super::tests::{corpus, on_shelf, view_of};
+use super::super::{DocumentWriter, Fields, IndexEntry};
+use super::*;
+use crate::misp::MispFormat;
+use crate::{Format, Parsed};
+
+fn portions(view: &VerifiedView, room: usize) -> Portions {
+    let plan = Plan::with_room(view, room).unwrap();
+    on_shelf(|shelf| Portions::planned(view.clone(), plan, shelf)).unwrap()
+}
+
+fn written(portions: &Portions) -> String {
+    let mut text = Vec::new();
+    let mut document = DocumentWriter::new(&mut text).unwrap();
+    portions.iter().for_each(|portion| document.add(portion.unwrap()).unwrap());
+    document.finish(&Fields::new()).unwrap();
+    String::from_utf8(text).unwrap()
+}
+
+/// Checks that a view comes to the same, however small its portions are; gives the number of the smallest.
+fn check(view: &VerifiedView, place: &str) -> usize {
+    let whole = portions(view, usize::MAX);
+    assert!(whole.is_one(), "{place}");
+    let event = whole.iter().next().unwrap().unwrap();
+    // Nothing but completion stands between a portion and the document that has always been made.
+    let document = MispFormat.rebuild(view).unwrap();
+    let markings = Markings::of(view.units(), &view.share().marking);
+    let mut expected =
+        on_shelf(|shelf| ServedEvent::completed(view.share(), &document, Arc::new(markings.clone()), shelf))
+            .unwrap()
+            .fields;
+    expected.insert(COUNT.to_owned(), event.fields[COUNT].clone());
+    assert_eq!(event.fields, expected, "{place}");
+
+    let mut count = 0;
+    for room in [1, 10_000] {
+        let small = portions(view, room);
+        assert_eq!(ServedEvent::joined(small.iter()).unwrap().as_ref(), Some(&event), "{place}, {room}");
+        assert_eq!(IndexEntry::of(small.iter()).unwrap(), IndexEntry::from(&event), "{place}, {room}");
+        let written: Value = serde_json::from_str(&written(&small)).unwrap();
+        assert_eq!(written, event.clone().into_document(), "{place}, {room}");
+        count = count.max(small.iter().count());
+    }
+    crate::check(view).unwrap();
+    count
+}
+
+#[test]
+fn every_event_of_the_corpus_is_the_same_in_portions() {
+    let mut most = 0;
+    for (path, parsed) in corpus() {
+        let (place, weakest) = (path.display().to_string(), parsed.object.marking.clone());
+        most = most.max(check(&view_of(&parsed, &|_| true), &place));
+        check(&view_of(&parsed, &|unit| unit.marking == weakest), &place);
+        // In the order of markings.
+        let is_shown = |unit: &Unit| unit.kind == UnitKind::Container || unit.uuid.is_none_or(|uuid| uuid.0[0] % 3 > 0);
+        check(&view_of(&parsed, &is_shown), &place);
+    }
+    assert!(most == 0 || most > 100, "{most}");
+}
+
+/// Each attribute has a tag, a note and a sighting, and these have four markings.
+fn layered() -> Parsed {
+    let attribute = |number: usize| {
+        let uuid = |kind: u8| format!("0b1c2d3e-0000-4000-8000-{kind:04}{number:08}");
+        let label = ["tlp:green", "tlp:amber", "tlp:amber+strict", "tlp:red"][number % 4];
+        let note = ["tlp:amber+strict", "tlp:red"][number % 2];
+        json!({
+            "uuid": uuid(1), "type": "domain", "value": format!("v{number}.example"), "deleted": number.is_multiple_of(5),
+            "Tag": [{ "name": label }, { "name": format!("case:{number}"), "local": true }],
+            "Note": [{ "uuid": uuid(2), "note": format!("note {number}"), "Tag": [{ "name": note }] }],
+            "Sighting": [{ "uuid": uuid(3), "source": format!("sensor {number}") }],
+        })
+    };
+    let attributes = |numbers: std::ops::Range<usize>| numbers.map(attribute).collect::<Value>();
+    let object = |number: usize| {
+        let inside = attributes(number * 100..number * 100 + 3);
+        json!({ "uuid": format!("0b1c2d3e-0000-4000-8000-0004{number:08}"), "name": "file", "Attribute": inside })
+    };
+    let event = json!({ "Event": {
+        "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1795302750", "info": "Layers", "Tag": [{ "name": "tlp:green" }],
+        "Object": (1..9).map(object).collect::<Value>(), "EventReport": [{ "name": "a report", "content": "c" }],
+        "Attribute": attributes(0..40), "Galaxy": [{ "uuid": "0b1c2d3e-0000-4000-8000-000000000009", "name": "Tool" }],
+    }});
+    MispFormat.parse_one(event.to_string().as_bytes()).unwrap()
+}
+
+#[test]
+fn elements_whose_units_are_far_apart_come_together() {
+    let parsed = layered();
+    assert_eq!(check(&view_of(&parsed, &|_| true), "all"), 49, "one for each element");
+    for hidden in [Tlp::Red, Tlp::AmberStrict, Tlp::Amber] {
+        let view = view_of(&parsed, &|unit| unit.marking.tlp != hidden);
+        assert!(!view.is_full() && check(&view, &format!("{hidden:?}")) > 10);
+    }
+}
+
+#[test]
+fn no_portion_shows_what_is_hidden() {
+    let (parsed, is_shown) = (layered(), |unit: &Unit| unit.marking.tlp <= Tlp::Amber);
+    let token = |unit: &Unit| unit.attributes.iter().map(|attribute| attribute.value.clone()).collect::<Vec<_>>();
+    let secrets = parsed.object.units.iter().filter(|unit| !is_shown(unit)).flat_map(|unit| token(&unit));
+    let secrets: Vec<String> = secrets.filter(|token| token.contains(['.', ' ', ':', '-'])).collect();
+    assert!(secrets.len() > 50, "{secrets:?}");
+    // Hidden from this hub, or from one of its readers only.
+    let excerpt = view_of(&parsed, &|_| true).only(|_, unit, _| is_shown(unit));
+    for view in [view_of(&parsed, &is_shown), excerpt] {
+        for room in [1, 10_000, usize::MAX] {
+            let text = written(&portions(&view, room));
+            let leak = secrets.iter().find(|secret| text.contains(secret.as_str()));
+            assert!(text.contains("v0.example") && leak.is_none(), "{leak:?}");
+        }
+    }
+}
+
+#[test]
+fn what_no_reader_of_json_holds_shows_at_once() {
+    let check = |number: &str, is_strange: bool| {
+        let event = format!(r#"{{"Event":{{"uuid":"0b1c2d3e-0000-4000-8000-000000000001","info":"x","x":{number}}}}}"#);
+        let view = view_of(&MispFormat.parse_one(event.as_bytes()).unwrap(), &|_| true);
+        let made = on_shelf(|shelf| Portions::new(view, shelf));
+        assert_eq!(made.err(), is_strange.then_some(RebuildError::Number), "{number}");
+    };
+    check("-1e999", true);
+    check(&"9".repeat(400), true);
+    check("1.5e300", false);
+    check(&"9".repeat(40), false);
+}

@@ -1,0 +1,97 @@
+//! The bundle around the results of a search.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::SPEC_VERSION;
+use super::element::{id_of, object, text};
+use super::references::definitions;
+use crate::misp::server::{Fields, Organisation};
+use crate::stix::definition::under_all;
+
+/// What stands before the first object. Results follow, with commas between their objects, and then [`Shared::finish`].
+pub const BUNDLE_BEGINNING: &str = "{\"type\":\"bundle\",\"objects\":[";
+
+/// What the results of one bundle refer to together: each object is in it once.
+#[derive(Clone, Debug, Default)]
+pub struct Shared {
+    by_id: BTreeMap<String, Value>,
+    len: usize,
+}
+
+impl Shared {
+    /// Adds an object. One that two results know under different markings is under both.
+    pub fn add(&mut self, object: Value) {
+        let Some(fields) = object.as_object() else { return };
+        match self.by_id.entry(text(fields, "id")) {
+            Entry::Vacant(place) => {
+                self.len += object.to_string().len();
+                place.insert(object);
+            }
+            Entry::Occupied(mut known) => {
+                let Some(known) = known.get_mut().as_object_mut() else { return };
+                let all = under_all(definitions(known).chain(definitions(fields)));
+                if !all.is_empty() {
+                    known.insert("object_marking_refs".into(), all.into());
+                }
+            }
+        }
+    }
+
+    /// Octets that it takes in the bundle, about.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether there is nothing.
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    /// Writes what is shared, and the end of the bundle. Whose server answers is always in it: STIX knows no empty lists.
+    pub fn finish(mut self, server: &Organisation, bundle: &mut String) {
+        // Whoever gets an answer knows whose it is: no event's marking limits that.
+        let server = identity(&server.uuid, &server.name);
+        self.by_id.insert(text(&server, "id"), server.into());
+        for object in self.by_id.into_values() {
+            if bundle.len() > BUNDLE_BEGINNING.len() {
+                bundle.push(',');
+            }
+            bundle.push_str(&object.to_string());
+        }
+        // The same answer has the same id.
+        let id = Uuid::new_v5(&BUNDLES, bundle.as_bytes());
+        bundle.push_str(&format!("],\"id\":\"bundle--{id}\"}}"));
+    }
+}
+
+/// Namespace of the ids of bundles: UUIDv5 of `cresset/stix-bundle` in the namespace for URLs.
+const BUNDLES: Uuid = Uuid::from_u128(0xa149_5a2a_622f_5451_a16f_a4fb_04fc_c2b5);
+
+/// An organisation. Only its name could ever change, so that it has one date at every hub.
+pub(super) fn identity(uuid: &ObjectUuid, name: &str) -> Fields {
+    const CREATED: &str = "2026-01-01T00:00:00.000Z";
+    object([
+        ("type", "identity".into()),
+        ("spec_version", SPEC_VERSION.into()),
+        ("id", id_of("identity", uuid).into()),
+        ("created", CREATED.into()),
+        ("modified", CREATED.into()),
+        ("name", name.into()),
+        ("identity_class", "organization".into()),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_namespace_is_what_its_comment_says() {
+        assert_eq!(BUNDLES, Uuid::new_v5(&Uuid::NAMESPACE_URL, b"cresset/stix-bundle"));
+    }
+}

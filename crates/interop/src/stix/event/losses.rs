@@ -1,0 +1,56 @@
+//! What a bundle lacks of its event, for whoever reads the bundle.
+
+use serde_json::{Value, json};
+
+use super::element::object;
+use super::{SPEC_VERSION, Writer};
+use crate::misp::server::Fields;
+
+/// What MISP's elements can have and none of the objects here has a place for, by key.
+const WITHOUT_PLACE: [(&str, &str); 9] = [
+    ("EventReport", "event reports"),
+    ("Galaxy", "galaxy clusters, but for their tags"),
+    ("ObjectReference", "references between objects"),
+    ("ShadowAttribute", "proposals"),
+    ("Note", "notes"),
+    ("Opinion", "opinions"),
+    ("Relationship", "relationships"),
+    ("CryptographicKey", "signatures"),
+    ("data", "attachments"),
+];
+
+impl Writer<'_> {
+    /// Remembers what of an element stays behind.
+    pub(super) fn look_for_losses(&mut self, element: &Fields) {
+        let is_there = |key: &str| match element.get(key) {
+            Some(Value::Array(members)) => !members.is_empty(),
+            Some(Value::String(text)) => !text.is_empty(),
+            _ => false,
+        };
+        let lost = WITHOUT_PLACE.into_iter().filter(|(key, _)| is_there(key));
+        self.losses.extend(lost.map(|(_, words)| words.to_owned()));
+    }
+
+    /// A note on the report that names what it lacks. It may speak of anything in the event, and is marked like that.
+    pub(super) fn write_losses(&mut self, report: &str) {
+        if self.losses.is_empty() {
+            return;
+        }
+        let marking = self.definitions_of(&self.event.strictest_marking());
+        let lost: Vec<&str> = self.losses.iter().map(String::as_str).collect();
+        let changed = self.objects.last().and_then(|report| report.get("modified")).cloned().unwrap_or_default();
+        let note = object([
+            ("type", "note".into()),
+            ("spec_version", SPEC_VERSION.into()),
+            ("id", report.replacen("report", "note", 1).into()),
+            ("created_by_ref", self.creator.as_str().into()),
+            ("created", changed.clone()),
+            ("modified", changed),
+            ("object_marking_refs", marking.into()),
+            ("abstract", "What this bundle lacks of the MISP event".into()),
+            ("content", format!("STIX has no place for: {}.", lost.join("; ")).into()),
+            ("object_refs", json!([report])),
+        ]);
+        self.objects.push(note.into());
+    }
+}

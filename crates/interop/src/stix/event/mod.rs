@@ -1,0 +1,224 @@
+//! MISP events, objects and attributes as STIX 2.1, in the forms that MISP's own converter gives them.
+//!
+//! | MISP | STIX |
+//! |---|---|
+//! | event | report that refers to everything in it |
+//! | object | grouping of its attributes |
+//! | attribute for detection | indicator; rules for YARA, Sigma and Snort as they are |
+//! | other attribute that names something observable | observed data with the observable |
+//! | any other | `x-misp-attribute` |
+//!
+//! Each object is marked as its unit. A reference to something stricter is marked like that, too: whoever passes a report on sees what
+//! has to stay.
+
+mod bundle;
+mod element;
+mod losses;
+mod observed;
+mod references;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::object::marking::Marking;
+use serde_json::{Value, json};
+
+use crate::misp::server::{Fields, ServedEvent, is_true};
+use bundle::identity;
+use element::{derived, id_of, moment, object, ordinary_tags, text, time, uuid_of};
+use observed::Observed;
+
+pub use bundle::{BUNDLE_BEGINNING, Shared};
+
+/// What results of a search in one event become.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Converted {
+    /// The objects of each result; never none.
+    pub results: Vec<Vec<Value>>,
+    /// Creator and marking definitions: results out of other events may refer to them, too.
+    pub shared: Vec<Value>,
+}
+
+/// An event with everything in it, as one result. What STIX has no place for is named in a note.
+pub fn convert_event(event: &ServedEvent) -> Converted {
+    let mut writer = Writer::new(event);
+    event.attributes().filter(|(object, _)| object.is_none()).for_each(|(_, attribute)| writer.attribute(attribute));
+    event.objects().for_each(|object| writer.object(object));
+    writer.report();
+    Converted { results: vec![writer.objects], shared: writer.shared }
+}
+
+/// Objects of an event, each with its attributes.
+pub fn convert_objects<'f>(event: &ServedEvent, objects: impl Iterator<Item = &'f Fields>) -> Converted {
+    Writer::new(event).convert(objects, Writer::object)
+}
+
+/// Attributes of an event, each by itself.
+pub fn convert_attributes<'f>(event: &ServedEvent, attributes: impl Iterator<Item = &'f Fields>) -> Converted {
+    Writer::new(event).convert(attributes, Writer::attribute)
+}
+
+/// The objects of one result, as far as they are written.
+struct Writer<'e> {
+    event: &'e ServedEvent,
+    /// Id of whose information it is.
+    creator: String,
+    objects: Vec<Value>,
+    shared: Vec<Value>,
+    /// References to the definitions of each marking so far: an event has few.
+    definitions: BTreeMap<Marking, Vec<String>>,
+    losses: BTreeSet<String>,
+}
+
+impl<'e> Writer<'e> {
+    fn new(event: &'e ServedEvent) -> Self {
+        let mut writer = Self {
+            event,
+            creator: String::new(),
+            objects: Vec::new(),
+            shared: Vec::new(),
+            definitions: BTreeMap::new(),
+            losses: BTreeSet::new(),
+        };
+        let creator = event.fields().get("Orgc").and_then(Value::as_object);
+        let name = creator.map(|creator| text(creator, "name")).unwrap_or_default();
+        let mut identity = identity(&creator.and_then(uuid_of).unwrap_or(*event.uuid()), &name);
+        // A name is as confidential as the event that says it.
+        identity.insert("object_marking_refs".into(), writer.definitions_of(event.marking()).into());
+        writer.creator = text(&identity, "id");
+        writer.shared.push(identity.into());
+        writer
+    }
+
+    fn convert<'f>(
+        mut self,
+        elements: impl Iterator<Item = &'f Fields>,
+        write: impl Fn(&mut Self, &Fields),
+    ) -> Converted {
+        let result = |element| {
+            write(&mut self, element);
+            std::mem::take(&mut self.objects)
+        };
+        Converted { results: elements.map(result).collect(), shared: self.shared }
+    }
+
+    fn report(&mut self) {
+        let event = self.event;
+        let mut report = self.described("report", event.fields(), event.marking(), &[]);
+        report.insert("name".into(), text(event.fields(), "info").into());
+        report.insert("published".into(), time(moment(event.fields(), "publish_timestamp").unwrap_or_default()));
+        self.refer(&mut report, 0);
+        let id = text(&report, "id");
+        self.objects.push(report.into());
+        self.look_for_losses(event.fields());
+        self.write_losses(&id);
+    }
+
+    fn object(&mut self, element: &Fields) {
+        let inside = self.objects.len();
+        let attributes = element.get("Attribute").and_then(Value::as_array).into_iter().flatten();
+        attributes.filter_map(Value::as_object).for_each(|attribute| self.attribute(attribute));
+        let facts = ["name", "meta-category"];
+        let mut grouping = self.described("grouping", element, self.event.marking_of(element), &facts);
+        grouping.insert("name".into(), text(element, "name").into());
+        grouping.insert("context".into(), "unspecified".into());
+        self.refer(&mut grouping, inside);
+        self.objects.push(grouping.into());
+        self.look_for_losses(element);
+    }
+
+    fn attribute(&mut self, attribute: &Fields) {
+        let (type_name, value) = (text(attribute, "type"), text(attribute, "value"));
+        let observed = Observed::read(&type_name, &value);
+        let pattern = match type_name.as_str() {
+            "yara" | "sigma" | "snort" => Some((type_name.as_str(), value)),
+            _ => observed.as_ref().map(|observed| ("stix", observed.pattern())),
+        };
+        let is_for_detection = is_true(attribute.get("to_ids"));
+        match (pattern.filter(|_| is_for_detection), observed.and_then(Observed::into_object)) {
+            (Some((language, pattern)), _) => self.indicator(attribute, language, pattern),
+            (None, Some(observable)) => self.observation(attribute, observable),
+            (None, None) => self.other(attribute),
+        }
+        self.look_for_losses(attribute);
+    }
+
+    fn indicator(&mut self, attribute: &Fields, language: &str, pattern: String) {
+        let mut indicator = self.described_attribute("indicator", attribute);
+        let valid_from = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
+        // The text of a rule is no name.
+        let name = if language == "stix" { text(attribute, "value") } else { format!("{language} rule") };
+        indicator.extend(object([
+            ("name", name.into()),
+            ("pattern", pattern.into()),
+            ("pattern_type", language.into()),
+            ("valid_from", time(valid_from)),
+        ]));
+        self.objects.push(indicator.into());
+    }
+
+    fn observation(&mut self, attribute: &Fields, mut observable: Fields) {
+        let mut observation = self.described_attribute("observed-data", attribute);
+        // Two attributes may say the same under different markings: each has an observable of its own.
+        let own = derived(&uuid_of(attribute).unwrap_or(*self.event.uuid()));
+        let id = format!("{}--{own}", text(&observable, "type"));
+        observable.extend(object([
+            ("spec_version", SPEC_VERSION.into()),
+            ("id", id.as_str().into()),
+            ("object_marking_refs", observation.get("object_marking_refs").cloned().unwrap_or_default()),
+        ]));
+        let first = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
+        let last = moment(attribute, "last_seen").unwrap_or(first).max(first);
+        observation.extend(object([
+            ("first_observed", time(first)),
+            ("last_observed", time(last)),
+            ("number_observed", 1.into()),
+            ("object_refs", json!([id])),
+        ]));
+        self.objects.extend([observation.into(), observable.into()]);
+    }
+
+    /// MISP's converter writes and reads this type; others pass over it.
+    fn other(&mut self, attribute: &Fields) {
+        let mut other = self.described_attribute("x-misp-attribute", attribute);
+        if let Some(comment) = other.remove("description") {
+            other.insert("x_misp_comment".into(), comment);
+        }
+        let parts = ["type", "category", "value"].map(|key| (format!("x_misp_{key}"), text(attribute, key).into()));
+        other.extend(parts);
+        self.objects.push(other.into());
+    }
+
+    fn described_attribute(&mut self, type_name: &str, attribute: &Fields) -> Fields {
+        let marking = self.event.marking_of(attribute);
+        self.described(type_name, attribute, marking, &["type", "category", "object_relation"])
+    }
+
+    /// What every object has that stands for an element. Some of the element's fields become labels.
+    fn described(&mut self, type_name: &str, element: &Fields, marking: &Marking, labelled: &[&str]) -> Fields {
+        let changed = time(moment(element, "timestamp").unwrap_or_default());
+        let mut described = object([
+            ("type", type_name.into()),
+            ("spec_version", SPEC_VERSION.into()),
+            ("id", id_of(type_name, &uuid_of(element).unwrap_or(*self.event.uuid())).into()),
+            ("created_by_ref", self.creator.as_str().into()),
+            ("created", changed.clone()),
+            ("modified", changed),
+            ("object_marking_refs", self.definitions_of(marking).into()),
+        ]);
+        let fields = labelled.iter().map(|key| (key, text(element, key))).filter(|(_, value)| !value.is_empty());
+        let labels = fields.map(|(key, value)| format!("misp:{key}=\"{value}\"")).chain(ordinary_tags(element));
+        let labels: Vec<Value> = labels.map(Value::from).collect();
+        let comment = text(element, "comment");
+        let optional = [
+            ("labels", (!labels.is_empty()).then(|| labels.into())),
+            ("description", (!comment.is_empty()).then(|| comment.into())),
+            ("revoked", is_true(element.get("deleted")).then(|| true.into())),
+        ];
+        described.extend(optional.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+        described
+    }
+}
+
+const SPEC_VERSION: &str = "2.1";

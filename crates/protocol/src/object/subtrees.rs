@@ -1,0 +1,50 @@
+//! Nodes of a Merkle tree of which some leaves are known, joined as far as both children of a parent are.
+
+use crate::ids::NodeHash;
+use crate::object::tree_leaf::parent;
+
+/// A node: it stands above the leaves from `index << level` on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Node {
+    pub(super) level: u8,
+    pub(super) index: u64,
+    pub(super) hash: NodeHash,
+}
+
+impl Node {
+    /// Its first leaf.
+    pub(super) fn start(&self) -> u64 {
+        self.index << self.level
+    }
+}
+
+/// The largest complete subtrees so far, from left to right. Few, where neighbours are known together.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Subtrees(Vec<Node>);
+
+impl Subtrees {
+    /// Adds a leaf to the right of everything that is there.
+    pub(super) fn push_leaf(&mut self, index: u64, hash: NodeHash) {
+        self.push(Node { level: 0, index, hash });
+    }
+
+    /// Adds a node to the right of everything that is there.
+    pub(super) fn push(&mut self, mut node: Node) {
+        while let Some(left) = self.0.last()
+            && node.index % 2 == 1
+            && (left.level, left.index + 1) == (node.level, node.index)
+        {
+            node = Node { level: node.level + 1, index: node.index / 2, hash: parent(&left.hash, &node.hash) };
+            self.0.pop();
+        }
+        self.0.push(node);
+    }
+
+    pub(super) fn as_slice(&self) -> &[Node] {
+        &self.0
+    }
+
+    pub(super) fn into_nodes(self) -> Vec<Node> {
+        self.0
+    }
+}

@@ -1,0 +1,127 @@
+//! CBOR items out of a stream, one by one.
+
+use std::io::Read;
+
+use minicbor::{Decode, Decoder, Encode, data::Type};
+
+use super::{ReadError, ViewError};
+use crate::codec::{self, CanonicalFault, CodecError};
+use crate::limits::OBJECT_BYTES_MAX;
+
+/// Octets read at a time; more where one item is longer.
+const READ_BYTES: usize = 64 << 10;
+
+/// Reads a stream item by item. Only the item under way is in memory.
+pub(super) struct Items<R> {
+    source: R,
+    buffer: Vec<u8>,
+    /// Where the next item begins in the buffer.
+    at: usize,
+    /// Octets that were in the buffer before.
+    passed: u64,
+    is_over: bool,
+}
+
+impl<R: Read> Items<R> {
+    pub(super) fn new(source: R) -> Self {
+        Self { source, buffer: Vec::new(), at: 0, passed: 0, is_over: false }
+    }
+
+    /// Number of entries of a map that begins here.
+    pub(super) fn map(&mut self) -> Result<u64, ReadError> {
+        self.head(Type::Map, |decoder| decoder.map())
+    }
+
+    /// Number of members of an array that begins here.
+    pub(super) fn array(&mut self) -> Result<u64, ReadError> {
+        self.head(Type::Array, |decoder| decoder.array())
+    }
+
+    /// A whole item, canonical and of this type.
+    pub(super) fn item<T: Encode<()> + for<'b> Decode<'b, ()>>(&mut self) -> Result<T, ReadError> {
+        let item = self.next(codec::item_end)?;
+        codec::decode(item, usize::MAX).map_err(|error| ViewError::from(error).into())
+    }
+
+    /// Passes over an item of whatever type.
+    pub(super) fn pass(&mut self) -> Result<(), ReadError> {
+        self.next(codec::item_end).map(drop)
+    }
+
+    /// Makes sure that nothing follows.
+    pub(super) fn end(mut self) -> Result<(), ReadError> {
+        match self.at < self.buffer.len() || self.fill()? {
+            true => Err(self.fault(CanonicalFault::TrailingBytes)),
+            false => Ok(()),
+        }
+    }
+
+    fn head(
+        &mut self,
+        kind: Type,
+        read: impl Fn(&mut Decoder<'_>) -> Result<Option<u64>, minicbor::decode::Error>,
+    ) -> Result<u64, ReadError> {
+        let mut length = None;
+        let end = |bytes: &[u8]| {
+            let mut decoder = Decoder::new(bytes);
+            match read(&mut decoder) {
+                Ok(stated) => {
+                    length = stated;
+                    Ok(Some(decoder.position()))
+                }
+                Err(error) if error.is_end_of_input() => Ok(None),
+                Err(error) => Err(CodecError::Shape(error.to_string())),
+            }
+        };
+        let head = self.next(end)?.to_vec();
+        let Some(length) = length else { return Err(self.fault(CanonicalFault::Indefinite)) };
+        let mut shortest = Vec::new();
+        let written = match kind {
+            Type::Map => minicbor::Encoder::new(&mut shortest).map(length).map(drop),
+            _ => minicbor::Encoder::new(&mut shortest).array(length).map(drop),
+        };
+        match written.is_ok() && head == shortest {
+            true => Ok(length),
+            false => Err(self.fault(CanonicalFault::NotShortest)),
+        }
+    }
+
+    /// The octets up to the end that `end` finds, read as far as it needs.
+    fn next(&mut self, mut end: impl FnMut(&[u8]) -> Result<Option<usize>, CodecError>) -> Result<&[u8], ReadError> {
+        let length = loop {
+            match end(self.buffer.get(self.at..).unwrap_or_default()) {
+                Ok(Some(length)) => break length,
+                Ok(None) if self.fill()? => {}
+                Ok(None) => return Err(self.fault(CanonicalFault::Truncated)),
+                Err(error) => return Err(ViewError::from(error).into()),
+            }
+        };
+        let start = self.at;
+        self.at += length;
+        Ok(self.buffer.get(start..self.at).unwrap_or_default())
+    }
+
+    /// Reads on, at least as much as there is already: a long item is looked through a few times only. False at the end.
+    fn fill(&mut self) -> Result<bool, ReadError> {
+        if self.is_over {
+            return Ok(false);
+        }
+        self.buffer.drain(..self.at);
+        self.passed += self.at as u64;
+        self.at = 0;
+        let (before, wanted) = (self.buffer.len(), self.buffer.len().max(READ_BYTES));
+        let read = self.source.by_ref().take(wanted as u64).read_to_end(&mut self.buffer).map_err(ReadError::Source)?;
+        self.is_over = read < wanted;
+        let len = self.passed + (before + read) as u64;
+        if len > OBJECT_BYTES_MAX {
+            let (len, max) = (len as usize, OBJECT_BYTES_MAX as usize);
+            return Err(ViewError::from(CodecError::TooLarge { len, max }).into());
+        }
+        Ok(read > 0)
+    }
+
+    fn fault(&self, fault: CanonicalFault) -> ReadError {
+        let offset = usize::try_from(self.passed).unwrap_or(usize::MAX).saturating_add(self.at);
+        ViewError::from(CodecError::NotCanonical { offset, fault }).into()
+    }
+}

@@ -1,0 +1,267 @@
+//! Payloads on their way in: read unit by unit, and checked against the share of their PUBLISH.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+
+use super::items::Items;
+use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, UNITS, ViewUnit};
+use super::{ReadError, VerifiedView, ViewError};
+use crate::codec::{CodecError, encode};
+use crate::ids::{NodeHash, ObjectRoot};
+use crate::limits::{ATTRIBUTES_MAX, EXTENSION_KEY_MIN, OBJECT_MARKINGS_MAX, PATH_STEPS_MAX, UNIT_TYPE_BYTES_MAX};
+use crate::object::attribute_tree::AttributeTree;
+use crate::object::coarser::{self, ValueNeeded};
+use crate::object::layout::{ObjectError, PathsOctets, SYSTEM_LEAVES, check_distinct_paths};
+use crate::object::marking::Marking;
+use crate::object::publish_share::PublishShare;
+use crate::object::subtrees::{Node, Subtrees};
+use crate::object::tree_leaf::{LeafContent, LeafHasher, parent};
+use crate::object::units::Units;
+
+/// Verifies a payload against the share of its PUBLISH.
+///
+/// # Errors
+/// A [`ViewError`] for anything that the originator did not commit to, and for a share whose marking is weaker than
+/// that of a unit.
+pub fn verify(payload: &[u8], share: &PublishShare) -> Result<VerifiedView, ViewError> {
+    in_memory(read(payload, share))
+}
+
+/// [`verify`] for a payload that need not be in memory.
+///
+/// # Errors
+/// As [`verify`], and those of the source.
+pub fn read(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
+    let (mut openings, mut disclosed) = (Openings::new(share.padded_count), Subtrees::default());
+    let claimed = Claimed::read(payload, |unit, markings| {
+        openings.open(unit, markings, &mut |index, hash| disclosed.push_leaf(index, hash))
+    })?;
+    Ok(claimed.verified(share, openings.units, disclosed.as_slice())?)
+}
+
+/// Reads a payload that [`read`] accepted with this share before.
+pub(in crate::object) fn read_again(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
+    let Claimed { units, full, .. } = Claimed::read(payload, |_, _| Ok(()))?;
+    Ok(VerifiedView { share: share.clone(), units, full })
+}
+
+/// What a source in memory can do wrong.
+pub(in crate::object) fn in_memory<T>(read: Result<T, ReadError>) -> Result<T, ViewError> {
+    read.map_err(|error| match error {
+        ReadError::View(error) => error,
+        ReadError::Source(_) => ViewError::Empty,
+    })
+}
+
+/// What a payload says, within limits and in its one form; nothing of it is proven yet.
+pub(in crate::object) struct Claimed {
+    markings: Vec<Marking>,
+    units: Units,
+    full: Option<FullPart>,
+    pub(in crate::object) redacted: Option<RedactedPart>,
+}
+
+impl Claimed {
+    /// Reads all of it; `visit` sees each unit as it was sent, with the table of markings.
+    pub(in crate::object) fn read(
+        payload: impl Read,
+        mut visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
+    ) -> Result<Self, ReadError> {
+        let mut payload = Items::new(payload);
+        let mut entries = payload.map()?;
+        let mut key = |payload: &mut Items<_>| match entries.checked_sub(1) {
+            Some(left) => {
+                entries = left;
+                payload.item::<u64>().map(Some)
+            }
+            None => Ok(None),
+        };
+        let unknown = || ReadError::from(ViewError::Codec(CodecError::UnknownContent));
+        if key(&mut payload)? != Some(MARKINGS) {
+            return Err(unknown());
+        }
+        let markings = markings(&mut payload)?;
+        if key(&mut payload)? != Some(UNITS) {
+            return Err(unknown());
+        }
+        let (mut units, mut paths) = (Units::default(), PathsOctets::default());
+        let lengths: Vec<usize> = markings.iter().map(|marking| encode(marking).len()).collect();
+        let mut next = 0;
+        for _ in 0..payload.array()? {
+            let unit: ViewUnit = payload.item()?;
+            check_limits(&unit, &units)?;
+            let marking_octets = *lengths.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
+            paths.add(unit.leaves.len(), unit.paths_octets(), marking_octets).map_err(ViewError::from)?;
+            // One table for one content: distinct, in order of first use, all used.
+            if unit.marking > next {
+                return Err(ViewError::MarkingTable.into());
+            }
+            next = next.max(unit.marking + 1);
+            let marking = markings.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?.clone();
+            visit(&unit, &markings)?;
+            units.push(unit.into_unit(marking));
+        }
+        if units.is_empty() {
+            return Err(ViewError::Empty.into());
+        }
+        let distinct: BTreeSet<&Marking> = markings.iter().collect();
+        if next as usize != markings.len() || distinct.len() != markings.len() {
+            return Err(ViewError::MarkingTable.into());
+        }
+        let (mut full, mut redacted, mut last) = (None, None, UNITS);
+        while let Some(key) = key(&mut payload)? {
+            match key {
+                FULL if last < key => full = Some(payload.item()?),
+                REDACTED if last < key => redacted = Some(payload.item()?),
+                EXTENSION_KEY_MIN.. if last < key => payload.pass()?,
+                _ => return Err(unknown()),
+            }
+            last = key;
+        }
+        payload.end()?;
+        Ok(Self { markings, units, full, redacted })
+    }
+
+    /// `opened` units came with an opening, which gave these nodes.
+    fn verified(self, share: &PublishShare, opened: usize, disclosed: &[Node]) -> Result<VerifiedView, ViewError> {
+        let Self { markings, units, full, redacted } = self;
+        // Each of them is some unit's.
+        if markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
+            return Err(ViewError::ShareMarkingTooWeak);
+        }
+        let (root, leaves) = match (&full, redacted) {
+            (Some(full), None) if opened == 0 => {
+                let tree = AttributeTree::from_units(&units, full.native_digest, full.seed.clone())?;
+                (tree.object_root(), tree.padded_count())
+            }
+            (None, Some(part)) if opened == units.len() => {
+                check_distinct_paths(&units)?;
+                if !units.iter().all(|unit| coarser::are_consistent(&unit, ValueNeeded::No)) {
+                    return Err(ViewError::Object(ObjectError::CoarserForm));
+                }
+                let mut rest = part.rest.iter().copied();
+                let root = fold(share.depth(), disclosed, &mut |_, _| rest.next())?;
+                if rest.next().is_some() {
+                    return Err(ViewError::RestCount);
+                }
+                (root, share.padded_count)
+            }
+            _ => return Err(ViewError::Form),
+        };
+        if leaves != share.padded_count {
+            return Err(ViewError::PaddedCount { found: leaves, expected: share.padded_count });
+        }
+        if root != share.object_root {
+            return Err(ViewError::Root);
+        }
+        Ok(VerifiedView { share: share.clone(), units, full })
+    }
+}
+
+/// The table of markings, one by one: three octets are one, and a hundred in memory.
+fn markings(payload: &mut Items<impl Read>) -> Result<Vec<Marking>, ReadError> {
+    let number = payload.array()?;
+    if number > OBJECT_MARKINGS_MAX as u64 {
+        return Err(ViewError::from(ObjectError::TooManyMarkings).into());
+    }
+    (0..number).map(|_| payload.item()).collect()
+}
+
+fn check_limits(unit: &ViewUnit, before: &Units) -> Result<(), ViewError> {
+    let attributes = before.len() + before.values() + unit.leaves.len() + 1;
+    if attributes > ATTRIBUTES_MAX {
+        return Err(ViewError::TooMany(attributes));
+    }
+    if unit.type_name.len() > UNIT_TYPE_BYTES_MAX {
+        return Err(ViewError::TypeName(unit.type_name.len()));
+    }
+    let steps = unit.leaves.iter().map(|leaf| unit.prefix.len() + leaf.tail.len()).max().unwrap_or_default();
+    if steps > PATH_STEPS_MAX { Err(ViewError::Path(steps)) } else { Ok(()) }
+}
+
+/// Hashes the leaves that a redacted copy opens: strictly ascending, inside the range that their unit committed to.
+pub(in crate::object) struct Openings {
+    hasher: LeafHasher,
+    /// Leaves of the tree.
+    total: u64,
+    /// The first leaf that the next unit may have.
+    next: u64,
+    /// Markings, encoded when the first unit of each comes.
+    encoded: Vec<Vec<u8>>,
+    /// Units that were opened.
+    units: usize,
+}
+
+impl Openings {
+    pub(in crate::object) fn new(total: u64) -> Self {
+        Self { hasher: LeafHasher::default(), total, next: SYSTEM_LEAVES, encoded: Vec::new(), units: 0 }
+    }
+
+    /// Gives the leaf of a unit, then those of its attributes. Units of a full copy have no opening: their places follow from all of them.
+    pub(in crate::object) fn open(
+        &mut self,
+        unit: &ViewUnit,
+        markings: &[Marking],
+        put: &mut dyn FnMut(u64, NodeHash),
+    ) -> Result<(), ViewError> {
+        let Some(opening) = &unit.opening else {
+            let is_whole = unit.leaves.iter().all(|leaf| leaf.opened.is_none());
+            return if is_whole && self.units == 0 { Ok(()) } else { Err(ViewError::Form) };
+        };
+        let end = opening.index.checked_add(1 + u64::from(opening.attributes)).filter(|end| *end <= self.total);
+        let end = end.ok_or(ViewError::Index)?;
+        if opening.index < self.next {
+            return Err(ViewError::Index);
+        }
+        for marking in markings.iter().take(unit.marking as usize + 1).skip(self.encoded.len()) {
+            self.encoded.push(encode(marking));
+        }
+        let marking = self.encoded.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
+        let (kind, type_name, uuid) = (unit.kind, unit.type_name.as_str(), unit.uuid);
+        let own = LeafContent::Unit { marking, kind, type_name, uuid, attributes: opening.attributes };
+        put(opening.index, self.hasher.hash(&opening.salt, opening.index, &own));
+        let mut lowest = opening.index + 1;
+        for leaf in &unit.leaves {
+            let (offset, salt) = leaf.opened.as_ref().ok_or(ViewError::Form)?;
+            let index = opening.index + 1 + u64::from(*offset);
+            if index < lowest || index >= end {
+                return Err(ViewError::Index);
+            }
+            lowest = index + 1;
+            let content =
+                LeafContent::Attribute { marking, prefix: &unit.prefix, tail: &leaf.tail, value: &leaf.value };
+            put(index, self.hasher.hash(salt, index, &content));
+        }
+        (self.next, self.units) = (end, self.units + 1);
+        Ok(())
+    }
+}
+
+/// The root over disclosed nodes. `rest` gives, from left to right, the hash of each largest subtree without one, by level and index.
+pub(in crate::object) fn fold(
+    depth: u8,
+    disclosed: &[Node],
+    rest: &mut dyn FnMut(u8, u64) -> Option<NodeHash>,
+) -> Result<ObjectRoot, ViewError> {
+    fold_node(depth, 0, disclosed, rest).map(|root| ObjectRoot(root.0))
+}
+
+fn fold_node(
+    level: u8,
+    index: u64,
+    inside: &[Node],
+    rest: &mut dyn FnMut(u8, u64) -> Option<NodeHash>,
+) -> Result<NodeHash, ViewError> {
+    match (inside, level.checked_sub(1)) {
+        ([], _) => rest(level, index).ok_or(ViewError::RestCount),
+        ([node], _) if (node.level, node.index) == (level, index) => Ok(node.hash),
+        (_, None) => Err(ViewError::Index),
+        (_, Some(below)) => {
+            let middle = (index * 2 + 1) << below;
+            let (left, right) = inside.split_at(inside.partition_point(|node| node.start() < middle));
+            let left = fold_node(below, index * 2, left, rest)?;
+            let right = fold_node(below, index * 2 + 1, right, rest)?;
+            Ok(parent(&left, &right))
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The parts of a view payload as they are encoded (`protocol-spec/04-object.md`, 4.5).
+
+use minicbor::bytes::ByteArray;
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
+
+use crate::ids::{NodeHash, ObjectUuid};
+use crate::limits::{PATH_STEPS_MAX, UNIT_ATTRIBUTES_MAX};
+use crate::object::cti::{Attribute, Path, Unit, UnitKind, path_octets};
+use crate::object::marking::Marking;
+use crate::object::tree_leaf::{AttributeSeed, SALT_BYTES};
+
+/// Keys of the payload's map.
+pub(super) const MARKINGS: u64 = 0;
+pub(super) const UNITS: u64 = 1;
+pub(super) const FULL: u64 = 2;
+pub(super) const REDACTED: u64 = 3;
+
+/// A whole payload. Large ones are read and written part by part instead.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct ViewPayload {
+    /// Distinct markings of the units, in order of first use.
+    #[n(0)]
+    pub(crate) markings: Vec<Marking>,
+    /// Full copy: in document order. Redacted copy: by index.
+    #[n(1)]
+    pub(crate) units: Vec<ViewUnit>,
+    /// Full copy only.
+    #[n(2)]
+    pub(crate) full: Option<FullPart>,
+    /// Redacted copy only.
+    #[n(3)]
+    pub(crate) redacted: Option<RedactedPart>,
+}
+
+/// What makes a copy full.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct FullPart {
+    #[n(0)]
+    pub(crate) seed: AttributeSeed,
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub(crate) native_digest: [u8; 32],
+}
+
+/// What completes a redacted copy.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct RedactedPart {
+    /// Hashes of the largest subtrees without a disclosed leaf, from left to right.
+    #[n(0)]
+    pub(crate) rest: Vec<NodeHash>,
+}
+
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct ViewUnit {
+    #[n(0)]
+    pub(crate) kind: UnitKind,
+    #[n(1)]
+    pub(crate) type_name: String,
+    #[n(2)]
+    pub(crate) uuid: Option<ObjectUuid>,
+    /// Number in the table of markings.
+    #[n(3)]
+    pub(crate) marking: u32,
+    /// Steps that all its paths begin with.
+    #[cbor(n(4), decode_with = "read_path")]
+    pub(crate) prefix: Path,
+    #[cbor(n(5), decode_with = "read_leaves")]
+    pub(crate) leaves: Vec<ViewLeaf>,
+    #[n(6)]
+    pub(crate) opening: Option<UnitOpening>,
+}
+
+/// Opens the unit's own leaf in a redacted copy.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct UnitOpening {
+    #[n(0)]
+    pub(crate) index: u64,
+    #[n(1)]
+    pub(crate) salt: ByteArray<SALT_BYTES>,
+    /// Attributes of the whole unit, disclosed or not.
+    #[n(2)]
+    pub(crate) attributes: u32,
+}
+
+/// On the wire: [tail, value] in a full copy, [tail, value, offset in the unit, salt] in a redacted one.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct ViewLeaf {
+    pub(crate) tail: Path,
+    pub(crate) value: String,
+    pub(crate) opened: Option<(u32, ByteArray<SALT_BYTES>)>,
+}
+
+fn read_leaves<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<ViewLeaf>, decode::Error> {
+    at_most(UNIT_ATTRIBUTES_MAX, d, ctx)
+}
+
+fn read_path<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Path, decode::Error> {
+    at_most(PATH_STEPS_MAX, d, ctx)
+}
+
+/// Looks at their number first: a member of one octet takes dozens in memory.
+fn at_most<'b, C, T: Decode<'b, C>>(max: usize, d: &mut Decoder<'b>, ctx: &mut C) -> Result<Vec<T>, decode::Error> {
+    /// Steps of the path to a field of an event's attribute: a tail gets its prefix without moving.
+    const ROOM_MIN: usize = 4;
+    let at = d.position();
+    let number = d.array()?.filter(|number| *number <= max as u64);
+    let number = number.ok_or_else(|| decode::Error::message("more attributes or steps than the limit").at(at))?;
+    let mut members = Vec::with_capacity(ROOM_MIN.max(number as usize));
+    for _ in 0..number {
+        members.push(T::decode(d, ctx)?);
+    }
+    Ok(members)
+}
+
+impl ViewUnit {
+    /// Whether a unit can be decoded again. No tree is built over one that cannot.
+    pub(crate) fn holds(unit: &Unit) -> bool {
+        unit.attributes.len() <= UNIT_ATTRIBUTES_MAX
+            && unit.attributes.iter().all(|attribute| attribute.path.len() <= PATH_STEPS_MAX)
+    }
+
+    /// Octets of its paths, each written out.
+    pub(crate) fn paths_octets(&self) -> u64 {
+        let shared = path_octets(&self.prefix);
+        self.leaves.iter().map(|leaf| shared + path_octets(&leaf.tail)).sum()
+    }
+
+    /// A unit as a full copy has it.
+    pub(crate) fn whole(unit: &Unit, marking: u32) -> Self {
+        Self::with_leaves(unit, marking, None, |_| Some(None))
+    }
+
+    /// A unit with the attributes for which `open` gives what a copy of this form says of them, by their offset.
+    pub(crate) fn with_leaves(
+        unit: &Unit,
+        marking: u32,
+        opening: Option<UnitOpening>,
+        mut open: impl FnMut(u32) -> Option<Option<(u32, ByteArray<SALT_BYTES>)>>,
+    ) -> Self {
+        let prefix = common_prefix(unit);
+        let leaf = |(offset, attribute): (u32, &Attribute)| {
+            let tail = attribute.path.get(prefix.len()..).unwrap_or_default().to_vec();
+            Some(ViewLeaf { opened: open(offset)?, tail, value: attribute.value.clone() })
+        };
+        let leaves = (0u32..).zip(&unit.attributes).filter_map(leaf).collect();
+        let (kind, type_name, uuid) = (unit.kind, unit.type_name.clone(), unit.uuid);
+        Self { kind, type_name, uuid, marking, leaves, prefix, opening }
+    }
+
+    /// The unit as it stands in its object.
+    pub(crate) fn into_unit(self, marking: Marking) -> Unit {
+        let Self { kind, type_name, uuid, prefix, leaves, .. } = self;
+        let attribute = |ViewLeaf { tail: mut path, value, .. }| {
+            path.extend_from_slice(&prefix);
+            path.rotate_right(prefix.len());
+            Attribute { path, value }
+        };
+        Unit { kind, type_name, uuid, marking, attributes: leaves.into_iter().map(attribute).collect() }
+    }
+}
+
+/// The steps that all attributes of a unit share, at most up to the last container.
+fn common_prefix(unit: &Unit) -> Path {
+    let Some((first, rest)) = unit.attributes.split_first() else { return Vec::new() };
+    let mut shared = first.path.len().saturating_sub(1);
+    for attribute in rest {
+        let same = first.path.iter().zip(&attribute.path).take_while(|(a, b)| a == b).count();
+        shared = shared.min(same);
+    }
+    first.path.get(..shared).unwrap_or_default().to_vec()
+}
+
+impl<C> Encode<C> for ViewLeaf {
+    fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), encode::Error<W::Error>> {
+        e.array(if self.opened.is_some() { 4 } else { 2 })?;
+        self.tail.encode(e, ctx)?;
+        e.str(&self.value)?;
+        if let Some((offset, salt)) = &self.opened {
+            e.u32(*offset)?.bytes(&salt[..])?;
+        }
+        Ok(())
+    }
+}
+
+impl<'b, C> Decode<'b, C> for ViewLeaf {
+    fn decode(d: &mut Decoder<'b>, ctx: &mut C) -> Result<Self, decode::Error> {
+        let at = d.position();
+        let members = d.array()?;
+        let tail = read_path(d, ctx)?;
+        let value = d.str()?.to_owned();
+        let opened = match members {
+            Some(2) => None,
+            Some(4) => Some((d.u32()?, ByteArray::decode(d, ctx)?)),
+            _ => return Err(decode::Error::message("a leaf of a view has 2 or 4 members").at(at)),
+        };
+        Ok(Self { tail, value, opened })
+    }
+}
+
+impl<C> Encode<C> for AttributeSeed {
+    fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        e.bytes(self.expose())?.ok()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for AttributeSeed {
+    fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        let at = d.position();
+        let bytes = d.bytes()?.try_into().map_err(|_| decode::Error::message("a seed has 32 bytes").at(at))?;
+        Ok(Self::new(bytes))
+    }
+}

@@ -1,0 +1,266 @@
+//! Views on their way out. A large one is never in memory as a whole: it is written anew each time.
+
+use std::io::{self, Write};
+
+use minicbor::Encoder;
+
+use super::ViewError;
+use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, UNITS, UnitOpening, ViewUnit};
+use crate::codec::encode;
+use crate::ids::NodeHash;
+use crate::object::attribute_tree::AttributeTree;
+use crate::object::cti::{Attribute, Unit};
+use crate::object::marking::Marking;
+use crate::object::publish_share::PublishShare;
+use crate::object::units::Piece;
+
+/// Payloads up to this size are kept as they were written first.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
+/// What one audience gets of an object: the payload of an envelope, as often as it is needed.
+pub struct View<'t> {
+    tree: &'t AttributeTree<'t>,
+    /// Absent where nothing is hidden.
+    redaction: Option<Redaction>,
+    len: u64,
+    kept: Option<Vec<u8>>,
+}
+
+struct Redaction {
+    /// Of each unit in document order, and then of each of its attributes, whether it is disclosed.
+    shown: Vec<bool>,
+    units: usize,
+    /// Regions with a disclosed unit, as they stand in the tree: their places in the layout.
+    regions: Vec<u32>,
+    rest: Vec<NodeHash>,
+}
+
+impl<'t> View<'t> {
+    pub(in crate::object) fn full(tree: &'t AttributeTree<'t>) -> Self {
+        Self::new(tree, None)
+    }
+
+    pub(in crate::object) fn of(
+        tree: &'t AttributeTree<'t>,
+        keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
+    ) -> Result<Self, ViewError> {
+        let mut shown = Vec::with_capacity(tree.units.len() + tree.units.values());
+        let (mut units, mut regions) = (0, vec![false; tree.layout.regions.len()]);
+        for (number, (unit, region)) in tree.units.iter().zip(&tree.layout.of_units).enumerate() {
+            let start = shown.len();
+            shown.push(keep(number, &unit, None));
+            let is_kept = shown.last() == Some(&true);
+            shown.extend(unit.attributes.iter().map(|attribute| is_kept && keep(number, &unit, Some(attribute))));
+            let attributes = shown.get(start + 1..).unwrap_or_default();
+            let stays = is_kept && (attributes.is_empty() || attributes.contains(&true));
+            if let Some(shown) = shown.get_mut(start) {
+                *shown = stays;
+            }
+            units += usize::from(stays);
+            if let Some(region) = regions.get_mut(*region as usize) {
+                *region |= stays;
+            }
+        }
+        if units == 0 {
+            return Err(ViewError::Empty);
+        }
+        if !shown.contains(&false) {
+            return Ok(Self::full(tree));
+        }
+        let in_tree = tree.layout.in_tree_order().into_iter().map(|(number, _)| number);
+        let regions = in_tree.filter(|number| regions.get(*number as usize) == Some(&true)).collect();
+        let rest = tree.hidden(&shown);
+        Ok(Self::new(tree, Some(Redaction { shown, units, regions, rest })))
+    }
+
+    fn new(tree: &'t AttributeTree<'t>, redaction: Option<Redaction>) -> Self {
+        let (mut view, mut first) = (Self { tree, redaction, len: 0, kept: None }, Measured::default());
+        view.write_anew(&mut first).expect("measuring cannot fail");
+        (view.len, view.kept) = (first.len, first.kept);
+        view
+    }
+
+    /// Whether it discloses everything.
+    pub fn is_full(&self) -> bool {
+        self.redaction.is_none()
+    }
+
+    /// Units that it discloses.
+    pub fn unit_count(&self) -> usize {
+        self.redaction.as_ref().map_or(self.tree.units.len(), |redaction| redaction.units)
+    }
+
+    /// Length of the canonical bytes.
+    pub fn bytes(&self) -> u64 {
+        self.len
+    }
+
+    /// Whether a share commits to its tree, and is marked as strictly as everything in it.
+    pub(in crate::object) fn is_published_by(&self, share: &PublishShare) -> bool {
+        self.tree.is_published_by(share)
+    }
+
+    /// Writes the canonical bytes: the same each time.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        match &self.kept {
+            Some(kept) => out.write_all(kept),
+            None => self.write_anew(out),
+        }
+    }
+
+    /// The canonical bytes in memory.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(usize::try_from(self.len).unwrap_or_default());
+        self.write_to(&mut out).expect("writing to a Vec cannot fail");
+        out
+    }
+
+    fn write_anew(&self, out: &mut dyn Write) -> io::Result<()> {
+        let regions = &self.tree.layout.regions;
+        let markings: Vec<&Marking> = match &self.redaction {
+            None => regions.iter().map(|region| &region.marking).collect(),
+            Some(redaction) => {
+                let disclosed = redaction.regions.iter().filter_map(|number| regions.get(*number as usize));
+                disclosed.map(|region| &region.marking).collect()
+            }
+        };
+        const PARTS: u64 = 3;
+        out.write_all(&head(|e| e.map(PARTS)?.u64(MARKINGS)?.ok()))?;
+        out.write_all(&encode(&markings))?;
+        out.write_all(&head(|e| e.u64(UNITS)?.array(self.unit_count() as u64)?.ok()))?;
+        match &self.redaction {
+            None => {
+                self.write_document(out)?;
+                let part = FullPart { seed: self.tree.seed.clone(), native_digest: self.tree.native_digest };
+                out.write_all(&head(|e| e.u64(FULL)?.encode(&part)?.ok()))
+            }
+            Some(redaction) => {
+                self.write_disclosed(redaction, out)?;
+                let part = RedactedPart { rest: redaction.rest.clone() };
+                out.write_all(&head(|e| e.u64(REDACTED)?.encode(&part)?.ok()))
+            }
+        }
+    }
+
+    /// All units, in document order.
+    fn write_document(&self, out: &mut dyn Write) -> io::Result<()> {
+        let (mut regions, mut encoded) = (self.tree.layout.of_units.as_slice(), Vec::new());
+        for piece in self.tree.units.pieces() {
+            let units = match piece {
+                // Regions have the numbers that packed units have: both count in order of first use.
+                Piece::Encoded { units, bytes } => {
+                    out.write_all(&bytes)?;
+                    units
+                }
+                Piece::Unit(unit) => {
+                    put(&mut encoded, &ViewUnit::whole(&unit, regions.first().copied().unwrap_or_default()));
+                    out.write_all(&encoded)?;
+                    1
+                }
+            };
+            regions = regions.get(units..).unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    /// Disclosed units, in the order of their leaves. Regions ascend by size, so that those before the last are the smaller part.
+    fn write_disclosed(&self, redaction: &Redaction, out: &mut dyn Write) -> io::Result<()> {
+        let Some((last, smaller)) = redaction.regions.split_last() else { return Ok(()) };
+        if !smaller.is_empty() {
+            let mut units = Vec::new();
+            self.each_disclosed(redaction, smaller, 0, &mut |index, encoded| {
+                units.push((index, encoded.to_vec()));
+                Ok(())
+            })?;
+            units.sort_unstable_by_key(|(index, _)| *index);
+            units.into_iter().try_for_each(|(_, encoded)| out.write_all(&encoded))?;
+        }
+        self.each_disclosed(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
+    }
+
+    /// Gives disclosed units of some regions, encoded, in document order, each with the index of its first leaf. `first` is the number of
+    /// the first region's marking in the payload's table.
+    fn each_disclosed(
+        &self,
+        redaction: &Redaction,
+        regions: &[u32],
+        first: u32,
+        visit: &mut dyn FnMut(u64, &[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let layout = &self.tree.layout;
+        let mut next: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
+        let numbers: Vec<Option<u32>> = (0..layout.regions.len() as u32)
+            .map(|region| (first..).zip(regions).find(|(_, wanted)| **wanted == region).map(|(number, _)| number))
+            .collect();
+        let (mut shown, mut encoded) = (redaction.shown.as_slice(), Vec::new());
+        for (unit, region) in self.tree.units.iter().zip(&layout.of_units) {
+            let (attributes, region) = (unit.attributes.len(), *region as usize);
+            let (flags, rest) = shown.split_at_checked(1 + attributes).unwrap_or_default();
+            shown = rest;
+            let (Some(next), Some(marking)) = (next.get_mut(region), numbers.get(region)) else { continue };
+            let index = *next;
+            *next += 1 + attributes as u64;
+            if let (Some(marking), Some((true, flags))) = (marking, flags.split_first()) {
+                let salt = |index| self.tree.salts.at(index).into();
+                let opening = UnitOpening { index, salt: salt(index), attributes: attributes as u32 };
+                let unit = ViewUnit::with_leaves(&unit, *marking, Some(opening), |offset| {
+                    let is_shown = flags.get(offset as usize) == Some(&true);
+                    is_shown.then(|| Some((offset, salt(index + 1 + u64::from(offset)))))
+                });
+                put(&mut encoded, &unit);
+                visit(index, &encoded)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl std::fmt::Debug for View<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let form = if self.is_full() { "full" } else { "redacted" };
+        write!(f, "View({form}, {} units)", self.unit_count())
+    }
+}
+
+type Written = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
+
+fn head(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> Written) -> Vec<u8> {
+    let mut out = Vec::new();
+    write(&mut Encoder::new(&mut out)).expect("writing to a Vec cannot fail");
+    out
+}
+
+fn put(encoded: &mut Vec<u8>, unit: &ViewUnit) {
+    encoded.clear();
+    minicbor::encode(unit, encoded).expect("writing to a Vec cannot fail");
+}
+
+/// Measures what is written, and keeps it if it is little.
+struct Measured {
+    len: u64,
+    kept: Option<Vec<u8>>,
+}
+
+impl Default for Measured {
+    fn default() -> Self {
+        Self { len: 0, kept: Some(Vec::new()) }
+    }
+}
+
+impl Write for Measured {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.len += bytes.len() as u64;
+        match &mut self.kept {
+            Some(kept) if kept.len() + bytes.len() <= KEPT_BYTES_MAX => kept.extend_from_slice(bytes),
+            _ => self.kept = None,
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

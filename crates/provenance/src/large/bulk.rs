@@ -1,0 +1,105 @@
+//! Ciphertext on its way into the store, of any length.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use super::cut::Cutter;
+use super::pieces::PieceWriter;
+use super::{BulkReader, Held, MEMORY_BYTES_MAX};
+use crate::error::Result;
+use crate::store::Store;
+
+/// Bytes of an envelope that are to be stored: in memory while they are few, else on the disk already. Dropped before the store has taken
+/// them in, they are gone.
+#[derive(Debug)]
+pub struct Bulk(pub(crate) Held);
+
+impl Bulk {
+    /// Octets.
+    pub const fn len(&self) -> u64 {
+        self.0.len()
+    }
+
+    /// Whether there is none.
+    pub const fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}
+
+impl From<Vec<u8>> for Bulk {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(Held::Whole(bytes))
+    }
+}
+
+/// Takes ciphertext of any length and keeps at most [`MEMORY_BYTES_MAX`] of it in memory.
+///
+/// An error of [`io::Write`] is one for [`StoreError::of_stream`](crate::StoreError::of_stream); what was not taken can be written again.
+pub struct SpoolWriter {
+    cutter: Cutter,
+    pieces: PieceWriter,
+}
+
+impl SpoolWriter {
+    /// Waits until everything is on disk, if it was too long for memory.
+    ///
+    /// # Errors
+    /// The disk's; nothing is left behind then.
+    pub fn finish(self) -> Result<Bulk> {
+        let Self { cutter, mut pieces } = self;
+        let mut rest = cutter.rest(|piece| pieces.put(piece.len(), piece))?;
+        if pieces.count() == 0 {
+            return Ok(std::mem::take(&mut *rest).into());
+        }
+        pieces.put(rest.len(), &rest)?;
+        Ok(Bulk(Held::Pieces(pieces.finish()?)))
+    }
+
+    fn take(&mut self, bytes: &[u8]) -> Result<usize> {
+        let pieces = &mut self.pieces;
+        self.cutter.write(bytes, |piece| pieces.put(piece.len(), piece))
+    }
+}
+
+impl Write for SpoolWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.take(bytes).map_err(io::Error::other)
+    }
+
+    /// Does nothing: only [`SpoolWriter::finish`] makes anything durable.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Store {
+    /// Begins to take an envelope's bytes. They belong to nothing until a leaf or a reception brings them.
+    ///
+    /// # Errors
+    /// Only if the operating system has no randomness.
+    pub fn spool(&self) -> Result<SpoolWriter> {
+        Ok(SpoolWriter { cutter: Cutter::default(), pieces: PieceWriter::new(&self.db)? })
+    }
+
+    /// Reads what is not taken in yet.
+    pub fn read_bulk<'a>(&self, bulk: &'a Bulk) -> BulkReader<'a> {
+        match &bulk.0 {
+            Held::Whole(bytes) => BulkReader::whole(bytes.into()),
+            Held::Pieces(pieces) => BulkReader::in_pieces(Arc::clone(&self.db), pieces.clone()),
+        }
+    }
+
+    /// Whoever has a large value in memory gets it onto the disk in pieces, too: batches stay small, and ranges cheap.
+    pub(crate) fn spooled(&self, bulk: Bulk) -> Result<Held> {
+        let bytes = match bulk.0 {
+            Held::Whole(bytes) if bytes.len() > MEMORY_BYTES_MAX => bytes,
+            held => return Ok(held),
+        };
+        let (mut spool, mut rest) = (self.spool()?, bytes.as_slice());
+        while !rest.is_empty() {
+            let taken = spool.take(rest)?;
+            rest = rest.get(taken..).unwrap_or_default();
+        }
+        Ok(spool.finish()?.0)
+    }
+}

@@ -1,0 +1,112 @@
+//! Cuts what is written into pieces, of which the last one is known to be the last.
+
+use zeroize::Zeroizing;
+
+use super::{MEMORY_BYTES_MAX, PIECE_BYTES};
+use crate::error::Result;
+
+/// What was written and is in no piece yet. It may be a secret.
+#[derive(Default)]
+pub(super) struct Cutter {
+    buffer: Zeroizing<Vec<u8>>,
+    is_cut: bool,
+}
+
+impl Cutter {
+    /// Takes some of `bytes`. `piece` gets each piece that others follow; where it fails, nothing was taken, and the call can be repeated.
+    pub(super) fn write(&mut self, bytes: &[u8], mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<usize> {
+        if bytes.is_empty() {
+            return Ok(0);
+        }
+        while self.buffer.len() >= self.room() {
+            self.cut(&mut piece)?;
+        }
+        let taken = bytes.get(..self.room() - self.buffer.len()).unwrap_or(bytes);
+        append(&mut self.buffer, taken);
+        Ok(taken.len())
+    }
+
+    /// The last piece, or all of what never was cut.
+    pub(super) fn rest(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
+        // More than the last one is here only if a piece was refused and not offered again.
+        while self.is_cut && self.buffer.len() > PIECE_BYTES {
+            self.cut(&mut piece)?;
+        }
+        Ok(self.buffer)
+    }
+
+    fn cut(&mut self, piece: &mut impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        piece(self.buffer.get(..PIECE_BYTES).unwrap_or(&self.buffer))?;
+        self.buffer.drain(..PIECE_BYTES);
+        self.is_cut = true;
+        Ok(())
+    }
+
+    const fn room(&self) -> usize {
+        if self.is_cut { PIECE_BYTES } else { MEMORY_BYTES_MAX }
+    }
+}
+
+/// A vector that grows by itself leaves copies of its content in freed memory.
+fn append(buffer: &mut Zeroizing<Vec<u8>>, bytes: &[u8]) {
+    let needed = buffer.len() + bytes.len();
+    if needed > buffer.capacity() {
+        let mut larger = Zeroizing::new(Vec::with_capacity(needed.next_power_of_two()));
+        larger.extend_from_slice(buffer);
+        *buffer = larger;
+    }
+    buffer.extend_from_slice(bytes);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Writes `len` bytes in portions; gives the lengths of the pieces and of the rest.
+    fn cut(len: usize, portion: usize) -> (Vec<usize>, usize) {
+        let (mut cutter, mut pieces, mut written) = (Cutter::default(), Vec::new(), Vec::new());
+        let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
+        for mut rest in bytes.chunks(portion) {
+            while !rest.is_empty() {
+                let taken = cutter.write(rest, |piece| {
+                    pieces.push(piece.len());
+                    written.extend_from_slice(piece);
+                    Ok(())
+                });
+                rest = &rest[taken.unwrap()..];
+            }
+        }
+        let rest = cutter.rest(|_| panic!("nothing was refused")).unwrap();
+        written.extend_from_slice(&rest);
+        assert!(written == bytes, "{len} bytes by {portion}");
+        (pieces, rest.len())
+    }
+
+    #[test]
+    fn what_is_short_is_not_cut_and_the_last_piece_is_never_empty() {
+        assert_eq!(cut(0, 1), (vec![], 0));
+        for portion in [7_001, PIECE_BYTES, MEMORY_BYTES_MAX, 3 * MEMORY_BYTES_MAX] {
+            assert_eq!(cut(MEMORY_BYTES_MAX, portion), (vec![], MEMORY_BYTES_MAX));
+            assert_eq!(cut(MEMORY_BYTES_MAX + 1, portion), (vec![PIECE_BYTES; 4], 1));
+            assert_eq!(cut(MEMORY_BYTES_MAX + PIECE_BYTES, portion), (vec![PIECE_BYTES; 4], PIECE_BYTES));
+        }
+    }
+
+    #[test]
+    fn a_piece_that_was_refused_is_offered_again() {
+        let mut cutter = Cutter::default();
+        assert_eq!(cutter.write(&[1; MEMORY_BYTES_MAX], |_| Ok(())).unwrap(), MEMORY_BYTES_MAX);
+        let (mut pieces, mut room) = (0, 0);
+        let mut piece = |piece: &[u8]| {
+            assert!(piece == [1; PIECE_BYTES]);
+            room = (room + 1) % 3;
+            pieces += usize::from(room > 0);
+            if room > 0 { Ok(()) } else { Err(crate::StoreError::Closed) }
+        };
+        assert!(cutter.write(&[2], &mut piece).is_err());
+        // Whoever goes on in spite of it gets whole pieces, too.
+        let rest = cutter.rest(&mut piece).unwrap();
+        assert!(*rest == [1; PIECE_BYTES]);
+        assert_eq!(pieces, 3);
+    }
+}

@@ -1,0 +1,32 @@
+//! Large values: envelopes, payloads and documents of up to hundreds of megabytes, written and read in pieces so that none is ever whole in memory.
+//!
+//! What is short stays one row of its own family. What is longer lies in the family `piece` under a random name, and a row of the family
+//! `large` says so. Pieces that no row names are gone when their last handle is dropped, or at the next start.
+//!
+//! Deliberately absent: what the bytes mean. Whoever reads an envelope compares it with its header.
+
+mod bulk;
+mod cut;
+mod held;
+mod payload;
+mod payload_reader;
+mod pieces;
+mod reader;
+mod sweep;
+
+#[cfg(test)]
+mod tests;
+
+pub use bulk::{Bulk, SpoolWriter};
+pub use payload::{NewPayload, PayloadWriter};
+pub use payload_reader::PayloadReader;
+pub use reader::BulkReader;
+
+pub(crate) use held::Held;
+pub(crate) use pieces::{Loose, Pieces, PiecesId};
+
+/// Octets of a piece before encryption at rest; only the last one is shorter.
+pub(crate) const PIECE_BYTES: usize = 256 << 10;
+
+/// What is no longer than this is kept in memory and written as one row.
+pub const MEMORY_BYTES_MAX: usize = 1 << 20;

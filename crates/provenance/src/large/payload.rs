@@ -1,0 +1,148 @@
+//! Payloads and documents on their way into the store: short ones in memory, long ones encrypted at rest piece by piece.
+
+use std::io::{self, Write};
+
+use zeroize::Zeroizing;
+
+use super::cut::Cutter;
+use super::pieces::PieceWriter;
+use super::{Held, MEMORY_BYTES_MAX};
+use crate::desk::Desk;
+use crate::erasure::{Context, DataKey, PieceCipher};
+use crate::error::{Result, StoreError};
+use crate::objects::{ObjectRef, payload_context};
+use crate::store::Store;
+
+/// The payload of an object, or the document of an entry on a desk, that is to be stored. Dropped before the store has taken it in, it is gone, and no disk ever had its key.
+pub struct NewPayload(Content);
+
+enum Content {
+    Plain(Zeroizing<Vec<u8>>),
+    Encrypted { key: DataKey, context: Context, held: Held },
+}
+
+impl NewPayload {
+    /// Octets in the clear.
+    pub fn len(&self) -> u64 {
+        match &self.0 {
+            Content::Plain(bytes) => bytes.len() as u64,
+            Content::Encrypted { held, .. } => held.len(),
+        }
+    }
+
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}
+
+impl From<Zeroizing<Vec<u8>>> for NewPayload {
+    fn from(bytes: Zeroizing<Vec<u8>>) -> Self {
+        Self(Content::Plain(bytes))
+    }
+}
+
+impl std::fmt::Debug for NewPayload {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NewPayload").field("len", &self.len()).finish_non_exhaustive()
+    }
+}
+
+/// Takes a payload or document in the clear and keeps at most [`MEMORY_BYTES_MAX`] of it in memory. What goes to the disk is encrypted.
+///
+/// An error of [`io::Write`] is one for [`StoreError::of_stream`]; what was not taken can be written again.
+pub struct PayloadWriter {
+    cutter: Cutter,
+    pieces: PieceWriter,
+    key: DataKey,
+    cipher: PieceCipher,
+    context: Context,
+}
+
+impl PayloadWriter {
+    /// Waits until everything is on disk, if it was too long for memory.
+    ///
+    /// # Errors
+    /// The disk's; nothing is left behind then.
+    pub fn finish(self) -> Result<NewPayload> {
+        let Self { cutter, mut pieces, key, cipher, context } = self;
+        let rest = cutter.rest(|piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))?;
+        if pieces.count() == 0 {
+            return Ok(rest.into());
+        }
+        pieces.put(rest.len(), &cipher.seal(pieces.count(), true, &rest)?)?;
+        let held = Held::Pieces(pieces.finish()?);
+        Ok(NewPayload(Content::Encrypted { key, context, held }))
+    }
+
+    fn take(&mut self, bytes: &[u8]) -> Result<usize> {
+        let Self { cutter, pieces, cipher, .. } = self;
+        cutter.write(bytes, |piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))
+    }
+}
+
+impl Write for PayloadWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.take(bytes).map_err(io::Error::other)
+    }
+
+    /// Does nothing: only [`PayloadWriter::finish`] makes anything durable.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Store {
+    /// Begins to take the payload of an object, whose index need not be known yet. It belongs to nothing until a leaf or a reception
+    /// brings it.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] without data keys.
+    pub fn payload_writer(&self, object: &ObjectRef) -> Result<PayloadWriter> {
+        self.writer_for(payload_context(object))
+    }
+
+    /// Begins to take the document of an entry, which belongs to nothing until [`Store::put_on_desk`] brings it.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] without data keys.
+    pub fn document_writer(&self, desk: Desk) -> Result<PayloadWriter> {
+        self.writer_for(desk.context())
+    }
+
+    /// The same for a document that is in memory, in parts that follow each other: it is not copied there.
+    ///
+    /// # Errors
+    /// As [`Store::document_writer`], and the disk's.
+    pub fn new_document(&self, desk: Desk, parts: &[&[u8]]) -> Result<NewPayload> {
+        let mut writer = self.document_writer(desk)?;
+        parts.iter().try_for_each(|part| writer.write_all(part)).map_err(StoreError::of_stream)?;
+        writer.finish()
+    }
+
+    fn writer_for(&self, context: Context) -> Result<PayloadWriter> {
+        let key = self.data_keys()?.fresh()?;
+        let cipher = self.data_keys()?.piece_cipher(&key, &context)?;
+        Ok(PayloadWriter { cutter: Cutter::default(), pieces: PieceWriter::new(&self.db)?, key, cipher, context })
+    }
+
+    /// A secret as it is stored, with the key that is to be kept before.
+    pub(crate) fn encrypted(&self, context: &Context, payload: NewPayload) -> Result<(DataKey, Held)> {
+        match payload.0 {
+            Content::Plain(bytes) if bytes.len() <= MEMORY_BYTES_MAX => {
+                let (key, ciphertext) = self.data_keys()?.seal(&context.whole(), &bytes)?;
+                Ok((key, Held::Whole(ciphertext)))
+            }
+            Content::Plain(bytes) => {
+                let (mut writer, mut rest) = (self.writer_for(context.clone())?, bytes.as_slice());
+                while !rest.is_empty() {
+                    let taken = writer.take(rest)?;
+                    rest = rest.get(taken..).unwrap_or_default();
+                }
+                self.encrypted(context, writer.finish()?)
+            }
+            Content::Encrypted { key, context: of, held } if of == *context => Ok((key, held)),
+            Content::Encrypted { .. } => Err(StoreError::Inconsistent { what: "payload that belongs elsewhere" }),
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Reading ciphertext from any place on, with one piece in memory.
+
+use std::borrow::Cow;
+use std::io::{self, BufRead, Read, Seek, SeekFrom};
+use std::sync::Arc;
+
+use super::{PIECE_BYTES, Pieces};
+use crate::db::Db;
+use crate::error::{Result, StoreError};
+
+/// Reads an envelope's bytes from any place on. At most one piece of them is in memory, unless they are one row.
+///
+/// An error of [`io::Read`] is one for [`StoreError::of_stream`]: damage, or that the bytes were dropped meanwhile.
+pub struct BulkReader<'a> {
+    source: Source<'a>,
+    len: u64,
+    position: u64,
+}
+
+enum Source<'a> {
+    Whole(Cow<'a, [u8]>),
+    Pieces {
+        db: Arc<Db>,
+        pieces: Pieces,
+        /// The one read last, with its number.
+        piece: Option<(u32, Vec<u8>)>,
+    },
+}
+
+impl<'a> BulkReader<'a> {
+    pub(crate) fn whole(bytes: Cow<'a, [u8]>) -> Self {
+        Self { len: bytes.len() as u64, source: Source::Whole(bytes), position: 0 }
+    }
+
+    pub(crate) const fn in_pieces(db: Arc<Db>, pieces: Pieces) -> Self {
+        Self { len: pieces.len, source: Source::Pieces { db, pieces, piece: None }, position: 0 }
+    }
+
+    /// Octets in all, wherever the reader stands.
+    pub const fn len(&self) -> u64 {
+        self.len
+    }
+
+    /// Whether there is none.
+    pub const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Up to `length` octets from `offset` on.
+    pub(crate) fn range(&mut self, offset: u64, length: u64) -> Result<Vec<u8>> {
+        self.position = offset;
+        let length = length.min(self.len.saturating_sub(offset));
+        let mut missing = usize::try_from(length).map_err(|_| StoreError::Inconsistent { what: "length" })?;
+        let mut out = Vec::with_capacity(missing);
+        while missing > 0 {
+            let bytes = self.here()?;
+            let bytes = bytes.get(..missing).unwrap_or(bytes);
+            out.extend_from_slice(bytes);
+            let read = bytes.len();
+            missing -= read;
+            self.position += read as u64;
+        }
+        Ok(out)
+    }
+
+    /// Reads everything from here on.
+    pub(crate) fn each(&mut self, mut take: impl FnMut(&[u8])) -> Result<()> {
+        loop {
+            let bytes = self.here()?;
+            let read = bytes.len();
+            if read == 0 {
+                return Ok(());
+            }
+            take(bytes);
+            self.position += read as u64;
+        }
+    }
+
+    /// What can be read from here on without reading another piece; nothing at the end only.
+    fn here(&mut self) -> Result<&[u8]> {
+        if self.position >= self.len {
+            return Ok(&[]);
+        }
+        let (bytes, at) = match &mut self.source {
+            Source::Whole(bytes) => (&**bytes, self.position),
+            Source::Pieces { db, pieces, piece } => {
+                let gone = || StoreError::Inconsistent { what: "piece of an envelope" };
+                let number = u32::try_from(self.position / PIECE_BYTES as u64).map_err(|_| gone())?;
+                if piece.as_ref().is_none_or(|(read, _)| *read != number) {
+                    let bytes = pieces.piece(db, number)?.filter(|bytes| bytes.len() == pieces.len_of(number));
+                    *piece = Some((number, bytes.ok_or_else(gone)?));
+                }
+                let bytes = piece.as_ref().map_or(&[][..], |(_, bytes)| bytes);
+                (bytes, self.position % PIECE_BYTES as u64)
+            }
+        };
+        Ok(usize::try_from(at).ok().and_then(|at| bytes.get(at..)).unwrap_or_default())
+    }
+}
+
+impl BufRead for BulkReader<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        self.here().map_err(io::Error::other)
+    }
+
+    fn consume(&mut self, amount: usize) {
+        self.position += amount as u64;
+    }
+}
+
+impl Read for BulkReader<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.fill_buf()?.read(out)?;
+        self.consume(read);
+        Ok(read)
+    }
+}
+
+impl Seek for BulkReader<'_> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let position = match to {
+            SeekFrom::Start(position) => Some(position),
+            SeekFrom::End(by) => self.len.checked_add_signed(by),
+            SeekFrom::Current(by) => self.position.checked_add_signed(by),
+        };
+        self.position = position.ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.position)
+    }
+}

@@ -1,0 +1,69 @@
+//! Real kills: a child process stores large values until it gets SIGKILL at a seeded moment. Each is there as a whole or not at all, and no
+//! piece stays that belongs to nothing.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use super::*;
+
+const CHILD_DIR: &str = "CRESSET_LARGE_KILL_TEST_DIR";
+const CHILD_ROUND: &str = "CRESSET_LARGE_KILL_TEST_ROUND";
+const KILLS: u8 = 8;
+
+/// Not a test of its own: what the child runs. Prints a line for each value that is stored.
+#[test]
+fn child() {
+    let Ok(dir) = std::env::var(CHILD_DIR) else { return };
+    let round: u8 = std::env::var(CHILD_ROUND).unwrap().parse().unwrap();
+    let store = open(Path::new(&dir));
+    println!("\nbegins");
+    for n in round * 16..round * 16 + 16 {
+        let whole = bytes(n, LARGE);
+        let values = vec![with_envelope(n, spooled(&store, &whole)), with_object(n, written(&store, n, &whole))];
+        store.receive(values).unwrap();
+        println!("\nstored {n}");
+    }
+}
+
+#[test]
+fn kills_leave_whole_values_or_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut stored = 0;
+    for round in 0..KILLS {
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["large::tests::kills::child", "--exact", "--nocapture"])
+            .env(CHILD_DIR, dir.path())
+            .env(CHILD_ROUND, round.to_string())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let begun = lines.by_ref().map_while(Result::ok).any(|line| line == "begins");
+        assert!(begun, "the child did not start");
+        // The delay is the seeded moment.
+        std::thread::sleep(Duration::from_micros(u64::from(round) * 7_919 % 60_000));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let said = |line: String| line.strip_prefix("stored ").map(|n| n.parse::<u8>().unwrap());
+        let acknowledged: Vec<u8> = lines.map_while(Result::ok).filter_map(said).collect();
+
+        let store = open(dir.path());
+        let mut there = 0;
+        for n in 0..round * 16 + 16 {
+            let whole = bytes(n, LARGE);
+            let envelope = store.envelope(&digest(n)).unwrap();
+            let payload = store.object(&object(n)).unwrap().map(|_| store.payload(&object(n)).unwrap().unwrap());
+            assert_eq!(envelope.is_some(), payload.is_some(), "{n}");
+            assert!(envelope.is_some() || !acknowledged.contains(&n), "{n} was stored");
+            there += usize::from(envelope.is_some());
+            assert!(
+                envelope.is_none_or(|envelope| envelope == whole) && payload.is_none_or(|payload| *payload == whole)
+            );
+        }
+        assert_eq!(piece_rows(&store), there * 2 * ROWS);
+        assert!(there >= stored + acknowledged.len());
+        stored = there;
+    }
+}

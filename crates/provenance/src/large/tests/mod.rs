@@ -1,0 +1,187 @@
+//! A store with large values in it, and what each of them reads back as.
+
+mod damage;
+mod ends;
+mod kills;
+
+use std::io::{Read, Seek, SeekFrom, Write};
+use std::path::Path;
+
+use cresset_protocol::ids::{
+    HeaderDigest, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
+};
+use cresset_token::{FileKeyStore, KeyName, KeyStore};
+use zeroize::Zeroizing;
+
+use super::*;
+use crate::erasure::DataKeys;
+use crate::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use crate::reception::{ForeignEnvelope, Reception};
+use crate::schema::Cf;
+use crate::store::{Store, StoreOptions};
+
+const LOG: LogId = LogId([2; 32]);
+/// Six pieces, the last of them short.
+const LARGE: usize = MEMORY_BYTES_MAX + PIECE_BYTES + 77;
+
+fn open(dir: &Path) -> Store {
+    let store = Store::create(&dir.join("db"), &StoreOptions::default()).unwrap();
+    let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
+    let _ = keys.generate_wrapping(&wrap);
+    store.attach_data_keys(DataKeys::open(&dir.join("erase"), &keys, &wrap).unwrap());
+    store.register_log(&LOG, "at.example/prov/1", b"manifest").unwrap();
+    store
+}
+
+/// No two pieces of it are the same.
+fn bytes(seed: u8, len: usize) -> Vec<u8> {
+    (0..len).map(|at| (at as u8) ^ ((at / PIECE_BYTES) as u8).wrapping_mul(37) ^ seed).collect()
+}
+
+fn digest(n: u8) -> HeaderDigest {
+    HeaderDigest([n; 32])
+}
+
+fn object(n: u8) -> ObjectRef {
+    ObjectRef { uuid: ObjectUuid([n; 16]), version: ObjectVersion(1), log: LOG, index: LeafIndex(n.into()) }
+}
+
+fn with_envelope(n: u8, bytes: Bulk) -> Reception {
+    let envelope = ForeignEnvelope { digest: digest(n), bytes, expires: UnixSeconds(n.into()) };
+    Reception { envelope: Some(envelope), ..Reception::nothing(LOG, LeafIndex(n.into())) }
+}
+
+fn with_object(n: u8, payload: NewPayload) -> Reception {
+    let record = ObjectRecord {
+        object: object(n),
+        origin: HubId([6; 16]),
+        standing: ObjectStanding::Admitted,
+        stored: UnixSeconds(1),
+        object_root: ObjectRoot([7; 32]),
+        header: None,
+        format: "misp".into(),
+        title: "title".into(),
+        marking: Vec::new(),
+        units: 1,
+        data_key: None,
+        observables: Vec::new(),
+        retain_until: None,
+    };
+    let object = NewObject { record, payload, observables: vec!["192.0.2.1".into()] };
+    Reception { object: Some(object), ..Reception::nothing(LOG, LeafIndex(n.into())) }
+}
+
+fn spooled(store: &Store, bytes: &[u8]) -> Bulk {
+    let mut spool = store.spool().unwrap();
+    bytes.chunks(100_003).for_each(|portion| spool.write_all(portion).unwrap());
+    spool.finish().unwrap()
+}
+
+fn written(store: &Store, n: u8, bytes: &[u8]) -> NewPayload {
+    let mut writer = store.payload_writer(&object(n)).unwrap();
+    bytes.chunks(100_003).for_each(|portion| writer.write_all(portion).unwrap());
+    writer.finish().unwrap()
+}
+
+/// Rows of pieces, whatever they belong to.
+fn piece_rows(store: &Store) -> usize {
+    store.db.scan(Cf::Piece, &[], None).collect::<crate::error::Result<Vec<_>>>().unwrap().len()
+}
+
+/// What a value of [`LARGE`] octets takes: its name, then its pieces.
+const ROWS: usize = 7;
+
+#[test]
+fn envelopes_and_payloads_of_every_length_read_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let lengths = [0, 1, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX + 1, MEMORY_BYTES_MAX + PIECE_BYTES, LARGE];
+    let all = || (1..).zip(lengths).map(|(n, len)| (n, bytes(n, len)));
+    {
+        let store = open(dir.path());
+        for (n, bytes) in all() {
+            let bulk = spooled(&store, &bytes);
+            let mut read = Vec::new();
+            store.read_bulk(&bulk).read_to_end(&mut read).unwrap();
+            assert!(read == bytes && bulk.len() == bytes.len() as u64);
+            store.receive(vec![with_envelope(n, bulk), with_object(n, written(&store, n, &bytes))]).unwrap();
+        }
+    }
+    let store = open(dir.path());
+    for (n, bytes) in all() {
+        assert!(store.envelope(&digest(n)).unwrap().unwrap() == bytes, "{n}");
+        assert_eq!(store.envelope_standing(&digest(n)).unwrap().unwrap().len, bytes.len() as u64);
+        assert!(*store.payload(&object(n)).unwrap().unwrap() == bytes, "{n}");
+        let (mut reader, mut read) = (store.read_payload(&object(n)).unwrap().unwrap(), Vec::new());
+        assert_eq!(reader.len(), bytes.len() as u64);
+        reader.read_to_end(&mut read).unwrap();
+        assert!(read == bytes, "{n}");
+    }
+    // What is in the clear is nowhere on the disk: the seed makes it other bytes than the envelope's.
+    let clear = &bytes(6, LARGE)[PIECE_BYTES..PIECE_BYTES + 64];
+    store.erase_envelope(&digest(6)).unwrap();
+    let files = std::fs::read_dir(dir.path().join("db")).unwrap().map(|file| std::fs::read(file.unwrap().path()));
+    assert!(files.flatten().all(|file| !file.windows(64).any(|window| window == clear)));
+}
+
+#[test]
+fn ranges_are_right_at_every_border() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let whole = bytes(1, LARGE);
+    // Whoever has it in memory gets it into pieces, too.
+    store.receive(vec![with_envelope(1, whole.clone().into()), with_envelope(2, bytes(2, 1_000).into())]).unwrap();
+    assert_eq!(piece_rows(&store), ROWS);
+    let borders = [0, 1, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1, 5 * PIECE_BYTES, LARGE - 1, LARGE, LARGE + 1];
+    let mut reader = store.envelope_reader(&digest(1)).unwrap().unwrap();
+    for from in borders {
+        for length in [0, 1, PIECE_BYTES, 2 * PIECE_BYTES + 1, LARGE] {
+            let expected = &whole[from.min(LARGE)..(from + length).min(LARGE)];
+            let (total, range) = store.envelope_range(&digest(1), from as u64, length as u64).unwrap().unwrap();
+            assert!(total == LARGE as u64 && range == expected, "{length} from {from}");
+            let mut read = Vec::new();
+            reader.seek(SeekFrom::Start(from as u64)).unwrap();
+            reader.by_ref().take(length as u64).read_to_end(&mut read).unwrap();
+            assert!(read == expected, "{length} from {from}");
+        }
+    }
+    assert_eq!(reader.seek(SeekFrom::End(-1)).unwrap(), LARGE as u64 - 1);
+    assert_eq!(reader.seek(SeekFrom::Current(-1)).unwrap(), LARGE as u64 - 2);
+    assert!(reader.seek(SeekFrom::Current(-(LARGE as i64))).is_err());
+    assert_eq!(store.envelope_range(&digest(2), 990, 20).unwrap().unwrap(), (1_000, bytes(2, 1_000)[990..].to_vec()));
+    assert_eq!(store.envelope_range(&digest(2), u64::MAX, u64::MAX).unwrap().unwrap(), (1_000, Vec::new()));
+    assert_eq!(store.envelope_range(&digest(3), 0, 1).unwrap(), None);
+}
+
+#[test]
+fn the_payload_of_another_object_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let refused = store.receive(vec![with_object(2, written(&store, 1, &bytes(1, LARGE)))]);
+    assert!(matches!(refused, Err(crate::StoreError::Inconsistent { .. })), "{refused:?}");
+    assert_eq!(piece_rows(&store), 0);
+    assert_eq!(store.payload(&object(2)).unwrap(), None::<Zeroizing<Vec<u8>>>);
+}
+
+/// As software before schema version 5 left it: without the families, and with a large value in one row.
+#[test]
+fn an_older_data_directory_goes_on() {
+    let dir = tempfile::tempdir().unwrap();
+    {
+        let store = open(dir.path());
+        store.receive(vec![with_envelope(1, vec![1].into())]).unwrap();
+        let mut batch = store.db.batch();
+        batch.put(Cf::Envelope, digest(1), bytes(1, LARGE));
+        batch.put(Cf::Meta, "schema", 4u32.to_be_bytes());
+        batch.commit().unwrap();
+    }
+    let (options, db) = (rocksdb::Options::default(), dir.path().join("db"));
+    let mut older = rocksdb::DB::open_cf(&options, &db, rocksdb::DB::list_cf(&options, &db).unwrap()).unwrap();
+    older.drop_cf(Cf::Piece.name()).unwrap();
+    older.drop_cf(Cf::Large.name()).unwrap();
+    drop(older);
+    let store = open(dir.path());
+    let range = store.envelope_range(&digest(1), PIECE_BYTES as u64, 9).unwrap().unwrap();
+    assert_eq!(range, (LARGE as u64, bytes(1, LARGE)[PIECE_BYTES..PIECE_BYTES + 9].to_vec()));
+    store.receive(vec![with_envelope(2, spooled(&store, &bytes(2, LARGE)))]).unwrap();
+    assert!(store.envelope(&digest(2)).unwrap().unwrap() == bytes(2, LARGE));
+}

@@ -1,0 +1,87 @@
+//! What is deleted on the server.
+
+use super::*;
+use crate::national::contributions::published;
+
+impl Bench {
+    /// The newest version of an event that this hub published, as text.
+    fn out(&self, number: u8) -> String {
+        let event = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
+        String::from_utf8(published(&self.alone.node.parts, &event).unwrap().unwrap().native.unwrap()).unwrap()
+    }
+
+    /// Deletes an event on the server, or makes it a draft again.
+    fn unlist(&self, number: u8, is_deleted: bool) {
+        let mut content = self.content();
+        content.list.retain(|(listed, _, _)| *listed != uuid(number));
+        if is_deleted {
+            content.events.remove(&uuid(number));
+        }
+    }
+}
+
+fn with_attribute(number: u8) -> Value {
+    let mut event = event(number, "tlp:green");
+    event["Event"]["Attribute"] = json!([{
+        "uuid": uuid(0x50), "type": "domain", "category": "Network activity", "value": "secret.example.org", "timestamp": "1790000000",
+    }]);
+    event
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_attribute_that_was_deleted_there_says_nothing_in_the_next_version() {
+    let bench = Bench::open(settings::Kind::Server).await;
+    let mut event = with_attribute(1);
+    bench.list(1, 1_790_000_000, &event.to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert!(bench.out(1).contains("secret"));
+    event["Event"]["Attribute"][0]["deleted"] = json!(true);
+    bench.list(1, 1_790_000_009, &event.to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    let out = bench.out(1);
+    assert!(!out.contains("secret") && out.contains(&uuid(0x50)) && out.contains(r#""deleted":true"#), "{out}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it_back() {
+    let bench = Bench::open(settings::Kind::Server).await;
+    for number in [1, 2] {
+        bench.list(number, 1_790_000_000, &with_attribute(number).to_string());
+    }
+    assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
+    // Somebody works on the second one.
+    bench.unlist(1, true);
+    bench.unlist(2, false);
+    let expected = [(uuid(1), "deleted".to_owned()), (uuid(2), "unlisted".to_owned())].into();
+    assert_eq!(bench.exchange(Direction::Pull).await, expected);
+    let status = bench.link.status().unwrap();
+    let command = format!("`cresset misp withdraw national {}`", uuid(1));
+    assert!(status.events.len() == 1 && status.events[0].detail.contains(&command), "{:?}", status.events);
+    assert!(bench.exchange(Direction::Pull).await.is_empty());
+
+    assert!(bench.link.withdraw(&uuid(2)).await.is_err() && bench.link.withdraw("../x").await.is_err());
+    bench.alone.pass(5);
+    bench.link.withdraw(&uuid(1)).await.unwrap();
+    assert!(!bench.out(1).contains("secret") && bench.out(2).contains("secret"));
+    assert!(bench.link.withdraw(&uuid(1)).await.is_err());
+    assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.link.status().unwrap().events.is_empty());
+
+    // What is published there again in the same version is no news for the others.
+    bench.list(2, 1_790_000_000, &with_attribute(2).to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "unchanged".to_owned())].into());
+}
+
+/// It was a mistake, and is TLP:RED now: the version before it is still everywhere else.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
+    let bench = Bench::open(settings::Kind::Server).await;
+    bench.list(1, 1_790_000_000, &with_attribute(1).to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    bench.list(1, 1_790_000_009, &with_attribute(1).to_string().replace("tlp:green", "tlp:red"));
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "refused".to_owned())].into());
+    assert!(bench.link.status().unwrap().events[0].detail.contains("cresset misp withdraw"));
+    bench.alone.pass(5);
+    let answer = bench.link.withdraw(&uuid(1)).await.unwrap();
+    assert!(answer.objects[0].hubs.iter().any(|hub| !hub.released.is_empty()));
+    assert!(!bench.out(1).contains("secret"));
+}

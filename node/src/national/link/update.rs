@@ -1,0 +1,390 @@
+//! The next version of an event for a server that has one: what may not be there any more is marked as deleted in it.
+//!
+//! A server that takes in a version keeps whatever the version does not name, and every element that it has saved at the same time or
+//! later. So each element that is to go is named, and everything that is to change gets a later time than it has there.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_interop::misp::server::{DELETABLE, DELETED, Fields, is_true, nothing_said};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::held::{Held, words_given};
+use crate::national::reader::Known;
+
+/// How far it goes that something was taken back. What this server may not have, others may: theirs would delete it if they heard of it.
+const OWN_ORGANISATION: &str = "0";
+
+/// How an element is deleted on a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Deletion {
+    /// With everything that it said.
+    Emptied,
+    /// As it stands there: where a version of MISP finds that an emptied element is none, and leaves it as it was.
+    Bare,
+}
+
+/// What an update does beside what it says.
+#[derive(Debug, Default)]
+pub(super) struct Update {
+    /// Elements that are to go.
+    pub(super) removed: BTreeSet<ObjectUuid>,
+    /// Whether the server has anything else than what it should have.
+    pub(super) differs: bool,
+}
+
+/// Completes an event for a server. `known` are the elements that this hub ever had of it: what others added there stays.
+pub(super) fn complete(event: &mut Fields, held: &Held, known: &Known, deletion: Deletion) -> Update {
+    let mut shown = BTreeSet::new();
+    collect(event, &mut shown);
+    let mut work = Work { known, shown, deletion, removed: BTreeSet::new() };
+    let differs = work.compare(event, held, Strictness::default()) || words_given(event) != held.words;
+    // Else the server says that it has something newer.
+    save_after(event, held.saved);
+    Update { removed: work.removed, differs }
+}
+
+/// A version in which nothing is left of what is to go.
+pub(super) fn emptied(
+    event: &ObjectUuid,
+    held: &Held,
+    is_to_go: &impl Fn(&ObjectUuid) -> bool,
+    deletion: Deletion,
+) -> Value {
+    let gone = |tag: &String| json!({ "name": tag, "deleted": true });
+    let mut fields = Fields::new();
+    let stated = [
+        ("uuid", event.hyphenated().into()),
+        ("info", DELETED.into()),
+        ("timestamp", held.saved.saturating_add(1).to_string().into()),
+        // Other servers of its organisation hear of it only then.
+        ("published", true.into()),
+        ("locked", true.into()),
+        ("distribution", OWN_ORGANISATION.into()),
+        ("Tag", held.tags.iter().map(gone).collect()),
+    ];
+    fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+    for list in DELETABLE {
+        let is_living = |element: &&Held| !element.is_emptied || element.count_living(is_to_go) > 0;
+        let living = held.list(list).iter().filter(|element| element.uuid.as_ref().is_some_and(is_to_go));
+        let living = living.filter(is_living);
+        let living: Vec<Value> = living.map(|element| deleted(list, element, is_to_go, deletion).into()).collect();
+        fields.insert(list.to_owned(), living.into());
+    }
+    json!({ "Event": fields })
+}
+
+struct Work<'a> {
+    known: &'a Known,
+    /// Elements that the event has now.
+    shown: BTreeSet<ObjectUuid>,
+    deletion: Deletion,
+    removed: BTreeSet<ObjectUuid>,
+}
+
+impl Work<'_> {
+    /// Completes an element and what stands in it. Gives whether the server has it otherwise.
+    fn compare(&mut self, element: &mut Fields, held: &Held, around: Strictness) -> bool {
+        let strictness = around.within(tags(element));
+        let mut differs = drop_wider_labels(element, held, strictness);
+        // A note is deleted by hand. Named here, it counts as still there afterwards.
+        let notes = held.notes.iter().filter(|note| !note.is_deleted).filter_map(|note| note.uuid);
+        let notes = notes.filter(|note| self.is_to_go(note));
+        let notes: Vec<ObjectUuid> = notes.collect();
+        self.removed.extend(notes);
+        for list in DELETABLE {
+            let members = held.list(list);
+            if !members.is_empty() || element.contains_key(list) {
+                differs |= self.compare_list(element, list, members, strictness);
+            }
+        }
+        differs
+    }
+
+    fn compare_list(&mut self, element: &mut Fields, list: &str, held: &[Held], around: Strictness) -> bool {
+        let members = element.entry(list).or_insert_with(|| Value::Array(Vec::new()));
+        let Some(members) = members.as_array_mut() else { return false };
+        let places = members.iter().enumerate().filter_map(|(at, member)| Some((uuid_of(member)?, at)));
+        let places: HashMap<ObjectUuid, usize> = places.collect();
+        let (mut found, mut differs) = (0, false);
+        for held in held {
+            let Some(uuid) = held.uuid else { continue };
+            let member = places.get(&uuid).and_then(|at| members.get_mut(*at)).and_then(Value::as_object_mut);
+            if let Some(member) = member {
+                found += 1;
+                let is_other = self.compare(member, held, around) || is_otherwise(member, held);
+                if is_other {
+                    save_after(member, held.saved);
+                }
+                differs |= is_other;
+            } else if !held.is_emptied && self.is_to_go(&uuid) {
+                // Also what somebody deleted there: it keeps its value.
+                members.push(deleted(list, held, &|inside| self.is_to_go(inside), self.deletion).into());
+                let living = std::iter::once(held).chain(held.list("Attribute")).filter(|held| !held.is_deleted);
+                let living: Vec<_> = living.filter_map(|held| held.uuid).filter(|uuid| self.is_to_go(uuid)).collect();
+                self.removed.extend(living);
+                differs = true;
+            } else if !held.is_deleted && self.known.has_gaps && !self.shown.contains(&uuid) {
+                // Out of an erased version, or added there? A person has to look.
+                self.removed.insert(uuid);
+            }
+        }
+        differs || found < places.len()
+    }
+
+    fn is_to_go(&self, element: &ObjectUuid) -> bool {
+        self.known.elements.contains(element) && !self.shown.contains(element)
+    }
+}
+
+/// Whether an element says something else there, or is gone there because of this hub.
+fn is_otherwise(element: &Fields, held: &Held) -> bool {
+    match (is_true(element.get("deleted")), held.is_deleted) {
+        (false, false) => words_given(element) != held.words,
+        // Whoever else deleted it there has their reasons.
+        (false, true) => held.is_emptied,
+        (true, false) => true,
+        (true, true) => false,
+    }
+}
+
+/// An element that is to go, and what is to go of all that stands in it.
+fn deleted(list: &str, held: &Held, is_to_go: &dyn Fn(&ObjectUuid) -> bool, deletion: Deletion) -> Fields {
+    let mut element = match deletion {
+        Deletion::Emptied => nothing_said(list),
+        Deletion::Bare => [("deleted".to_owned(), true.into())].into_iter().collect(),
+    };
+    element.insert("uuid".into(), held.uuid.map(|uuid| uuid.hyphenated()).into());
+    element.insert("distribution".into(), OWN_ORGANISATION.into());
+    element.insert("timestamp".into(), held.saved.saturating_add(1).to_string().into());
+    let inside = held.list("Attribute").iter().filter(|held| held.uuid.as_ref().is_some_and(is_to_go));
+    let inside: Vec<Value> = inside.map(|held| deleted("Attribute", held, is_to_go, deletion).into()).collect();
+    if !inside.is_empty() {
+        element.insert("Attribute".into(), inside.into());
+    }
+    element
+}
+
+/// Gives an element a later time than it has on the server.
+fn save_after(element: &mut Fields, saved: u64) {
+    let own = element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok()));
+    if own.unwrap_or_default() <= saved {
+        element.insert("timestamp".into(), saved.saturating_add(1).to_string().into());
+    }
+}
+
+/// UUIDs of everything in an element.
+fn collect(element: &Fields, found: &mut BTreeSet<ObjectUuid>) {
+    for member in element.values().filter_map(Value::as_array).flatten() {
+        found.extend(uuid_of(member));
+        if let Some(member) = member.as_object() {
+            collect(member, found);
+        }
+    }
+}
+
+fn uuid_of(element: &Value) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
+}
+
+fn tags(element: &Fields) -> impl Iterator<Item = &str> {
+    element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter_map(|tag| tag.get("name")?.as_str())
+}
+
+/// Takes labels off the server that allow more than the element does now: whoever reads both goes by the one that suits them.
+fn drop_wider_labels(element: &mut Fields, held: &Held, strictness: Strictness) -> bool {
+    let is_wider = |tag: &&String| strictness.is_stricter_than(tag) && !tags(element).any(|own| own == **tag);
+    let wider: Vec<Value> =
+        held.tags.iter().filter(is_wider).map(|tag| json!({ "name": tag, "deleted": true })).collect();
+    if wider.is_empty() {
+        return false;
+    }
+    match element.entry("Tag").or_insert_with(|| Value::Array(Vec::new())) {
+        Value::Array(tags) => tags.extend(wider),
+        other => *other = wider.into(),
+    }
+    true
+}
+
+/// How strict the labels on something and around it are.
+#[derive(Clone, Copy, Debug)]
+struct Strictness {
+    tlp: usize,
+    pap: usize,
+}
+
+/// From the widest to the strictest, each under all its names.
+const TLP: [&[&str]; 5] =
+    [&["tlp:clear", "tlp:white"], &["tlp:green"], &["tlp:amber"], &["tlp:amber+strict"], &["tlp:red"]];
+const PAP: [&[&str]; 4] = [&["pap:clear", "pap:white"], &["pap:green"], &["pap:amber"], &["pap:red"]];
+/// What counts without a label.
+const PAP_DEFAULT: usize = 2;
+
+impl Default for Strictness {
+    fn default() -> Self {
+        Self { tlp: 0, pap: PAP_DEFAULT }
+    }
+}
+
+impl Strictness {
+    /// What holds within an element with these tags. A wider PAP label widens; TLP is as strict as anything around it.
+    fn within<'t>(self, tags: impl Iterator<Item = &'t str>) -> Self {
+        let (mut tlp, mut pap) = (self.tlp, None);
+        for tag in tags {
+            tlp = tlp.max(place(&TLP, tag).unwrap_or_default());
+            pap = pap.max(place(&PAP, tag));
+        }
+        Self { tlp, pap: pap.unwrap_or(self.pap) }
+    }
+
+    fn is_stricter_than(self, tag: &str) -> bool {
+        place(&TLP, tag).is_some_and(|tlp| tlp < self.tlp) || place(&PAP, tag).is_some_and(|pap| pap < self.pap)
+    }
+}
+
+fn place(labels: &[&[&str]], tag: &str) -> Option<usize> {
+    labels.iter().position(|names| names.iter().any(|name| name.eq_ignore_ascii_case(tag)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn uuid(number: u8) -> ObjectUuid {
+        ObjectUuid([number; 16])
+    }
+
+    fn attribute(number: u8, saved: u64, value: &str, tag: &str) -> Value {
+        json!({ "uuid": uuid(number).hyphenated(), "timestamp": saved.to_string(), "type": "domain", "value": value, "deleted": false, "Tag": [{ "name": tag }] })
+    }
+
+    fn event(saved: u64, attributes: Value, objects: Value) -> Value {
+        json!({ "uuid": uuid(0).hyphenated(), "info": "x", "timestamp": saved.to_string(), "Tag": [{ "name": "tlp:green" }], "Attribute": attributes, "Object": objects })
+    }
+
+    fn object(number: u8, saved: u64, attributes: Value) -> Value {
+        json!({ "uuid": uuid(number).hyphenated(), "timestamp": saved.to_string(), "name": "file", "Attribute": attributes })
+    }
+
+    fn update(ours: Value, theirs: &Value, known: &[u8]) -> (Value, Update) {
+        let held = Held::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
+        let Value::Object(mut event) = ours else { panic!() };
+        let known = Known { elements: known.iter().map(|number| uuid(*number)).collect(), has_gaps: false };
+        let update = complete(&mut event, &held, &known, Deletion::Emptied);
+        (event.into(), update)
+    }
+
+    #[test]
+    fn what_may_not_be_there_any_more_is_emptied_and_deleted_and_the_rest_stays() {
+        let of = |number| attribute(number, 5, "secret.example", "tlp:green");
+        let theirs = event(
+            5,
+            json!([of(1), of(2), of(9)]),
+            json!([object(3, 5, json!([of(4), of(5)])), object(6, 5, json!([of(7)]))]),
+        );
+        // Attribute 9 is somebody else's.
+        let ours = event(8, json!([of(1)]), json!([object(3, 5, json!([of(4)]))]));
+        let (event, update) = update(ours, &theirs, &[1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!((update.differs, update.removed), (true, [2, 5, 6, 7].map(uuid).into()));
+        let gone = &event["Attribute"][1];
+        assert_eq!(
+            (&gone["uuid"], &gone["deleted"], &gone["timestamp"]),
+            (&json!(uuid(2).hyphenated()), &json!(true), &json!("6"))
+        );
+        assert_eq!((event["Attribute"].as_array().unwrap().len(), event.to_string().matches("secret").count()), (2, 2));
+        // A server looks into objects only that were saved later.
+        assert_eq!(
+            (&event["timestamp"], &event["Attribute"][0]["timestamp"], &event["Object"][0]["timestamp"]),
+            (&json!("8"), &json!("5"), &json!("6"))
+        );
+        assert_eq!(event["Object"][1]["Attribute"][0]["deleted"], true);
+    }
+
+    #[test]
+    fn what_people_added_to_an_object_keeps_its_value_and_what_they_deleted_loses_it() {
+        let of = |number| attribute(number, 5, "secret.example", "tlp:green");
+        let mut theirs = event(5, json!([of(1)]), json!([object(2, 5, json!([of(3), of(9)]))]));
+        theirs["Attribute"][0]["deleted"] = json!(true);
+        let (event, update) = update(event(8, json!([]), json!([])), &theirs, &[1, 2, 3]);
+        assert_eq!(update.removed, [2, 3].map(uuid).into());
+        assert_eq!(event["Attribute"][0]["value"], DELETED);
+        assert!(!event.to_string().contains(&uuid(9).hyphenated()), "{event}");
+    }
+
+    #[test]
+    fn times_that_policy_drops_are_a_difference() {
+        let ours = event(5, json!([attribute(1, 5, "a.example", "x")]), json!([]));
+        let mut theirs = ours.clone();
+        theirs["Attribute"][0]["first_seen"] = json!("2026-01-01T00:00:00Z");
+        assert!(update(ours, &theirs, &[1]).1.differs);
+    }
+
+    #[test]
+    fn the_same_event_needs_no_update() {
+        let same = event(5, json!([attribute(1, 5, "a.example", "tlp:green")]), json!([]));
+        let (_, update) = update(same.clone(), &same, &[1]);
+        assert!(!update.differs && update.removed.is_empty());
+    }
+
+    #[test]
+    fn what_this_hub_took_back_comes_back_and_what_others_deleted_does_not() {
+        let mut theirs = event(9, json!([attribute(1, 9, DELETED, "x"), attribute(2, 9, "b.example", "x")]), json!([]));
+        theirs["Attribute"][0]["deleted"] = json!(true);
+        theirs["Attribute"][1]["deleted"] = json!(true);
+        let ours = event(5, json!([attribute(1, 5, "a.example", "x"), attribute(2, 5, "b.example", "x")]), json!([]));
+        let (event, update) = update(ours, &theirs, &[1, 2]);
+        assert!(update.differs);
+        assert_eq!(
+            (&event["timestamp"], &event["Attribute"][0]["timestamp"], &event["Attribute"][1]["timestamp"]),
+            (&json!("10"), &json!("10"), &json!("5"))
+        );
+    }
+
+    #[test]
+    fn labels_that_allow_more_go_and_stricter_ones_stay() {
+        let mut theirs = event(
+            5,
+            json!([attribute(1, 5, "a.example", "tlp:green"), attribute(2, 5, "b.example", "tlp:red")]),
+            json!([]),
+        );
+        theirs["Tag"] = json!([{ "name": "tlp:green" }, { "name": "PAP:GREEN" }, { "name": "x" }]);
+        let mut ours =
+            event(5, json!([attribute(1, 5, "a.example", "x"), attribute(2, 5, "b.example", "x")]), json!([]));
+        ours["Tag"] = json!([{ "name": "tlp:amber" }]);
+        let (event, _) = update(ours, &theirs, &[1, 2]);
+        let gone = |tag: &str| json!({ "name": tag, "deleted": true });
+        assert_eq!(event["Tag"], json!([{ "name": "tlp:amber" }, gone("tlp:green"), gone("PAP:GREEN")]));
+        assert_eq!(event["Attribute"][0]["Tag"], json!([{ "name": "x" }, gone("tlp:green")]));
+        assert_eq!(
+            (&event["Attribute"][0]["timestamp"], &event["Attribute"][1]["timestamp"]),
+            (&json!("6"), &json!("5"))
+        );
+    }
+
+    #[test]
+    fn a_note_that_is_to_go_is_named_for_somebody_to_delete() {
+        let mut theirs = event(5, json!([attribute(1, 5, "a.example", "x")]), json!([]));
+        theirs["Attribute"][0]["Note"] = json!([{ "uuid": uuid(2).hyphenated() }, { "uuid": uuid(3).hyphenated() }]);
+        let ours = event(6, json!([attribute(1, 5, "a.example", "x")]), json!([]));
+        assert_eq!(update(ours, &theirs, &[1, 2]).1.removed, [uuid(2)].into());
+    }
+
+    #[test]
+    fn of_an_event_that_is_gone_nothing_is_left() {
+        let theirs = event(
+            5,
+            json!([attribute(1, 5, "secret.example", "x"), attribute(9, 5, "added there", "x")]),
+            json!([object(2, 5, json!([attribute(3, 5, "secret.example", "x")]))]),
+        );
+        let held = Held::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
+        let gone = emptied(&uuid(0), &held, &|element| *element != uuid(9), Deletion::Emptied);
+        assert_eq!(gone["Event"]["Attribute"].as_array().unwrap().len(), 1);
+        assert!(!gone.to_string().contains("secret"), "{gone}");
+        let event = &gone["Event"];
+        assert_eq!((&event["timestamp"], &event["Tag"][0]["deleted"]), (&json!("6"), &json!(true)));
+        assert_eq!(
+            (&event["Attribute"][0]["deleted"], &event["Object"][0]["Attribute"][0]["deleted"]),
+            (&json!(true), &json!(true))
+        );
+    }
+}

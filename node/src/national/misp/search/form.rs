@@ -1,0 +1,122 @@
+//! In which form an answer is written, and what its content is taken for.
+
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
+use axum::http::{HeaderMap, HeaderValue};
+use cresset_interop::misp::server::{Fields, RULES_HEADING, Scope, Table, is_true};
+use cresset_interop::stix::BUNDLE_BEGINNING;
+use cresset_policy::Surface;
+use serde_json::Value;
+
+use crate::national::misp::refusal::Refusal;
+
+/// Results of an answer.
+pub(in crate::national::misp) const RESULT_COUNT: HeaderName = HeaderName::from_static("x-result-count");
+const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
+const MODULE: HeaderName = HeaderName::from_static("x-export-module-used");
+const FORMAT: HeaderName = HeaderName::from_static("x-response-format");
+
+/// The language of an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    Json,
+    Csv,
+    /// One value a line: what goes into block lists.
+    Text,
+    /// Rules for intrusion detection.
+    Suricata,
+    /// A bundle of STIX 2.1.
+    Stix,
+}
+
+impl Format {
+    fn of(asked: &Fields) -> Result<Self, Refusal> {
+        match asked.get("returnFormat").and_then(Value::as_str).unwrap_or("json") {
+            "json" => Ok(Self::Json),
+            "csv" => Ok(Self::Csv),
+            "text" => Ok(Self::Text),
+            "suricata" => Ok(Self::Suricata),
+            "stix2" => Ok(Self::Stix),
+            _ => Err(Refusal::bad_request("This server answers in the formats json, csv, text, suricata and stix2.")),
+        }
+    }
+
+    /// MISP's name for it.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Csv => "csv",
+            Self::Text => "text",
+            Self::Suricata => "suricata",
+            Self::Stix => "stix2",
+        }
+    }
+}
+
+/// How an answer is written.
+pub(super) struct Form {
+    pub(super) scope: Scope,
+    pub(super) format: Format,
+    pub(super) table: Table,
+    pub(super) with_sightings: bool,
+    headerless: bool,
+}
+
+impl Form {
+    pub(super) fn of(asked: &Fields, scope: Scope) -> Result<Self, Refusal> {
+        Ok(Self {
+            scope,
+            format: Format::of(asked)?,
+            table: Table::new(asked.get("requested_attributes"), is_true(asked.get("includeContext"))),
+            with_sightings: is_true(asked.get("includeSightings")),
+            headerless: is_true(asked.get("headerless")),
+        })
+    }
+
+    /// Whose rules decide on what may be in the answer.
+    pub(super) fn surface(&self) -> Surface {
+        match self.format {
+            Format::Json => Surface::Misp,
+            Format::Csv => Surface::Csv,
+            Format::Text => Surface::BlockList,
+            Format::Suricata => Surface::IdsRules,
+            // A bundle goes to the same tools, whichever way it takes.
+            Format::Stix => Surface::Taxii,
+        }
+    }
+
+    /// What stands before the results.
+    pub(super) fn beginning(&self) -> String {
+        match (self.format, self.scope) {
+            (Format::Json, Scope::Attributes) => "{\"response\":{\"Attribute\":[".to_owned(),
+            (Format::Json, _) => "{\"response\":[".to_owned(),
+            (Format::Csv, _) if !self.headerless => self.table.heading(),
+            (Format::Suricata, _) => RULES_HEADING.to_owned(),
+            (Format::Stix, _) => BUNDLE_BEGINNING.to_owned(),
+            _ => String::new(),
+        }
+    }
+
+    /// What stands above the answer.
+    pub(super) fn headers(&self, count: usize) -> HeaderMap {
+        let (content_type, extension) = match self.format {
+            Format::Json | Format::Stix => ("application/json; charset=UTF-8", "json"),
+            Format::Csv => ("text/csv; charset=UTF-8", "csv"),
+            Format::Text => ("text/plain; charset=UTF-8", "txt"),
+            Format::Suricata => ("text/plain; charset=UTF-8", "rules"),
+        };
+        let scope = match self.scope {
+            Scope::Events => "event",
+            Scope::Attributes => "attribute",
+            Scope::Objects => "object",
+        };
+        let headers = [
+            (CONTENT_TYPE, content_type.to_owned()),
+            (CONTENT_DISPOSITION, format!("attachment; filename=\"misp.{scope}.list.{extension}\"")),
+            (RESULT_COUNT, count.to_string()),
+            (SKIPPED_COUNT, "0".to_owned()),
+            (MODULE, self.format.name().to_owned()),
+            (FORMAT, extension.to_owned()),
+        ];
+        headers.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value).ok()?))).collect()
+    }
+}

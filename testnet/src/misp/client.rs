@@ -1,0 +1,82 @@
+//! A client of a hub's national side, with the calls that MISP servers make.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use reqwest::{Client as Http, Method, RequestBuilder, StatusCode};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
+use serde::Deserialize;
+
+use crate::hub::Hub;
+
+const ARRIVAL_DEADLINE: Duration = Duration::from_secs(600);
+/// What a MISP 2.5 server asks for with each event that it pulls, as recorded.
+const PULLED: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
+                      includeWarninglistHits:0/excludeLocalTags:1";
+
+/// An account of a hub's own organisation that publishes.
+pub(crate) struct Client {
+    url: String,
+    key: String,
+    http: Http,
+}
+
+#[derive(Deserialize)]
+struct Added {
+    key: String,
+}
+
+impl Client {
+    pub(crate) fn of(hub: &Hub<'_>) -> Result<Self> {
+        let options = ["--kind", "organisation", "--publishes", "--organisation", "CERT Example"];
+        let arguments: Vec<&str> = ["--json", "account", "add", "misp.example"].into_iter().chain(options).collect();
+        let added: Added = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(hub.site.data().join("national/certificate.pem"))?)?;
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
+        let tls = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
+        let tls = tls.with_root_certificates(roots).with_no_client_auth();
+        let http = Http::builder().use_preconfigured_tls(tls).no_proxy().build()?;
+        Ok(Self { url: format!("https://127.0.0.1:{}", hub.site.national_port), key: added.key, http })
+    }
+
+    pub(crate) fn request(&self, method: Method, target: &str) -> RequestBuilder {
+        let request = self.http.request(method, format!("{}/{target}", self.url));
+        request.header("Authorization", &self.key).header("Content-Type", "application/json")
+    }
+
+    pub(crate) async fn get(&self, target: &str) -> Result<Vec<u8>> {
+        granted(target, self.request(Method::GET, target)).await
+    }
+
+    pub(crate) async fn post(&self, target: &str, body: String) -> Result<Vec<u8>> {
+        granted(target, self.request(Method::POST, target).body(body)).await
+    }
+
+    /// Hands in a new event.
+    pub(crate) async fn push(&self, event: String) -> Result<Vec<u8>> {
+        self.post("events/add/metadata:1", event).await
+    }
+
+    /// Fetches an event, as soon as it is there.
+    pub(crate) async fn pull(&self, uuid: &str) -> Result<Vec<u8>> {
+        let (target, began) = (format!("events/view/{uuid}/{PULLED}"), Instant::now());
+        loop {
+            // The hub itself takes a moment to say that there is none.
+            let answer = self.request(Method::GET, &target).send().await?;
+            if answer.status() != StatusCode::NOT_FOUND {
+                return Ok(answer.error_for_status()?.bytes().await?.into());
+            }
+            ensure!(began.elapsed() < ARRIVAL_DEADLINE, "the event {uuid} does not arrive");
+        }
+    }
+}
+
+async fn granted(target: &str, request: RequestBuilder) -> Result<Vec<u8>> {
+    let answer = request.send().await?;
+    let (status, body) = (answer.status(), answer.bytes().await?);
+    ensure!(status.is_success(), "{target}: {status} {}", String::from_utf8_lossy(&body));
+    Ok(body.into())
+}

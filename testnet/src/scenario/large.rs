@@ -1,0 +1,114 @@
+//! An event of 200,000 attributes passes in, across three hops and out.
+//!
+//! Four hubs stand in a row, and each reaches its neighbours only. Memory is checked; time is told, for it depends on the machine.
+
+mod event;
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use tokio::runtime::Runtime;
+
+use self::event::{ATTRIBUTES, Event};
+use crate::misp::Servers;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::process::{Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::{disk, figures, founding};
+
+const HUBS: usize = 4;
+const OFFICERS: usize = 3;
+const RESIDENT_MIB_MAX: u64 = 256;
+const DEADLINE: Duration = Duration::from_secs(600);
+const ON_DEMAND: &str = "0s";
+
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::locate()?;
+    let topology = row(directory)?;
+    let story = Story::new();
+    founding::found(&story, &programs, &topology, None)?;
+    let servers = Servers::start(directory, &["first", "last"].map(str::to_owned))?;
+    servers.all[0].connect(&topology.hubs[0], ON_DEMAND)?;
+    servers.all[1].connect(&topology.hubs[HUBS - 1], ON_DEMAND)?;
+    let mut network = story.step("Start four hubs in a row", || start(&programs, &topology))?;
+    let ends = (Client::of(&network.hub(0))?, Client::of(&network.hub(HUBS - 1))?);
+    let runtime = Runtime::new().context("no threads for the clients")?;
+    for event in [Event::Fetched, Event::Whole, Event::Redacted] {
+        story.step(&format!("{ATTRIBUTES} attributes, {}", event.name()), || {
+            let came = match event {
+                Event::Fetched => fetch_and_give(&story, &mut network, &servers, event)?,
+                Event::Whole | Event::Redacted => runtime.block_on(push_and_pull(&story, &ends, event))?,
+            };
+            story.say(&format!("{} attributes came out as they went in.", event.compare(&came)?));
+            network.wait_until_equal()?;
+            check_memory(&story, &network)
+        })?;
+    }
+    network.stop_all()
+}
+
+/// Each hub is on a network of its own, and has an endpoint on that of the next.
+fn row(directory: &Path) -> Result<Topology> {
+    let mut topology = Topology::create(directory, HUBS, OFFICERS)?;
+    for (n, site) in topology.hubs.iter_mut().enumerate() {
+        site.network = format!("hop-{n}");
+        site.elsewhere = Some((site.port, format!("hop-{}", n + 1)));
+    }
+    topology.save()?;
+    Ok(topology)
+}
+
+fn start<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+    // The ends of a row never hear a majority name the roster.
+    topology.hubs.iter().try_for_each(|site| disk::confirm_roster(&site.data()))?;
+    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+    for n in 0..HUBS {
+        let neighbours = if n == 0 || n == HUBS - 1 { 1 } else { 2 };
+        network.wait(n, "a hub to reach its neighbours alone, and to sign", DEADLINE, |hub| {
+            let status = hub.status()?;
+            Ok((status.peers == neighbours && status.gate == "open" && status.signed_size > 0).then_some(()))
+        })?;
+    }
+    network.wait_until_equal()?;
+    Ok(network)
+}
+
+fn fetch_and_give(story: &Story, network: &mut Network<'_>, servers: &Servers, event: Event) -> Result<Vec<u8>> {
+    servers.all[0].publish(serde_json::from_str(&event.document())?)?;
+    let began = Instant::now();
+    network.hub(0).run(&["misp", "pull", "national"], &[0])?;
+    let published = began.elapsed().as_secs_f64();
+    network.wait(HUBS - 1, "the event", DEADLINE, |hub| Ok((hub.status()?.objects > 0).then_some(())))?;
+    network.hub(HUBS - 1).run(&["misp", "push", "national"], &[0])?;
+    story.say(&format!(
+        "Published after {published:.1} s, on the far server after {:.1} s.",
+        began.elapsed().as_secs_f64()
+    ));
+    let given = servers.all[1].event(&event.uuid()).context("the far server lacks the event")?;
+    Ok(format!(r#"{{"Event":{given}}}"#).into_bytes())
+}
+
+async fn push_and_pull(story: &Story, (first, last): &(Client, Client), event: Event) -> Result<Vec<u8>> {
+    let (document, uuid) = (event.document(), event.uuid());
+    let (megabytes, began) = (document.len() / 1_000_000, Instant::now());
+    let pushed = async { first.push(document).await.map(|_| began.elapsed()) };
+    let (answered, pulled) = tokio::try_join!(pushed, last.pull(&uuid))?;
+    let (answered, out) = (answered.as_secs_f64(), began.elapsed().as_secs_f64());
+    story.say(&format!(
+        "{megabytes} MB pushed and answered after {answered:.1} s, pulled at the far end after {out:.1} s."
+    ));
+    Ok(pulled)
+}
+
+fn check_memory(story: &Story, network: &Network<'_>) -> Result<()> {
+    let peaks: Option<Vec<u64>> = (0..HUBS).map(|n| figures::peak_mib(network.pid(n)?)).collect();
+    let peaks = peaks.context("the system does not tell a hub's memory")?;
+    let told: Vec<String> =
+        network.hubs().zip(&peaks).map(|(hub, peak)| format!("{} {peak} MiB", hub.site.name)).collect();
+    story.say(&format!("Most resident memory since the start: {}.", told.join(", ")));
+    ensure!(peaks.iter().all(|peak| *peak < RESIDENT_MIB_MAX), "a hub needed {RESIDENT_MIB_MAX} MiB or more");
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! The large events, and what has to come out of them.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::fixture;
+
+pub(super) const ATTRIBUTES: usize = 200_000;
+/// Of a redacted event one in so many attributes stays at home.
+const KEPT_ONE_IN: usize = 1_000;
+/// What each server numbers for itself.
+const LOCAL_FIELDS: [&str; 2] = ["id", "event_id"];
+
+/// How an event travels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    /// The first hub fetches it from a MISP server, the last one gives it to another.
+    Fetched,
+    /// A MISP server pushes it, another one pulls.
+    Whole,
+    /// Each value comes with its salt: three times as much.
+    Redacted,
+}
+
+impl Event {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Fetched => "fetched and given by the hubs",
+            Self::Whole => "all TLP:GREEN",
+            Self::Redacted => "some TLP:RED and some for review",
+        }
+    }
+
+    pub(super) fn uuid(self) -> String {
+        fixture::uuid_of(self.name())
+    }
+
+    pub(super) fn document(self) -> String {
+        let (_, mut event) = fixture::small(self.name());
+        event["Event"]["Attribute"] = json!([]);
+        let attributes: Vec<String> = (0..ATTRIBUTES).map(|n| self.attribute(n).to_string()).collect();
+        event.to_string().replacen(r#""Attribute":[]"#, &format!(r#""Attribute":[{}]"#, attributes.join(",")), 1)
+    }
+
+    /// Makes sure that an answer has every attribute that may leave, field by field, and no other. Gives their number.
+    pub(super) fn compare(self, answer: &[u8]) -> Result<usize> {
+        let answer: Answer<'_> = serde_json::from_slice(answer)?;
+        let mut missing: BTreeSet<usize> = (0..ATTRIBUTES).filter(|n| !self.keeps(*n)).collect();
+        for text in &answer.event.attribute {
+            let came: Value = serde_json::from_str(text.get())?;
+            let n = came["comment"].as_str().and_then(|comment| comment.strip_prefix("sample ")?.parse().ok());
+            let n = n.filter(|n| missing.remove(n)).with_context(|| format!("this should not have come: {came}"))?;
+            let went = self.attribute(n);
+            let mut fields =
+                went.as_object().into_iter().flatten().filter(|(key, _)| !LOCAL_FIELDS.contains(&key.as_str()));
+            ensure!(fields.all(|(key, value)| came.get(key) == Some(value)), "{went} came out as {came}");
+        }
+        ensure!(missing.is_empty(), "{} attributes did not come", missing.len());
+        Ok(answer.event.attribute.len())
+    }
+
+    fn keeps(self, n: usize) -> bool {
+        self == Self::Redacted && n.is_multiple_of(KEPT_ONE_IN)
+    }
+
+    /// With the 19 fields that a MISP 2.5 server writes.
+    fn attribute(self, n: usize) -> Value {
+        let uuid = fixture::uuid_of(&format!("{}/{n}", self.name()));
+        let mut attribute = json!({
+            "id": n.to_string(), "event_id": "4711", "object_id": "0", "object_relation": null, "uuid": uuid,
+            "type": "domain", "category": "Network activity", "value": format!("h{n}.x{}.example.org", &uuid[..8]),
+            "comment": format!("sample {n}"), "to_ids": true, "timestamp": "1790000000", "distribution": "5", "sharing_group_id": "0",
+            "deleted": false, "disable_correlation": false, "first_seen": null, "last_seen": null, "Galaxy": [], "ShadowAttribute": [],
+        });
+        if self.keeps(n) {
+            let label = if n.is_multiple_of(2 * KEPT_ONE_IN) { "tlp:red" } else { "tlp:purple" };
+            attribute["Tag"] = json!([{ "name": label }]);
+        }
+        attribute
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Answer<'a> {
+    #[serde(borrow)]
+    event: Content<'a>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Content<'a> {
+    #[serde(borrow)]
+    attribute: Vec<&'a RawValue>,
+}
