@@ -13,6 +13,7 @@ use cresset_protocol::sync::envelope_queue::{
 };
 use cresset_provenance::{Bulk, StoreError};
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
 use crate::network::{EnvelopeRange, RequestError};
 use crate::parts::Parts;
@@ -35,6 +36,8 @@ pub(crate) struct Envelopes {
     more_in_inbox: bool,
     /// Ticks since the inbox was last worked on.
     ticks: u32,
+    /// Opens a large envelope; one at a time.
+    opening: Option<JoinHandle<()>>,
 }
 
 /// What a request brought: the body of each envelope that it asked for, if it was given.
@@ -49,7 +52,7 @@ pub(crate) type Refused = u64;
 impl Envelopes {
     /// Starts with an empty queue; the inbox fills it.
     pub(crate) fn new(parts: Arc<Parts>, answers: mpsc::Sender<Answer>) -> Self {
-        Self { parts, queue: EnvelopeQueue::default(), answers, more_in_inbox: true, ticks: 0 }
+        Self { parts, queue: EnvelopeQueue::default(), answers, more_in_inbox: true, ticks: 0, opening: None }
     }
 
     /// Envelopes known to exist and not yet dealt with.
@@ -147,7 +150,19 @@ impl Envelopes {
     /// Works on the inbox: what has its key by now, and what is still to be fetched.
     fn work_off(&mut self) -> Result<(), StoreError> {
         let parts = self.parts.clone();
-        self.more_in_inbox = receive::work_off(&parts, |log, index, header| self.want(log, index, header))?;
+        // Asked first: what the inbox names as due must not be what is just being finished.
+        let is_free = self.opening.as_ref().is_none_or(JoinHandle::is_finished);
+        let mut large = None;
+        let offer = |received| large = large.take().or(Some(received));
+        self.more_in_inbox = receive::work_off(&parts, |log, index, header| self.want(log, index, header), offer)?;
+        if let Some(received) = large.filter(|_| is_free) {
+            self.opening = Some(tokio::task::spawn_blocking(move || {
+                let (log, index) = (received.log, received.index);
+                if let Err(error) = receive::take_large(&parts, received) {
+                    tracing::warn!(%log, %index, %error, "an envelope was not taken");
+                }
+            }));
+        }
         Ok(())
     }
 

@@ -38,6 +38,7 @@ mod hub_error;
 mod inspection;
 mod key_stores;
 mod leaving;
+mod long_text;
 mod membership;
 mod mend;
 mod metrics;

@@ -194,7 +194,6 @@ fn document(units: &Units) -> Result<Vec<u8>, RebuildError> {
 
 #[cfg(test)]
 mod tests {
-    use std::borrow::Cow;
 
     use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
     use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
@@ -251,7 +250,7 @@ mod tests {
         let refused = |other: &CtiObject| assert!(read(&view_of(other, |_| true)).is_err(), "{other:?}");
         refused(&CtiObject { media_type: "application/json".to_owned(), ..whole.clone() });
         let changed = |change: &dyn Fn(&mut Unit)| {
-            let mut units: Vec<Unit> = whole.units.iter().map(Cow::into_owned).collect();
+            let mut units: Vec<Unit> = whole.units.iter().map(|unit| unit.into_owned()).collect();
             change(&mut units[1]);
             refused(&CtiObject { units: units.into(), ..whole.clone() });
         };

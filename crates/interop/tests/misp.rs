@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -13,6 +12,7 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::units::UnitRef;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_protocol::suite::Suite;
 use serde_json::Value;
@@ -56,7 +56,7 @@ fn tagged(label: &str) -> Value {
     serde_json::json!({ "Tag": [{ "name": label }] })
 }
 
-fn unit_with_value<'o>(object: &'o CtiObject, value: &str) -> Cow<'o, Unit> {
+fn unit_with_value<'o>(object: &'o CtiObject, value: &str) -> UnitRef<'o> {
     let token = format!("\"{value}\"");
     object.units.iter().find(|unit| unit.attributes.iter().any(|attribute| attribute.value == token)).unwrap()
 }

@@ -84,12 +84,21 @@ pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: u
     }
 }
 
+/// The value that these bytes begin with and its length, if they are exactly what [`encode`] makes of it: then they are canonical, and need
+/// not be looked through for that. Whatever else they are, [`decode`] says.
+pub(crate) fn decode_front<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<(T, usize)> {
+    let (value, mut expected) = (minicbor::decode(bytes).ok()?, Expected(bytes));
+    minicbor::encode(&value, &mut expected).ok()?;
+    Some((value, bytes.len() - expected.0.len()))
+}
+
 /// Takes an encoding that is no other than these bytes, without a copy of it: objects are large.
 struct Expected<'a>(&'a [u8]);
 
 impl minicbor::encode::Write for Expected<'_> {
     type Error = ();
 
+    #[inline]
     fn write_all(&mut self, written: &[u8]) -> Result<(), ()> {
         self.0 = self.0.strip_prefix(written).ok_or(())?;
         Ok(())

@@ -8,6 +8,7 @@ mod reach;
 mod tls;
 
 use std::error::Error as StdError;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use reqwest::{Client, Method, Proxy, RequestBuilder, StatusCode};
 use thiserror::Error;
 use url::Url;
 
+use crate::long_text::LongText;
 pub(crate) use reach::{Reach, networks};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -115,14 +117,13 @@ impl Remote {
         if response.content_length().is_some_and(|length| length > bytes_max as u64) {
             return Err(too_large);
         }
-        let mut body = Vec::new();
+        let mut body = LongText::up_to(bytes_max);
         while let Some(chunk) = response.chunk().await.map_err(OutboundError::of)? {
-            if body.len() + chunk.len() > bytes_max {
+            if body.write_all(&chunk).is_err() {
                 return Err(too_large);
             }
-            body.extend_from_slice(&chunk);
         }
-        Ok(Answer { status, headers, body })
+        Ok(Answer { status, headers, body: body.finish() })
     }
 }
 

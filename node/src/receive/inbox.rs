@@ -16,10 +16,12 @@ use crate::parts::Parts;
 const ROUND: usize = 1_024;
 
 /// Looks again at what is due: envelopes whose key has come, or that a restart interrupted. `fetch` takes a leaf whose
-/// envelope is missing, or says that it has no room; then the leaf stays due. Gives whether more may be due.
+/// envelope is missing, or says that it has no room; then the leaf stays due. So does one with a large envelope, which `open_apart`
+/// is offered. Gives whether more may be due.
 pub(crate) fn work_off(
     parts: &Parts,
     mut fetch: impl FnMut(LogId, LeafIndex, &EnvelopeHeader) -> bool,
+    open_apart: impl FnMut(Received),
 ) -> Result<bool, StoreError> {
     let due = parts.store.due_inbox(parts.now(), ROUND)?;
     let (mut postpone, mut stored) = (Vec::new(), Vec::new());
@@ -51,7 +53,7 @@ pub(crate) fn work_off(
     }
     // First: a grant among the stored envelopes wakes what waits for its key.
     parts.store.put_inbox(&postpone)?;
-    take_stored(parts, &stored)?;
+    take_stored(parts, &stored, open_apart)?;
     Ok(more)
 }
 
@@ -73,11 +75,16 @@ pub(crate) fn entries(parts: &Parts, log: &LogId, indexes: &[LeafIndex]) -> Vec<
 }
 
 /// Deals with envelopes that the store holds, a bounded number of bytes at a time.
-fn take_stored(parts: &Parts, leaves: &[(LogId, LeafIndex)]) -> Result<(), StoreError> {
+fn take_stored(
+    parts: &Parts,
+    leaves: &[(LogId, LeafIndex)],
+    mut open_apart: impl FnMut(Received),
+) -> Result<(), StoreError> {
     let mut intake = Intake::new(parts);
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for (log, index) in leaves {
         match load(parts, log, *index) {
+            Ok(received) if received.is_large() => open_apart(received),
             Ok(received) => {
                 bytes += received.body.len();
                 batch.push(received);

@@ -44,6 +44,8 @@ const PENDING_MAX: usize = 1_024;
 const PENDING_BYTES_MAX: u64 = 16 << 20;
 /// Memory for views that are opened side by side; the rest of a batch is opened one by one. A short envelope can hold a large view.
 const OPENED_BYTES_MAX: u64 = 48 << 20;
+/// Largest envelope that is opened while everything else waits.
+const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
 
 /// A leaf of another hub with the envelope that it binds.
 pub(crate) struct Received {
@@ -65,6 +67,11 @@ impl Received {
     /// Digest of the header: the leaf binds it, and the entry was checked.
     pub(crate) fn digest(&self) -> HeaderDigest {
         HeaderDigest(self.leaf.binding.0)
+    }
+
+    /// Whether it takes seconds to open.
+    fn is_large(&self) -> bool {
+        self.body.len() > OPENED_AT_ONCE_BYTES_MAX
     }
 }
 
@@ -321,6 +328,23 @@ impl<'a> Intake<'a> {
 pub(crate) fn take(parts: &Parts, received: Received) -> Result<Fate, ReceiveError> {
     let mut intake = Intake::new(parts);
     let fate = intake.take(vec![received]).pop().unwrap_or(Ok(Fate::Known));
+    intake.settle()?;
+    fate
+}
+
+/// The same for a large one. Others are dealt with while it is opened: no alert waits for it.
+pub(crate) fn take_large(parts: &Parts, received: Received) -> Result<Fate, ReceiveError> {
+    if parts.leaving.is_ordered() {
+        return Ok(Fate::NotForUs);
+    }
+    let opened = open::open(parts, &open::AudienceKeys::of(parts, std::slice::from_ref(&received)), &received);
+    let mut intake = Intake::new(parts);
+    // Either may have happened meanwhile.
+    if parts.leaving.is_ordered() {
+        return Ok(Fate::NotForUs);
+    }
+    let opened = if open::is_erased(parts, &received)? { Ok(Opened::Erased) } else { opened };
+    let fate = intake.take_one(received, opened);
     intake.settle()?;
     fate
 }

@@ -31,9 +31,6 @@ use super::{ReceiveError, Received, Way, checks};
 use crate::parts::Parts;
 use crate::stored_view;
 
-/// Largest envelope that is opened before it is stored.
-const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
-
 /// What opening an envelope gives.
 pub(super) enum Opened {
     /// A view of an object, verified against its share.
@@ -98,8 +95,7 @@ pub(super) fn open(parts: &Parts, keys: &AudienceKeys, received: &Received) -> R
     if received.way == Way::Fetched && !is_whole(parts, received)? {
         return Err(ReceiveError::Body);
     }
-    let standing = parts.store.envelope_standing(&received.digest())?;
-    if standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased) {
+    if is_erased(parts, received)? {
         return Ok(Opened::Erased);
     }
     if let Some(opening) = parts.store.opening(&received.log, received.index)? {
@@ -112,7 +108,7 @@ pub(super) fn open(parts: &Parts, keys: &AudienceKeys, received: &Received) -> R
             return Ok(Opened::Known);
         }
     }
-    if received.way == Way::Fetched && received.log != parts.log && received.body.len() > OPENED_AT_ONCE_BYTES_MAX {
+    if received.way == Way::Fetched && received.log != parts.log && received.is_large() {
         return Ok(Opened::KeptFirst);
     }
     match &received.header.terms().addressing {
@@ -131,6 +127,12 @@ pub(super) fn open(parts: &Parts, keys: &AudienceKeys, received: &Received) -> R
         Addressing::Audience { .. } => Err(ReceiveError::LeafKind(received.leaf.kind)),
         Addressing::Direct { stanzas } => direct(parts, received, stanzas),
     }
+}
+
+/// Whether a WITHDRAW or ERASE named it.
+pub(super) fn is_erased(parts: &Parts, received: &Received) -> Result<bool, StoreError> {
+    let standing = parts.store.envelope_standing(&received.digest())?;
+    Ok(standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased))
 }
 
 /// Whether what an own leaf binds is here: its opening may have come back alone, out of a backup, or have outlived damage.

@@ -36,14 +36,14 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut network = story.step("Start four hubs in a row", || start(&programs, &topology))?;
     let ends = (Client::of(&network.hub(0))?, Client::of(&network.hub(HUBS - 1))?);
     let runtime = Runtime::new().context("no threads for the clients")?;
-    for event in [Event::Fetched, Event::Whole, Event::Redacted] {
+    for (count, event) in (1..).zip([Event::Fetched, Event::Whole, Event::Redacted]) {
         story.step(&format!("{ATTRIBUTES} attributes, {}", event.name()), || {
             let came = match event {
                 Event::Fetched => fetch_and_give(&story, &mut network, &servers, event)?,
                 Event::Whole | Event::Redacted => runtime.block_on(push_and_pull(&story, &ends, event))?,
             };
             story.say(&format!("{} attributes came out as they went in.", event.compare(&came)?));
-            network.wait_until_equal()?;
+            (1..HUBS).try_for_each(|n| wait_for_events(&mut network, n, count))?;
             check_memory(&story, &network)
         })?;
     }
@@ -72,7 +72,6 @@ fn start<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'
             Ok((status.peers == neighbours && status.gate == "open" && status.signed_size > 0).then_some(()))
         })?;
     }
-    network.wait_until_equal()?;
     Ok(network)
 }
 
@@ -81,7 +80,7 @@ fn fetch_and_give(story: &Story, network: &mut Network<'_>, servers: &Servers, e
     let began = Instant::now();
     network.hub(0).run(&["misp", "pull", "national"], &[0])?;
     let published = began.elapsed().as_secs_f64();
-    network.wait(HUBS - 1, "the event", DEADLINE, |hub| Ok((hub.status()?.objects > 0).then_some(())))?;
+    wait_for_events(network, HUBS - 1, 1)?;
     network.hub(HUBS - 1).run(&["misp", "push", "national"], &[0])?;
     story.say(&format!(
         "Published after {published:.1} s, on the far server after {:.1} s.",
@@ -101,6 +100,16 @@ async fn push_and_pull(story: &Story, (first, last): &(Client, Client), event: E
         "{megabytes} MB pushed and answered after {answered:.1} s, pulled at the far end after {out:.1} s."
     ));
     Ok(pulled)
+}
+
+/// Until a hub has received so many.
+fn wait_for_events(network: &mut Network<'_>, n: usize, count: u64) -> Result<()> {
+    network.wait(
+        n,
+        "the event",
+        DEADLINE,
+        |hub| Ok((figures::objects_received(hub.site)? >= Some(count)).then_some(())),
+    )
 }
 
 fn check_memory(story: &Story, network: &Network<'_>) -> Result<()> {

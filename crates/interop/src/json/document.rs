@@ -153,7 +153,7 @@ fn write_node(node: &Node, out: &mut String) {
     }
 }
 
-fn write_key(key: &str, out: &mut String) {
+pub(crate) fn write_key(key: &str, out: &mut String) {
     if key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b' ')) {
         out.extend(["\"", key, "\""]);
     } else {

@@ -7,6 +7,7 @@ mod document;
 mod parser;
 
 pub use document::DocumentBuilder;
+pub(crate) use document::write_key;
 pub use parser::{JsonError, JsonFault, Kind, LongArray, Value, parse, parse_large};
 
 #[cfg(test)]

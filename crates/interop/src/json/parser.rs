@@ -1,6 +1,7 @@
 //! The parser: one pass over a slice, borrowed tokens, recursion bounded by the depth limit.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use cresset_protocol::limits::{ATTRIBUTES_MAX, NESTING_DEPTH_MAX, OBJECT_BYTES_MAX};
 use thiserror::Error;
@@ -78,6 +79,8 @@ const ARRAY_BYTES_KEPT: usize = 64 << 10;
 const LONG_LEVELS_MAX: u8 = 2;
 /// Members of one object: they are looked up one by one.
 const KEYS_MAX: usize = 1_024;
+/// So many keys of an object are compared one by one with the next; most objects have no more.
+const KEYS_SCANNED: usize = 24;
 
 /// Parses one document.
 ///
@@ -225,7 +228,7 @@ impl<'a> Parser<'a> {
     fn object(&mut self, depth: usize) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, JsonError> {
         self.open(depth)?;
         let mut members = Vec::new();
-        let mut offsets = Vec::new();
+        let mut seen = BTreeSet::new();
         self.skip_space();
         if self.take_if(b'}') {
             return Ok(members);
@@ -235,19 +238,21 @@ impl<'a> Parser<'a> {
             if members.len() == KEYS_MAX {
                 return Err(self.fault(JsonFault::Keys));
             }
-            offsets.push(self.at);
             if self.peek() != Some(b'"') {
                 return Err(self.unexpected());
             }
             let start = self.at;
             self.string()?;
             let key = decode_string(self.since(start)).ok_or(JsonError { offset: start, fault: JsonFault::Escape })?;
+            let is_among_first = members.iter().take(KEYS_SCANNED).any(|(known, _)| *known == key);
+            if is_among_first || (members.len() >= KEYS_SCANNED && !seen.insert(key.clone())) {
+                return Err(JsonError { offset: start, fault: JsonFault::DuplicateKey });
+            }
             self.skip_space();
             self.expect(b':')?;
             members.push((key, self.value(depth + 1)?));
             self.skip_space();
             if self.take_if(b'}') {
-                check_distinct(&members, &offsets)?;
                 return Ok(members);
             }
             self.expect(b',')?;
@@ -302,7 +307,11 @@ impl<'a> Parser<'a> {
                 }
                 Some(b'\\') => self.escape()?,
                 Some(0..=0x1f) => return Err(self.fault(JsonFault::Control)),
-                Some(_) => self.at += 1,
+                Some(_) => {
+                    let rest = self.bytes.get(self.at..).unwrap_or_default();
+                    self.at +=
+                        rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1f)).unwrap_or(rest.len());
+                }
             }
         }
     }
@@ -422,20 +431,6 @@ impl<'a> Parser<'a> {
 
     fn fault(&self, fault: JsonFault) -> JsonError {
         JsonError { offset: self.at, fault }
-    }
-}
-
-fn check_distinct(members: &[(Cow<'_, str>, Value<'_>)], offsets: &[usize]) -> Result<(), JsonError> {
-    let mut keys: Vec<(&str, usize)> =
-        members.iter().map(|(key, _)| key.as_ref()).zip(offsets.iter().copied()).collect();
-    keys.sort_unstable();
-    let duplicate = keys.windows(2).find_map(|pair| match pair {
-        [(a, _), (b, offset)] if a == b => Some(*offset),
-        _ => None,
-    });
-    match duplicate {
-        Some(offset) => Err(JsonError { offset, fault: JsonFault::DuplicateKey }),
-        None => Ok(()),
     }
 }
 

@@ -139,3 +139,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_key_is_found_again_wherever_it_stands() {
+    let keys: String = (0..60).map(|n| format!(r#""{n}":1,"#)).collect();
+    for twice in 0..60 {
+        assert_eq!(parse(format!(r#"{{{keys}"{twice}":1}}"#).as_bytes()).unwrap_err().fault, JsonFault::DuplicateKey);
+    }
+}

@@ -15,13 +15,12 @@ mod units;
 mod victims;
 pub mod warninglist;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
-use cresset_protocol::object::units::Units;
+use cresset_protocol::object::units::{UnitRef, Units};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
@@ -218,7 +217,7 @@ pub fn source_of(units: &Units) -> Option<String> {
 fn document_of<'u>(
     view: &VerifiedView,
     is_wrapped: bool,
-    units: impl Iterator<Item = Cow<'u, Unit>>,
+    units: impl Iterator<Item = UnitRef<'u>>,
 ) -> Result<DocumentBuilder, RebuildError> {
     let path = |field: &str| {
         let wrapper = is_wrapped.then(|| PathStep::Key(WRAPPER.into()));

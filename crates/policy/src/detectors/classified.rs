@@ -103,6 +103,10 @@ static SEARCH: LazyLock<AhoCorasick> = LazyLock::new(|| {
 
 /// The authority of a mark in a text; of several the widest, because theirs hold the words of the others (`TRÈS SECRET UE`).
 pub(super) fn mark_in(text: &str) -> Option<Authority> {
+    // Numbers, UUIDs and digests are most of an event, and no mark is written with their letters alone.
+    if text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte.is_ascii_punctuation()) {
+        return None;
+    }
     let words = spelled_out(text);
     let marks = SEARCH.find_overlapping_iter(&words).filter_map(|found| {
         let (_, written, authority) = MARKS.get(found.pattern().as_usize())?;

@@ -1,5 +1,6 @@
 //! The fields of a unit: attributes that can only go together.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
@@ -14,8 +15,10 @@ pub(super) fn identifier(unit: &Unit) -> Option<&Attribute> {
 pub(super) const PROPOSAL: &str = "ShadowAttribute";
 
 /// The text of a string token.
-pub(super) fn text(attribute: &Attribute) -> Option<String> {
-    if attribute.value.starts_with('"') { serde_json::from_str(&attribute.value).ok() } else { None }
+pub(super) fn text(attribute: &Attribute) -> Option<Cow<'_, str>> {
+    let inside = attribute.value.strip_prefix('"')?.strip_suffix('"');
+    let plain = inside.filter(|inside| !inside.bytes().any(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1f)));
+    plain.map(Cow::Borrowed).or_else(|| serde_json::from_str(&attribute.value).ok().map(Cow::Owned))
 }
 
 /// The last key of a path.

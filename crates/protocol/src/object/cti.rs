@@ -83,6 +83,13 @@ pub struct Attribute {
     pub value: String,
 }
 
+impl Attribute {
+    /// Its path behind as many steps as a prefix has.
+    pub(crate) fn tail(&self, prefix: &[PathStep]) -> &[PathStep] {
+        self.path.get(prefix.len()..).unwrap_or_default()
+    }
+}
+
 /// What a unit is in its native format; figures for people count units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
@@ -118,6 +125,19 @@ pub struct Unit {
     pub marking: Marking,
     /// Its attributes in document order, coarser forms directly after their value.
     pub attributes: Vec<Attribute>,
+}
+
+impl Unit {
+    /// The steps that all its attributes share, at most up to the last container.
+    pub(crate) fn prefix(&self) -> &[PathStep] {
+        let Some((first, rest)) = self.attributes.split_first() else { return &[] };
+        let mut prefix = first.path.split_last().map_or(&[][..], |(_, container)| container);
+        for attribute in rest {
+            let same = prefix.iter().zip(&attribute.path).take_while(|(a, b)| a == b).count();
+            prefix = prefix.get(..same).unwrap_or_default();
+        }
+        prefix
+    }
 }
 
 /// What sort of information an object is, as far as its handling depends on it.

@@ -16,7 +16,7 @@ use crate::limits::{
     UNIT_PATHS_BYTES_MAX, UNIT_TYPE_BYTES_MAX,
 };
 use crate::object::coarser::{self, ValueNeeded};
-use crate::object::cti::{Path, Unit, path_octets};
+use crate::object::cti::{Attribute, Unit, path_octets};
 use crate::object::marking::{Marking, MarkingError};
 use crate::object::marking_numbers::MarkingNumbers;
 use crate::object::units::Units;
@@ -135,14 +135,9 @@ fn check(unit: &Unit) -> Result<(), ObjectError> {
 
 /// No two attributes stand at one place. Compares digests first: millions of paths would fill the memory.
 pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
-    let digest = |path: &Path| {
-        let mut hasher = DefaultHasher::new();
-        path.hash(&mut hasher);
-        hasher.finish()
-    };
     let mut digests = Vec::with_capacity(units.values());
     for unit in units.iter() {
-        digests.extend(unit.attributes.iter().map(|attribute| digest(&attribute.path)));
+        digests.extend(path_digests(&unit));
     }
     digests.sort_unstable();
     let twins = digests.windows(2).filter_map(|pair| matches!(pair, [a, b] if a == b).then(|| pair.first()).flatten());
@@ -153,15 +148,26 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     // Two places may have one digest by chance.
     let mut seen = BTreeSet::new();
     for unit in units.iter() {
-        let suspects =
-            unit.attributes.iter().map(|attribute| &attribute.path).filter(|path| twins.contains(&digest(path)));
-        for path in suspects {
+        for (_, Attribute { path, .. }) in
+            path_digests(&unit).zip(&unit.attributes).filter(|(digest, _)| twins.contains(digest))
+        {
             if !seen.insert(Sha256::digest(encode(path))) {
                 return Err(ObjectError::DuplicatePath);
             }
         }
     }
     Ok(())
+}
+
+/// A digest of each path of a unit. What they begin with is hashed once.
+fn path_digests(unit: &Unit) -> impl Iterator<Item = u64> {
+    let (prefix, mut begun) = (unit.prefix(), DefaultHasher::new());
+    prefix.iter().for_each(|step| step.hash(&mut begun));
+    unit.attributes.iter().map(move |attribute| {
+        let mut hasher = begun.clone();
+        attribute.tail(prefix).iter().for_each(|step| step.hash(&mut hasher));
+        hasher.finish()
+    })
 }
 
 /// Gives each region its place; tells how many leaves the tree has.

@@ -103,7 +103,7 @@ fn a_full_copy_verifies_and_keeps_document_order() {
     assert_eq!(view.native_digest(), Some(&[9; 32]));
 }
 
-/// Units behind the first page are packed, and go out as they are packed.
+/// Most of its units are packed.
 #[test]
 fn views_of_a_large_object_verify() {
     let tlp = [Tlp::Green, Tlp::Clear, Tlp::Amber, Tlp::Green];

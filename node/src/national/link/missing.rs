@@ -88,7 +88,7 @@ impl Link {
         let document = document.ok_or_else(|| HubError::not_found("the event's complete text"))?;
         let read = || {
             let last = forget_all(&document, parts.now())?;
-            Contribution::read(&last, Creator::IfUnnamed(&host(parts)), uuid, parts.now())
+            Contribution::read(last, Creator::IfUnnamed(&host(parts)), uuid, parts.now())
         };
         let last = read().map_err(|error| HubError::integrity(error.to_string()))?;
         let answer = self.side.hub.publish(Caller { uid: None }, last.document, PublishQuery::default()).await?;

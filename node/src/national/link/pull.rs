@@ -186,8 +186,7 @@ async fn deal_with(
     let (own, now, spare) = (host(parts), parts.now(), *event);
     let read = move || {
         // What was deleted there was taken back: the others learn that it is gone, and not what it was.
-        let document = forget_deleted(&document)?.unwrap_or(document);
-        Contribution::read(&document, Creator::IfUnnamed(&own), spare, now)
+        Contribution::read(forget_deleted(document)?, Creator::IfUnnamed(&own), spare, now)
     };
     let read = tokio::task::spawn_blocking(read).await.map_err(|_| LinkError::Stopped)?;
     let contribution = match read {

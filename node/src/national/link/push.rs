@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cresset_interop::misp::server::{DocumentWriter, EventName, Fields, ServedEvent};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
@@ -16,6 +17,7 @@ use super::server::Server;
 use super::settings::Kind;
 use super::update::{Deletion, complete};
 use super::{Link, LinkError, reason, recall, sightings};
+use crate::long_text::LongText;
 use crate::national::reader::{Extent, Reader};
 
 /// Events offered at a time.
@@ -210,13 +212,13 @@ fn document(reader: &Reader<'_>, event: ObjectUuid) -> Result<Option<Value>, Sto
 /// The same as text, made portion by portion.
 fn text(reader: &Reader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
     Ok(reader.event(EventName::Uuid(event))?.and_then(|event| {
-        let mut text = Vec::new();
+        let mut text = LongText::up_to(OBJECT_BYTES_MAX as usize);
         let mut document = DocumentWriter::new(&mut text).ok()?;
         for portion in event.portions() {
             document.add(for_server(portion.ok()?.into_owned())).ok()?;
         }
         document.finish(&Fields::new()).ok()?;
-        Some(text)
+        Some(text.finish())
     }))
 }
 

@@ -47,9 +47,7 @@ async fn take_in(side: &Arc<Side>, writer: &Caller, body: Vec<u8>) -> Result<Rea
             ClientKind::Organisation => Creator::IfUnnamed(&own),
             _ => Creator::Always(&own),
         };
-        let event = Contribution::read(&body, creator, spare, now).map_err(|error| unreadable(&error))?;
-        // A large one is not in memory twice.
-        drop(body);
+        let event = Contribution::read(body, creator, spare, now).map_err(|error| unreadable(&error))?;
         let Contribution { uuid, version, title, is_published, document } = event;
         let turn = Turn::take(&shared.parts, uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
         if reader.current(EventName::Uuid(uuid)).map_err(HubError::from)?.is_some() {

@@ -1,5 +1,6 @@
 //! What a request asks for. MISP's clients write the same parameters into the path, the query string or a JSON body.
 
+use std::io::Write;
 use std::time::Duration;
 
 use axum::RequestPartsExt;
@@ -13,6 +14,7 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use super::refusal::Refusal;
+use crate::long_text::LongText;
 use crate::national::pace::Pace;
 
 /// Largest search: thousands of values.
@@ -83,16 +85,13 @@ async fn read_at(pace: Pace, body: Body, bytes_max: usize) -> Result<Vec<u8>, Re
         Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     };
     let too_slow = |_| Refusal::new(StatusCode::REQUEST_TIMEOUT, "The body comes too slowly.");
-    let (began, mut pieces, mut text) = (Instant::now(), body.into_data_stream(), Vec::new());
+    let (began, mut pieces, mut text) = (Instant::now(), body.into_data_stream(), LongText::up_to(bytes_max));
     loop {
         let Some(piece) = timeout_at(began + pace.time_for(text.len()), pieces.next()).await.map_err(too_slow)? else {
-            return Ok(text);
+            return Ok(text.finish());
         };
         let piece = piece.map_err(|_| too_large())?;
-        if piece.len() > bytes_max - text.len() {
-            return Err(too_large());
-        }
-        text.extend_from_slice(&piece);
+        text.write_all(&piece).map_err(|_| too_large())?;
     }
 }
 

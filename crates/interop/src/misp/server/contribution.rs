@@ -45,8 +45,14 @@ impl Contribution {
     ///
     /// # Errors
     /// Anything but one event in strict JSON.
-    pub fn read(native: &[u8], creator: Creator<'_>, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
-        let document = parse_large(native)?;
+    pub fn read(
+        native: impl Into<Vec<u8>>,
+        creator: Creator<'_>,
+        spare: ObjectUuid,
+        now: UnixSeconds,
+    ) -> Result<Self, ParseError> {
+        let native = native.into();
+        let document = parse_large(&native)?;
         let event = single(&document)?;
         let event = event.get(WRAPPER).unwrap_or(event);
         let Kind::Object(members) = &event.kind else { return Err(not_misp("`Event` is not an object")) };
@@ -63,7 +69,7 @@ impl Contribution {
         };
         let creator = creator.map(|creator| json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }));
 
-        let mut out = Tokens::with_capacity(native.len() + STATED_BYTES);
+        let mut out = Tokens::default();
         let mut newcomers = Newcomers::new(spare, saved);
         out.open('{');
         out.key(WRAPPER);
@@ -91,13 +97,10 @@ impl Contribution {
             version: ObjectVersion(saved),
             title,
             is_published: is_true(event.get("published")),
-            document: out.finish(),
+            document: out.finish_in(native),
         })
     }
 }
-
-/// Room for what the server says.
-const STATED_BYTES: usize = 512;
 
 fn names_somebody(creator: &Value<'_>) -> bool {
     creator.get("name").and_then(Value::text).is_some_and(|name| !name.is_empty())

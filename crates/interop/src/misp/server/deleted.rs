@@ -59,25 +59,25 @@ pub fn nothing_said(list: &str) -> Fields {
     said
 }
 
-/// An event without what its deleted elements say; `None` if it has none.
+/// An event without what its deleted elements say.
 ///
 /// # Errors
 /// Anything but one event in strict JSON.
-pub fn forget_deleted(document: &[u8]) -> Result<Option<Vec<u8>>, ParseError> {
-    let parsed = parse_large(document)?;
+pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
+    let parsed = parse_large(&document)?;
     let event = single(&parsed)?;
     let event = event.get(WRAPPER).unwrap_or(event);
     if !has_deleted(event) {
-        return Ok(None);
+        return Ok(document);
     }
     let mut gone = BTreeSet::new();
     add_gone(event, &mut gone);
-    let mut out = Tokens::with_capacity(document.len());
+    let mut out = Tokens::default();
     open_event(&mut out);
     fields_of(event).for_each(|(key, value)| write_field(key, value, Content::Stays(&gone), &mut out));
     out.close('}');
     out.close('}');
-    Ok(Some(out.finish()))
+    Ok(out.finish_in(document))
 }
 
 /// The last version of an event: all that it held is deleted, and nothing of it is said.
@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn of_what_is_deleted_only_its_identity_remains() {
         let native = event().to_string();
-        let text = String::from_utf8(forget_deleted(native.as_bytes()).unwrap().unwrap()).unwrap();
+        let text = String::from_utf8(forget_deleted(native.as_bytes().to_vec()).unwrap()).unwrap();
         let gone = ["secret3", "secret5", "secret8", "secret name"];
         assert!(gone.iter().all(|word| !text.contains(word)), "{text}");
         assert!(
@@ -223,8 +223,8 @@ mod tests {
         event["Event"]["Attribute"].as_array_mut().unwrap().truncate(1);
         event["Event"]["Object"] = json!([]);
         event["Event"]["EventReport"] = json!([]);
-        assert_eq!(forget_deleted(event.to_string().as_bytes()).unwrap(), None);
-        assert!(["", "[]", "{}", "[1]"].iter().all(|text| forget_deleted(text.as_bytes()).is_err()));
+        assert_eq!(forget_deleted(event.to_string().as_bytes().to_vec()).unwrap(), event.to_string().as_bytes());
+        assert!(["", "[]", "{}", "[1]"].iter().all(|text| forget_deleted(text.as_bytes().to_vec()).is_err()));
     }
 
     #[test]
@@ -246,7 +246,7 @@ mod tests {
         event["Event"]["Object"][0]["ObjectReference"] =
             json!([{ "referenced_uuid": copy["uuid"], "Attribute": copy }]);
         event["Event"]["Attribute"][1]["AttributeTag"] = json!([{ "Tag": { "name": "tlp:red" } }]);
-        let text = String::from_utf8(forget_deleted(event.to_string().as_bytes()).unwrap().unwrap()).unwrap();
+        let text = String::from_utf8(forget_deleted(event.to_string().as_bytes().to_vec()).unwrap()).unwrap();
         assert!(!text.contains("secret3") && text.contains("tlp:red"));
     }
 }

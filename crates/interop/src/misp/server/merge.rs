@@ -81,11 +81,8 @@ pub fn merge(document: &[u8], change: &[u8], sender: Sender<'_>, stamp: Stamp) -
         Sender::Client(_) => stamp.now.0,
     };
     let version = stamp.after.map_or(now, |after| now.max(after.0.saturating_add(1)));
-    let mut merge = Merge {
-        now: stamp.now.0,
-        newcomers: Newcomers::new(stamp.spare, stamp.now.0),
-        out: Tokens::with_capacity(document.raw.len() + change.raw.len()),
-    };
+    let mut merge =
+        Merge { now: stamp.now.0, newcomers: Newcomers::new(stamp.spare, stamp.now.0), out: Tokens::default() };
     merge.out.open('{');
     merge.out.key(WRAPPER);
     merge.out.open('{');

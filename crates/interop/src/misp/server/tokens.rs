@@ -1,36 +1,47 @@
 //! A JSON document out of tokens that stay as they were written.
 
+use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 use serde_json::Value;
+
+use crate::json::write_key;
+
+/// Text that is compressed together.
+const PIECE_BYTES: usize = 1 << 20;
 
 /// The text so far. Commas come by themselves.
 #[derive(Debug, Default)]
-pub(super) struct Tokens(String);
+pub(super) struct Tokens {
+    /// The beginning of a long text, compressed: the document that it is made of is in memory, too.
+    pieces: Vec<Box<[u8]>>,
+    text: String,
+}
 
 impl Tokens {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
-        Self(String::with_capacity(bytes))
-    }
-
     /// Begins an object or a list with its bracket.
     pub(super) fn open(&mut self, bracket: char) {
         self.separate();
-        self.0.push(bracket);
+        if self.text.len() > PIECE_BYTES {
+            self.pieces.push(compress_prepend_size(self.text.as_bytes()).as_slice().into());
+            self.text.clear();
+        }
+        self.text.push(bracket);
     }
 
     pub(super) fn close(&mut self, bracket: char) {
-        self.0.push(bracket);
+        self.text.push(bracket);
     }
 
     /// The key of the value that follows.
     pub(super) fn key(&mut self, key: &str) {
-        self.value(&Value::from(key).to_string());
-        self.0.push(':');
+        self.separate();
+        write_key(key, &mut self.text);
+        self.text.push(':');
     }
 
     /// A whole value.
     pub(super) fn value(&mut self, raw: &str) {
         self.separate();
-        self.0.push_str(raw);
+        self.text.push_str(raw);
     }
 
     /// A text with its key.
@@ -40,13 +51,23 @@ impl Tokens {
     }
 
     pub(super) fn finish(self) -> Vec<u8> {
-        self.0.into_bytes()
+        self.finish_in(Vec::new())
+    }
+
+    /// Puts the text into the memory of one that is not needed any more.
+    pub(super) fn finish_in(self, mut room: Vec<u8>) -> Vec<u8> {
+        room.clear();
+        for piece in self.pieces {
+            room.extend(decompress_size_prepended(&piece).expect("a piece is as it was compressed"));
+        }
+        room.extend_from_slice(self.text.as_bytes());
+        room
     }
 
     fn separate(&mut self) {
         // No value ends with one of these.
-        if !self.0.is_empty() && !self.0.ends_with(['{', '[', ':']) {
-            self.0.push(',');
+        if !self.text.is_empty() && !self.text.ends_with(['{', '[', ':']) {
+            self.text.push(',');
         }
     }
 }

@@ -39,6 +39,10 @@ impl<R: Read> Items<R> {
 
     /// A whole item, canonical and of this type.
     pub(super) fn item<T: Encode<()> + for<'b> Decode<'b, ()>>(&mut self) -> Result<T, ReadError> {
+        if let Some((item, length)) = codec::decode_front(self.buffer.get(self.at..).unwrap_or_default()) {
+            self.at += length;
+            return Ok(item);
+        }
         let item = self.next(codec::item_end)?;
         codec::decode(item, usize::MAX).map_err(|error| ViewError::from(error).into())
     }

@@ -5,7 +5,7 @@ use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use crate::ids::{NodeHash, ObjectUuid};
 use crate::limits::{PATH_STEPS_MAX, UNIT_ATTRIBUTES_MAX};
-use crate::object::cti::{Attribute, Path, Unit, UnitKind, path_octets};
+use crate::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
 use crate::object::marking::Marking;
 use crate::object::tree_leaf::{AttributeSeed, SALT_BYTES};
 
@@ -104,12 +104,10 @@ fn read_path<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Path, decode::Error>
 
 /// Looks at their number first: a member of one octet takes dozens in memory.
 fn at_most<'b, C, T: Decode<'b, C>>(max: usize, d: &mut Decoder<'b>, ctx: &mut C) -> Result<Vec<T>, decode::Error> {
-    /// Steps of the path to a field of an event's attribute: a tail gets its prefix without moving.
-    const ROOM_MIN: usize = 4;
     let at = d.position();
     let number = d.array()?.filter(|number| *number <= max as u64);
     let number = number.ok_or_else(|| decode::Error::message("more attributes or steps than the limit").at(at))?;
-    let mut members = Vec::with_capacity(ROOM_MIN.max(number as usize));
+    let mut members = Vec::with_capacity(number as usize);
     for _ in 0..number {
         members.push(T::decode(d, ctx)?);
     }
@@ -117,68 +115,83 @@ fn at_most<'b, C, T: Decode<'b, C>>(max: usize, d: &mut Decoder<'b>, ctx: &mut C
 }
 
 impl ViewUnit {
-    /// Whether a unit can be decoded again. No tree is built over one that cannot.
-    pub(crate) fn holds(unit: &Unit) -> bool {
-        unit.attributes.len() <= UNIT_ATTRIBUTES_MAX
-            && unit.attributes.iter().all(|attribute| attribute.path.len() <= PATH_STEPS_MAX)
-    }
-
     /// Octets of its paths, each written out.
     pub(crate) fn paths_octets(&self) -> u64 {
         let shared = path_octets(&self.prefix);
         self.leaves.iter().map(|leaf| shared + path_octets(&leaf.tail)).sum()
     }
 
-    /// A unit as a full copy has it.
-    pub(crate) fn whole(unit: &Unit, marking: u32) -> Self {
-        Self::with_leaves(unit, marking, None, |_| Some(None))
-    }
-
-    /// A unit with the attributes for which `open` gives what a copy of this form says of them, by their offset.
-    pub(crate) fn with_leaves(
-        unit: &Unit,
-        marking: u32,
-        opening: Option<UnitOpening>,
-        mut open: impl FnMut(u32) -> Option<Option<(u32, ByteArray<SALT_BYTES>)>>,
-    ) -> Self {
-        let prefix = common_prefix(unit);
-        let leaf = |(offset, attribute): (u32, &Attribute)| {
-            let tail = attribute.path.get(prefix.len()..).unwrap_or_default().to_vec();
-            Some(ViewLeaf { opened: open(offset)?, tail, value: attribute.value.clone() })
-        };
-        let leaves = (0u32..).zip(&unit.attributes).filter_map(leaf).collect();
-        let (kind, type_name, uuid) = (unit.kind, unit.type_name.clone(), unit.uuid);
-        Self { kind, type_name, uuid, marking, leaves, prefix, opening }
-    }
-
     /// The unit as it stands in its object.
     pub(crate) fn into_unit(self, marking: Marking) -> Unit {
         let Self { kind, type_name, uuid, prefix, leaves, .. } = self;
-        let attribute = |ViewLeaf { tail: mut path, value, .. }| {
+        let attribute = |ViewLeaf { mut tail, value, .. }| {
+            let mut path = Path::with_capacity(prefix.len() + tail.len());
             path.extend_from_slice(&prefix);
-            path.rotate_right(prefix.len());
+            path.append(&mut tail);
             Attribute { path, value }
         };
         Unit { kind, type_name, uuid, marking, attributes: leaves.into_iter().map(attribute).collect() }
     }
 }
 
-/// The steps that all attributes of a unit share, at most up to the last container.
-fn common_prefix(unit: &Unit) -> Path {
-    let Some((first, rest)) = unit.attributes.split_first() else { return Vec::new() };
-    let mut shared = first.path.len().saturating_sub(1);
-    for attribute in rest {
-        let same = first.path.iter().zip(&attribute.path).take_while(|(a, b)| a == b).count();
-        shared = shared.min(same);
+/// A [`ViewUnit`] on its way out: it copies nothing.
+#[derive(Encode)]
+#[cbor(map)]
+pub(super) struct SentUnit<'u> {
+    #[n(0)]
+    kind: UnitKind,
+    #[n(1)]
+    type_name: &'u str,
+    #[n(2)]
+    uuid: Option<ObjectUuid>,
+    #[n(3)]
+    marking: u32,
+    #[n(4)]
+    prefix: &'u [PathStep],
+    #[n(5)]
+    leaves: Vec<SentLeaf<'u>>,
+    #[n(6)]
+    opening: Option<UnitOpening>,
+}
+
+struct SentLeaf<'u> {
+    tail: &'u [PathStep],
+    value: &'u str,
+    opened: Option<(u32, ByteArray<SALT_BYTES>)>,
+}
+
+impl<'u> SentUnit<'u> {
+    /// A unit as a full copy has it.
+    pub(super) fn whole(unit: &'u Unit, marking: u32) -> Self {
+        Self::with_leaves(unit, marking, None, |_| Some(None))
     }
-    first.path.get(..shared).unwrap_or_default().to_vec()
+
+    /// A unit with the attributes for which `open` gives what a copy of this form says of them, by their offset.
+    pub(super) fn with_leaves(
+        unit: &'u Unit,
+        marking: u32,
+        opening: Option<UnitOpening>,
+        mut open: impl FnMut(u32) -> Option<Option<(u32, ByteArray<SALT_BYTES>)>>,
+    ) -> Self {
+        let (prefix, mut leaves) = (unit.prefix(), Vec::with_capacity(unit.attributes.len()));
+        leaves.extend((0u32..).zip(&unit.attributes).filter_map(|(offset, attribute)| {
+            Some(SentLeaf { opened: open(offset)?, tail: attribute.tail(prefix), value: &attribute.value })
+        }));
+        Self { kind: unit.kind, type_name: &unit.type_name, uuid: unit.uuid, marking, leaves, prefix, opening }
+    }
 }
 
 impl<C> Encode<C> for ViewLeaf {
     fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), encode::Error<W::Error>> {
+        SentLeaf { tail: &self.tail, value: &self.value, opened: self.opened }.encode(e, ctx)
+    }
+}
+
+impl<C> Encode<C> for SentLeaf<'_> {
+    fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), encode::Error<W::Error>> {
         e.array(if self.opened.is_some() { 4 } else { 2 })?;
         self.tail.encode(e, ctx)?;
-        e.str(&self.value)?;
+        e.str(self.value)?;
         if let Some((offset, salt)) = &self.opened {
             e.u32(*offset)?.bytes(&salt[..])?;
         }

@@ -5,14 +5,13 @@ use std::io::{self, Write};
 use minicbor::Encoder;
 
 use super::ViewError;
-use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, UNITS, UnitOpening, ViewUnit};
+use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SentUnit, UNITS, UnitOpening};
 use crate::codec::encode;
 use crate::ids::NodeHash;
 use crate::object::attribute_tree::AttributeTree;
 use crate::object::cti::{Attribute, Unit};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
-use crate::object::units::Piece;
 
 /// Payloads up to this size are kept as they were written first.
 const KEPT_BYTES_MAX: usize = 1 << 20;
@@ -147,21 +146,11 @@ impl<'t> View<'t> {
 
     /// All units, in document order.
     fn write_document(&self, out: &mut dyn Write) -> io::Result<()> {
-        let (mut regions, mut encoded) = (self.tree.layout.of_units.as_slice(), Vec::new());
-        for piece in self.tree.units.pieces() {
-            let units = match piece {
-                // Regions have the numbers that packed units have: both count in order of first use.
-                Piece::Encoded { units, bytes } => {
-                    out.write_all(&bytes)?;
-                    units
-                }
-                Piece::Unit(unit) => {
-                    put(&mut encoded, &ViewUnit::whole(&unit, regions.first().copied().unwrap_or_default()));
-                    out.write_all(&encoded)?;
-                    1
-                }
-            };
-            regions = regions.get(units..).unwrap_or_default();
+        let mut encoded = Vec::new();
+        // Regions count in order of first use, as the table of markings does.
+        for (unit, region) in self.tree.units.iter().zip(&self.tree.layout.of_units) {
+            put(&mut encoded, &SentUnit::whole(&unit, *region));
+            out.write_all(&encoded)?;
         }
         Ok(())
     }
@@ -206,7 +195,7 @@ impl<'t> View<'t> {
             if let (Some(marking), Some((true, flags))) = (marking, flags.split_first()) {
                 let salt = |index| self.tree.salts.at(index).into();
                 let opening = UnitOpening { index, salt: salt(index), attributes: attributes as u32 };
-                let unit = ViewUnit::with_leaves(&unit, *marking, Some(opening), |offset| {
+                let unit = SentUnit::with_leaves(&unit, *marking, Some(opening), |offset| {
                     let is_shown = flags.get(offset as usize) == Some(&true);
                     is_shown.then(|| Some((offset, salt(index + 1 + u64::from(offset)))))
                 });
@@ -233,7 +222,7 @@ fn head(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> Written) -> Vec<u8> {
     out
 }
 
-fn put(encoded: &mut Vec<u8>, unit: &ViewUnit) {
+fn put(encoded: &mut Vec<u8>, unit: &SentUnit<'_>) {
     encoded.clear();
     minicbor::encode(unit, encoded).expect("writing to a Vec cannot fail");
 }
