@@ -36,8 +36,8 @@ pub(crate) struct Envelopes {
     more_in_inbox: bool,
     /// Ticks since the inbox was last worked on.
     ticks: u32,
-    /// Opens a large envelope; one at a time.
-    opening: Option<JoinHandle<()>>,
+    /// Opens a large envelope of a log; one at a time.
+    opening: Option<(LogId, JoinHandle<()>)>,
 }
 
 /// What a request brought: the body of each envelope that it asked for, if it was given.
@@ -151,19 +151,28 @@ impl Envelopes {
     fn work_off(&mut self) -> Result<(), StoreError> {
         let parts = self.parts.clone();
         // Asked first: what the inbox names as due must not be what is just being finished.
-        let is_free = self.opening.as_ref().is_none_or(JoinHandle::is_finished);
-        let mut large = None;
-        let offer = |received| large = large.take().or(Some(received));
-        self.more_in_inbox = receive::work_off(&parts, |log, index, header| self.want(log, index, header), offer)?;
-        if let Some(received) = large.filter(|_| is_free) {
-            self.opening = Some(tokio::task::spawn_blocking(move || {
-                let (log, index) = (received.log, received.index);
-                if let Err(error) = receive::take_large(&parts, received) {
-                    tracing::warn!(%log, %index, %error, "an envelope was not taken");
-                }
-            }));
+        let is_free = self.opening.as_ref().is_none_or(|(_, opening)| opening.is_finished());
+        let mut large = Vec::new();
+        let want = |log, index, header: &EnvelopeHeader| self.want(log, index, header);
+        self.more_in_inbox = receive::work_off(&parts, want, |received| large.push(received))?;
+        if is_free {
+            self.open_one_of(large);
         }
         Ok(())
+    }
+
+    /// Logs take turns: no hub keeps the large envelopes of another from being opened.
+    fn open_one_of(&mut self, large: Vec<Received>) {
+        let last = self.opening.as_ref().map(|(log, _)| *log);
+        let turn = |received: &Received| (Some(received.log) <= last, received.log);
+        let Some(received) = large.into_iter().min_by_key(turn) else { return };
+        let (parts, log, index) = (self.parts.clone(), received.log, received.index);
+        let open = move || {
+            if let Err(error) = receive::take_large(&parts, received) {
+                tracing::warn!(%log, %index, %error, "an envelope was not taken");
+            }
+        };
+        self.opening = Some((log, tokio::task::spawn_blocking(open)));
     }
 
     /// Puts an envelope on the list; false if there is no room.

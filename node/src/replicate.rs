@@ -169,6 +169,7 @@ impl Replication {
 
     async fn tick(&mut self) {
         tokio::task::block_in_place(|| self.parts.membership.keep_time(self.parts.now()));
+        self.parts.proven.tick();
         self.step(Input::Tick).await;
         if let Err(error) = tokio::task::block_in_place(|| self.envelopes.tick()) {
             tracing::error!(%error, "the inbox cannot be worked on");

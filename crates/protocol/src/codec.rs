@@ -92,6 +92,19 @@ pub(crate) fn decode_front<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8])
     Some((value, bytes.len() - expected.0.len()))
 }
 
+/// Appends an encoding to a buffer. Unlike the library's own writer it is inlined: heads of one octet are most of what a large object has.
+pub(crate) struct Appended<'a>(pub(crate) &'a mut Vec<u8>);
+
+impl minicbor::encode::Write for Appended<'_> {
+    type Error = std::convert::Infallible;
+
+    #[inline]
+    fn write_all(&mut self, written: &[u8]) -> Result<(), Self::Error> {
+        self.0.extend_from_slice(written);
+        Ok(())
+    }
+}
+
 /// Takes an encoding that is no other than these bytes, without a copy of it: objects are large.
 struct Expected<'a>(&'a [u8]);
 

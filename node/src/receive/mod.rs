@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{MutexGuard, PoisonError};
 
+use cresset_crypto::envelope::OpenError;
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
@@ -217,7 +218,7 @@ impl<'a> Intake<'a> {
             _ => None,
         };
         let is_doubtful = matches!(&outcome, Err(error) if error.is_of_bytes());
-        if is_doubtful && received.way == Way::Stored && matches!(outcome, Err(ReceiveError::Open(_))) {
+        if received.way == Way::Stored && matches!(outcome, Err(ReceiveError::Open(OpenError::Layout(_)))) {
             // The inbox then finds it missing, and has it fetched again.
             self.parts.store.drop_damaged_envelope(&received.digest())?;
         }
@@ -337,6 +338,9 @@ pub(crate) fn take_large(parts: &Parts, received: Received) -> Result<Fate, Rece
     if parts.leaving.is_ordered() {
         return Ok(Fate::NotForUs);
     }
+    // First: whatever goes wrong below, it is not tried again at once.
+    let later = inbox::postponed(parts, &received.log, received.index, Awaits::Opening)?;
+    parts.store.put_inbox(&[(received.log, received.index, later)])?;
     let opened = open::open(parts, &open::AudienceKeys::of(parts, std::slice::from_ref(&received)), &received);
     let mut intake = Intake::new(parts);
     // Either may have happened meanwhile.

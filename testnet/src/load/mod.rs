@@ -60,7 +60,7 @@ pub(crate) fn run(directory: &Path, amount: Amount) -> Result<Figures> {
     let runtime = Runtime::new().context("no threads for the clients")?;
     let limits = story.step("Measure this machine's limits", || limits::measure(directory))?;
     let national = story.step("MISP clients hand in, pull and search events", || {
-        national::measure(&runtime, &network, (PUBLISHER, READER), amount)
+        national::measure(&runtime, &mut network, (PUBLISHER, READER), amount)
     })?;
     let title = format!("Publish {} urgent objects one by one", amount.urgent);
     let latency = story.step(&title, || latency::measure(&runtime, &network, PUBLISHER, amount.urgent))?;

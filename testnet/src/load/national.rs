@@ -60,23 +60,27 @@ pub(crate) struct National {
 
 pub(super) fn measure(
     runtime: &Runtime,
-    network: &Network<'_>,
+    network: &mut Network<'_>,
     (writer, reader): (usize, usize),
     amount: Amount,
 ) -> Result<National> {
     let (here, there) = (Client::of(&network.hub(writer))?, Client::of(&network.hub(reader))?);
     runtime.block_on(async {
         here.push(event("national warm-up", 1).to_string()).await?;
+        // In a consortium the recipients have processors of their own.
+        let others: Vec<usize> = network.running().into_iter().filter(|hub| *hub != writer).collect();
+        others.iter().try_for_each(|hub| network.stop(*hub))?;
         let large = event("large", amount.large).to_string();
         let (length, began) = (large.len(), Instant::now());
         here.push(large).await?;
         let large_ms_per_mib = ms_per_mib(began.elapsed().as_secs_f64(), length);
-        there.pull(&fixture::uuid_of("large")).await?;
 
         let mut added_per_s = Vec::new();
         for way in WAYS_IN {
             added_per_s.push((way, add_all(&here, way).await?));
         }
+        others.iter().try_for_each(|hub| network.restart(*hub))?;
+        network.wait_until_connected()?;
 
         let events = (0..amount.pulled).map(|n| event(&format!("pulled {n}"), ATTRIBUTES));
         let feed = serde_json::to_vec(&json!({ "response": events.collect::<Vec<Value>>() }))?;

@@ -4,10 +4,12 @@
 //! and counts beyond the protocol's limits. Every refusal names the byte offset.
 
 mod document;
+mod marks;
 mod parser;
 
 pub use document::DocumentBuilder;
 pub(crate) use document::write_key;
+pub use marks::marks;
 pub use parser::{JsonError, JsonFault, Kind, LongArray, Value, parse, parse_large};
 
 #[cfg(test)]

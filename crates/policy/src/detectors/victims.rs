@@ -28,6 +28,9 @@ impl Victims {
         let mut victims = Self::default();
         for unit in units.iter() {
             let is_victims = unit.marking.identifier_role == Some(IdentifierRole::Victim);
+            if !is_victims && unit.kind != UnitKind::Tag && unit.type_name != "target-location" {
+                continue;
+            }
             for attribute in &unit.attributes {
                 let names_country = match attribute.coarser_of() {
                     Some((_, form)) => is_victims && form == CoarserForm::Country,

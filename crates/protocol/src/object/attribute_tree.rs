@@ -7,7 +7,7 @@ use crate::ids::{NodeHash, ObjectRoot};
 use crate::object::cti::{Attribute, CtiObject, Unit};
 use crate::object::layout::{Layout, ObjectError, SYSTEM_LEAVES};
 use crate::object::publish_share::PublishShare;
-use crate::object::subtrees::Subtrees;
+use crate::object::subtrees::{Node, Subtrees};
 pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
 use crate::object::units::Units;
@@ -20,6 +20,8 @@ pub struct AttributeTree<'a> {
     pub(super) seed: AttributeSeed,
     pub(super) salts: Salts,
     pub(super) layout: Layout,
+    /// The largest subtrees without any unit, which are the same in every view: padding is half of a tree or more.
+    frame: Vec<Node>,
     root: ObjectRoot,
 }
 
@@ -38,7 +40,8 @@ impl<'a> AttributeTree<'a> {
     /// As [`AttributeTree::build`].
     pub fn from_units(units: &'a Units, native_digest: [u8; 32], seed: AttributeSeed) -> Result<Self, ObjectError> {
         let (layout, salts) = (Layout::of(units)?, Salts::new(&seed));
-        let mut tree = Self { units, native_digest, seed, salts, layout, root: ObjectRoot([0; 32]) };
+        let frame = frame(&layout, &salts, &native_digest);
+        let mut tree = Self { units, native_digest, seed, salts, layout, frame, root: ObjectRoot([0; 32]) };
         let nodes = tree.subtrees(&mut || true);
         let root = nodes.as_slice().first().expect("a tree has at least the system leaves");
         tree.root = ObjectRoot(root.hash.0);
@@ -117,23 +120,29 @@ impl<'a> AttributeTree<'a> {
                 put(&LeafContent::Attribute { marking, prefix: path, tail: &[], value });
             }
         }
+        let mut nodes: Vec<Node> = regions.into_iter().flat_map(|(nodes, _)| nodes.into_nodes()).collect();
+        nodes.extend(&self.frame);
+        nodes.sort_unstable_by_key(Node::start);
         let mut all = Subtrees::default();
-        let mut put = |all: &mut Subtrees, index: u64, content: &LeafContent<'_>| {
-            all.push_leaf(index, hasher.hash(&salts.at(index), index, content));
-        };
-        put(&mut all, 0, &LeafContent::Native(&self.native_digest));
-        put(&mut all, 1, &LeafContent::Order(&layout.order));
-        let mut end = SYSTEM_LEAVES;
-        for (number, region) in layout.in_tree_order() {
-            let Some((nodes, next)) = regions.get_mut(number as usize) else { continue };
-            (end..region.start).for_each(|index| put(&mut all, index, &LeafContent::Padding));
-            std::mem::take(nodes).into_nodes().into_iter().for_each(|node| all.push(node));
-            (*next..region.end()).for_each(|index| put(&mut all, index, &LeafContent::Padding));
-            end = region.end();
-        }
-        (end..layout.leaves).for_each(|index| put(&mut all, index, &LeafContent::Padding));
+        nodes.into_iter().for_each(|node| all.push(node));
         all
     }
+}
+
+/// Joins the system leaves and all padding.
+fn frame(layout: &Layout, salts: &Salts, native_digest: &[u8; 32]) -> Vec<Node> {
+    let (mut hasher, mut nodes) = (LeafHasher::default(), Subtrees::default());
+    let mut put =
+        |index: u64, content: &LeafContent<'_>| nodes.push_leaf(index, hasher.hash(&salts.at(index), index, content));
+    put(0, &LeafContent::Native(native_digest));
+    put(1, &LeafContent::Order(&layout.order));
+    let mut end = SYSTEM_LEAVES;
+    for (_, region) in layout.in_tree_order() {
+        (end..region.start).for_each(|index| put(index, &LeafContent::Padding));
+        end = region.start + region.used;
+    }
+    (end..layout.leaves).for_each(|index| put(index, &LeafContent::Padding));
+    nodes.into_nodes()
 }
 
 impl std::fmt::Debug for AttributeTree<'_> {

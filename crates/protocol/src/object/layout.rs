@@ -44,7 +44,7 @@ pub(crate) struct Region {
     /// Its first leaf.
     pub(crate) start: u64,
     /// Leaves of its units; padding follows.
-    used: u64,
+    pub(crate) used: u64,
     /// Its place in the tree.
     rank: u32,
 }

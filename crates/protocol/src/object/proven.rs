@@ -15,6 +15,10 @@ use crate::object::view::{ReadError, VerifiedView, View, ViewError, read};
 
 /// Views remembered, the newest ones; together they take a few megabytes.
 const VIEWS_MAX: usize = 1 << 16;
+/// A view of so many units is worth keeping: it is asked for several times right after it came.
+const KEPT_UNITS_MIN: usize = 10_000;
+/// For so many calls of [`Proven::tick`]. What is erased meanwhile stays in memory no longer, and nobody has the bytes to ask for it.
+const KEPT_TICKS: u8 = 15;
 
 /// Remembers which views were verified, by digest.
 #[derive(Default)]
@@ -24,6 +28,14 @@ pub struct Proven(Mutex<Digests>);
 struct Digests {
     known: BTreeSet<[u8; 32]>,
     by_age: VecDeque<[u8; 32]>,
+    kept: Option<Kept>,
+}
+
+/// The large view that was read last.
+struct Kept {
+    digest: [u8; 32],
+    view: VerifiedView,
+    ticks: u8,
 }
 
 impl Proven {
@@ -48,13 +60,16 @@ impl Proven {
         let mut first = Hashed::new(source()?, share);
         io::copy(&mut first, &mut io::sink()).map_err(ReadError::Source)?;
         let digest = first.digest();
+        if let Some(kept) = self.lock().kept.as_ref().filter(|kept| kept.digest == digest) {
+            return Ok(kept.view.clone());
+        }
         let is_known = self.lock().known.contains(&digest);
         let mut payload = Hashed::new(source()?, share);
         let view = if is_known { read_again(&mut payload, share) } else { read(&mut payload, share) }?;
         if payload.digest() != digest {
             return Err(ReadError::Source(io::Error::new(io::ErrorKind::InvalidData, "it changed while it was read")));
         }
-        self.remember(digest);
+        self.remember_view(digest, &view);
         Ok(view)
     }
 
@@ -65,7 +80,7 @@ impl Proven {
     pub fn read_new(&self, payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
         let mut payload = Hashed::new(payload, share);
         let view = read(&mut payload, share)?;
-        self.remember(payload.digest());
+        self.remember_view(payload.digest(), &view);
         Ok(view)
     }
 
@@ -73,7 +88,26 @@ impl Proven {
     pub fn note(&self, own: &View<'_>, share: &PublishShare) {
         let mut digest = Hashed::new(io::sink(), share);
         if own.is_published_by(share) && own.write_to(&mut digest).is_ok() {
-            self.remember(digest.digest());
+            match (own.unit_count() >= KEPT_UNITS_MIN).then(|| own.as_read(share)).flatten() {
+                Some(view) => self.remember_view(digest.digest(), &view),
+                None => self.remember(digest.digest()),
+            }
+        }
+    }
+
+    /// A second has passed.
+    pub fn tick(&self) {
+        self.lock().kept.take_if(|kept| {
+            kept.ticks += 1;
+            kept.ticks >= KEPT_TICKS
+        });
+    }
+
+    fn remember_view(&self, digest: [u8; 32], view: &VerifiedView) {
+        self.remember(digest);
+        if view.units().len() >= KEPT_UNITS_MIN {
+            let kept = Kept { digest, view: view.clone(), ticks: 0 };
+            self.lock().kept = Some(kept);
         }
     }
 
@@ -198,6 +232,22 @@ mod tests {
         // Nothing wrong was remembered, nor would it be out of a tree that the share does not name.
         proven.note(&tree.full_view(), &share(&tree, Tlp::Green));
         assert_eq!(known(&proven), 1);
+    }
+
+    #[test]
+    fn a_large_view_is_kept_for_a_while_and_given_for_its_own_bytes_alone() {
+        let mut units = units();
+        let empty = Unit { attributes: Vec::new(), ..units.first().unwrap().into_owned() };
+        units.extend(vec![empty; KEPT_UNITS_MIN]);
+        let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
+        let (proven, share) = (Proven::default(), share(&tree, Tlp::Red));
+        proven.note(&tree.full_view(), &share);
+        for view in [tree.full_view(), tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap()] {
+            assert!(proven.lock().kept.is_some());
+            assert_eq!(proven.verify(&view.to_bytes(), &share), verify(&view.to_bytes(), &share));
+        }
+        (0..KEPT_TICKS).for_each(|_| proven.tick());
+        assert!(proven.lock().kept.is_none());
     }
 
     #[test]

@@ -5,6 +5,7 @@ use minicbor::{Encode, Encoder};
 use sha2::{Digest, Sha256};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
+use crate::codec::Appended;
 use crate::domain::{ATTRIBUTE, ATTRIBUTE_SALT};
 use crate::ids::{NodeHash, ObjectUuid};
 use crate::object::cti::{PathStep, UnitKind};
@@ -104,30 +105,30 @@ impl LeafHasher {
 type Written = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
 
 fn encode_leaf(out: &mut Vec<u8>, salt: &Salt, index: u64, content: &LeafContent<'_>) -> Written {
-    Encoder::new(&mut *out).array(5)?.bytes(salt)?.u64(index)?;
+    Encoder::new(Appended(out)).array(5)?.bytes(salt)?.u64(index)?;
     match content {
-        LeafContent::Native(digest) => Encoder::new(out).u8(PLACE_NATIVE)?.null()?.bytes(&digest[..])?.ok(),
+        LeafContent::Native(digest) => Encoder::new(Appended(out)).u8(PLACE_NATIVE)?.null()?.bytes(&digest[..])?.ok(),
         LeafContent::Order(runs) => {
-            let mut e = Encoder::new(out);
+            let mut e = Encoder::new(Appended(out));
             e.u8(PLACE_ORDER)?.null()?;
             runs.encode(&mut e, &mut ())
         }
         LeafContent::Unit { marking, kind, type_name, uuid, attributes } => {
-            Encoder::new(&mut *out).u8(PLACE_UNIT)?;
+            Encoder::new(Appended(out)).u8(PLACE_UNIT)?;
             out.extend_from_slice(marking);
-            let mut e = Encoder::new(out);
+            let mut e = Encoder::new(Appended(out));
             e.array(4)?.encode(kind)?.str(type_name)?.encode(uuid)?.u32(*attributes)?.ok()
         }
         LeafContent::Attribute { marking, prefix, tail, value } => {
-            let mut e = Encoder::new(&mut *out);
+            let mut e = Encoder::new(Appended(out));
             e.array((prefix.len() + tail.len()) as u64)?;
             for step in prefix.iter().chain(tail.iter()) {
                 e.encode(step)?;
             }
             out.extend_from_slice(marking);
-            Encoder::new(out).str(value)?.ok()
+            Encoder::new(Appended(out)).str(value)?.ok()
         }
-        LeafContent::Padding => Encoder::new(out).u8(PLACE_PADDING)?.null()?.null()?.ok(),
+        LeafContent::Padding => Encoder::new(Appended(out)).u8(PLACE_PADDING)?.null()?.null()?.ok(),
     }
 }
 

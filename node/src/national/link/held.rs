@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use cresset_interop::json::marks;
 use cresset_interop::misp::server::DELETED;
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
@@ -17,7 +18,7 @@ const WORDS: [&str; 6] = ["type", "value", "comment", "info", "name", "content"]
 /// Fields that each server writes in its own way: it counts whether they say anything.
 const TIMES: [&str; 2] = ["first_seen", "last_seen"];
 /// Elements and tags of one event. Three octets make one, which takes 160 in memory.
-const MEMBERS_MAX: usize = 500_000;
+const MEMBERS_MAX: usize = 1 << 20;
 
 /// An event, or an element of one.
 #[derive(Debug, Default, Deserialize)]
@@ -75,10 +76,12 @@ impl Held {
     }
 }
 
-/// How many objects and lists a JSON text has in lists, at most.
+/// How many objects and lists a JSON text has in lists.
 fn members(json: &[u8]) -> usize {
-    let marks = json.iter().filter(|octet| !octet.is_ascii_whitespace());
-    marks.clone().zip(marks.skip(1)).filter(|pair| matches!(pair, (b'[' | b',', b'[' | b'{'))).count()
+    let mut before = 0;
+    marks(json)
+        .filter(|mark| matches!((std::mem::replace(&mut before, *mark), mark), (b'[' | b',', b'[' | b'{')))
+        .count()
 }
 
 /// Each element once. One without a UUID cannot be named to its server.
@@ -256,6 +259,9 @@ mod tests {
     fn a_short_answer_fills_no_memory() {
         let with = |members: String| format!(r#"{{"Event":{{"uuid":"{UUID}","Attribute":[{members}{{}}]}}}}"#);
         assert!(Held::read("x", with("{}, ".repeat(MEMBERS_MAX)).as_bytes()).is_err());
+        assert!(
+            Held::read("x", with(format!(r#"{{"value":"\"{}"}},"#, "[".repeat(2 * MEMBERS_MAX))).as_bytes()).is_ok()
+        );
         let twins = Held::read("x", with(format!(r#"{{"uuid":"{UUID}"}},"#).repeat(9)).as_bytes()).unwrap();
         assert_eq!(twins.list("Attribute").len(), 1);
     }

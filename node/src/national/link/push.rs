@@ -113,7 +113,7 @@ async fn give_all(
                 continue;
             }
         }
-        match give(link, server, event, extent, before.as_ref(), &mut marks).await {
+        match give(link, server, book, event, extent, before.as_ref(), &mut marks).await {
             Ok(Some(entry)) => {
                 let was_given = was_given || entry.outcome != Outcome::Declined;
                 book.note(vec![(
@@ -147,6 +147,7 @@ async fn give_all(
 async fn give(
     link: &Arc<Link>,
     server: &Server,
+    book: &mut Book,
     event: ObjectUuid,
     extent: Extent,
     before: Option<&Entry>,
@@ -162,10 +163,13 @@ async fn give(
                 return entry(Outcome::Given, String::new());
             }
             let Some(text) = link.read(move |reader| text(reader, event)).await? else { return Ok(None) };
+            // Noted first: the server may store it and never say so.
+            marks.was_added = true;
+            book.mark_events(vec![(event, *marks)])?;
             if let Some(reason) = server.refusal(server.add(text).await).await? {
+                marks.was_added = false;
                 return entry(Outcome::Declined, reason);
             }
-            marks.was_added = true;
             return entry(Outcome::Given, String::new());
         };
         let Some(mut document) = link.read(move |reader| document(reader, event)).await? else { return Ok(None) };

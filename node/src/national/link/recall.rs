@@ -96,17 +96,19 @@ async fn take_back(
     before: &Entry,
 ) -> Result<Entry, LinkError> {
     let gone = || Ok(Entry::new(before.version, Outcome::TakenBack, ""));
+    let was_added = before.marks().was_added;
+    if known.is_none() && was_added && server.has(event).await? {
+        // Before anything is read: that can fail. Whether it worked, the copy shows.
+        server.refusal(server.delete(event).await).await?;
+    }
     let Some(mut held) = server.copy(event).await? else { return gone() };
-    if known.is_none() && !before.marks().was_added {
-        return Ok(refused(before.version, "its owner took it back, and the server may have it from somebody else"));
+    if !was_added {
+        return Ok(refused(
+            before.version,
+            "it may not be there any more, unless the server has it from somebody else",
+        ));
     }
     let is_to_go = &|element: &ObjectUuid| known.is_none_or(|known| known.elements.contains(element));
-    if known.is_none() && server.refusal(server.delete(event).await).await?.is_none() {
-        match server.copy(event).await? {
-            None => return gone(),
-            Some(left) => held = left,
-        }
-    }
     for deletion in [Deletion::Emptied, Deletion::Bare] {
         if is_empty(&held, is_to_go) || is_to_wait(before) {
             break;

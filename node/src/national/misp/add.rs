@@ -18,6 +18,9 @@ use crate::national::authenticate::Caller;
 use crate::national::contributions::{State as Standing, Turn};
 use crate::national::reader::Reader;
 
+/// An event up to this size gives its place among uploads back at once: it mostly waits for a signature, which many can share.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
 /// Hands in an event: to work on it, or, if it is marked as published, to share it under the same rules as the hub's own.
 #[utoipa::path(
     post,
@@ -29,6 +32,7 @@ use crate::national::reader::Reader;
 pub(super) async fn event(State(side): State<Arc<Side>>, upload: Upload) -> Result<Response, Refusal> {
     let work = async move {
         let Upload { writer, is_brief, body, _place, .. } = upload;
+        let _place = _place.filter(|_| body.len() > SMALL_BYTES_MAX);
         let ready = take_in(&side, &writer, body).await?;
         let saved = save(&side, &writer, ready).await?;
         answer(&side, &writer, saved, is_brief).await

@@ -7,6 +7,7 @@ use axum::RequestPartsExt;
 use axum::body::Body;
 use axum::extract::{FromRequest, Query, RawPathParams, Request};
 use axum::http::StatusCode;
+use cresset_interop::json::marks;
 use cresset_interop::misp::server::Fields;
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
@@ -106,17 +107,7 @@ pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, Refusal> {
 
 /// How many values a JSON text has at most: each but the first stands behind one of these marks, unless a text holds it.
 fn values(json: &[u8]) -> usize {
-    let (mut count, mut is_text, mut is_escaped) = (1, false, false);
-    for octet in json {
-        match octet {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = is_text,
-            b'"' => is_text = !is_text,
-            b',' | b'[' | b'{' if !is_text => count += 1,
-            _ => {}
-        }
-    }
-    count
+    1 + marks(json).filter(|mark| matches!(mark, b',' | b'[' | b'{')).count()
 }
 
 fn body_fields(body: &[u8]) -> Result<Fields, Refusal> {

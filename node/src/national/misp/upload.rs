@@ -16,8 +16,6 @@ use crate::national::authenticate::Caller;
 
 /// Largest event, unpacked: 250,000 attributes as MISP servers write them.
 const DOCUMENT_BYTES_MAX: usize = 128 << 20;
-/// A document up to this size gives its place back at once: it mostly waits for a signature, which many can share.
-const SMALL_BYTES_MAX: usize = 64 << 10;
 const METADATA_ONLY: &str = "metadata:1";
 /// How MISP servers call themselves; its Python client has another name.
 const SERVERS: &str = "MISP ";
@@ -34,7 +32,7 @@ pub(super) struct Upload {
     pub(super) is_push: bool,
     /// The document, as it was written.
     pub(super) body: Vec<u8>,
-    /// Only so many large ones are in memory at a time. Work that outlasts its request has to take this along.
+    /// Only so many are in memory at a time. Work that outlasts its request has to take this along.
     pub(super) _place: Option<OwnedSemaphorePermit>,
 }
 
@@ -63,7 +61,6 @@ impl FromRequest<Arc<Side>> for Upload {
         let place = side.uploads.clone().acquire_owned().await.ok();
         let body = asked::read(body, DOCUMENT_BYTES_MAX).await.map_err(IntoResponse::into_response)?;
         drop(arriving);
-        let place = place.filter(|_| body.len() > SMALL_BYTES_MAX);
         Ok(Self { writer, subject, is_brief, is_push: is_brief && is_server, body, _place: place })
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use minicbor::{Decoder, Encoder, decode, encode};
 
 use super::octets_of;
+use crate::codec::Appended;
 use crate::object::cti::{Attribute, Path, PathStep, Unit, UnitKind};
 use crate::object::marking::Marking;
 
@@ -67,7 +68,7 @@ impl Page {
 
     /// Gives the steps of the unit's prefix.
     fn write(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
-        let (mut out, prefix) = (Encoder::new(&mut self.encoded), unit.prefix());
+        let (mut out, prefix) = (Encoder::new(Appended(&mut self.encoded)), unit.prefix());
         out.encode((unit.kind, &unit.type_name, unit.uuid, marking, prefix, unit.attributes.len()))?;
         let before = self.last.iter().filter(|(_, steps)| *steps == prefix.len());
         let mut before = before.flat_map(|(before, _)| &before.attributes);

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 
 use minicbor::Encoder;
 
-use super::ViewError;
 use super::wire::{FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SentUnit, UNITS, UnitOpening};
-use crate::codec::encode;
+use super::{VerifiedView, ViewError};
+use crate::codec::{Appended, encode};
 use crate::ids::NodeHash;
 use crate::object::attribute_tree::AttributeTree;
 use crate::object::cti::{Attribute, Unit};
@@ -97,6 +97,12 @@ impl<'t> View<'t> {
     /// Whether a share commits to its tree, and is marked as strictly as everything in it.
     pub(in crate::object) fn is_published_by(&self, share: &PublishShare) -> bool {
         self.tree.is_published_by(share)
+    }
+
+    /// What reading a full copy gives, with the share that publishes it.
+    pub(in crate::object) fn as_read(&self, share: &PublishShare) -> Option<VerifiedView> {
+        let full = Some(FullPart { seed: self.tree.seed.clone(), native_digest: self.tree.native_digest });
+        self.is_full().then(|| VerifiedView { share: share.clone(), units: self.tree.units.clone(), full })
     }
 
     /// Writes the canonical bytes: the same each time.
@@ -224,7 +230,7 @@ fn head(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> Written) -> Vec<u8> {
 
 fn put(encoded: &mut Vec<u8>, unit: &SentUnit<'_>) {
     encoded.clear();
-    minicbor::encode(unit, encoded).expect("writing to a Vec cannot fail");
+    minicbor::encode(unit, Appended(encoded)).expect("writing to a Vec cannot fail");
 }
 
 /// Measures what is written, and keeps it if it is little.

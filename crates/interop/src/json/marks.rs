@@ -1,0 +1,15 @@
+//! What a text would become in memory shows in its punctuation, before anything is parsed.
+
+/// The brackets, commas and colons of a JSON text that stand outside its strings. Checks nothing.
+pub fn marks(json: &[u8]) -> impl Iterator<Item = u8> {
+    let (mut is_text, mut is_escaped) = (false, false);
+    json.iter().copied().filter(move |octet| {
+        match octet {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = is_text,
+            b'"' => is_text = !is_text,
+            _ => return !is_text && b"[]{},:".contains(octet),
+        }
+        false
+    })
+}
