@@ -1,8 +1,8 @@
 use std::process::ExitCode;
 
-/// Events are millions of small values, made by one thread after another (decision 188).
+/// What one thread frees of a large event, the next one uses or the system gets back (decision 188; options in `.cargo/config.toml`).
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     cresset_node::cli::main()

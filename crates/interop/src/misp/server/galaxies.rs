@@ -132,7 +132,9 @@ mod tests {
             galaxies.into_documents().collect::<Vec<_>>()
         };
         let number = number_of(&ObjectUuid::parse_hyphenated(GALAXY).unwrap());
-        let [all] = gather(Galaxies::default()).try_into().unwrap();
+        let [mut all] = gather(Galaxies::default()).try_into().unwrap();
+        let labels = all["Galaxy"].as_object_mut().unwrap().remove("Tag").unwrap();
+        assert_eq!(labels[0]["name"], "tlp:amber+strict", "it is marked as its event is");
         assert_eq!(
             all,
             json!({ "Galaxy": { "id": number.to_string(), "uuid": GALAXY, "name": "Tool", "type": "tool" } })

@@ -73,15 +73,12 @@ impl Markings {
             // Elements of one UUID share what is stricter.
             merged.extend(unit.uuid.map(|uuid| (uuid, unit.marking.merge(merged.get(&uuid).unwrap_or(container)))));
         }
-        let (mut written, mut places) = (Vec::new(), BTreeMap::<Marking, usize>::new());
-        let mut place = |marking: Marking| {
-            *places.entry(marking).or_insert_with_key(|marking| {
-                written.push(ElementLabels::of(marking));
-                written.len() - 1
-            })
-        };
-        let by_uuid = elements.into_iter().map(|(uuid, marking)| (uuid, place(marking))).collect();
-        let others = others.into_iter().map(|(uuid, marking)| (uuid, place(marking))).collect();
+        let mut places = BTreeMap::new();
+        places.extend(elements.values().chain(others.values()).map(|marking| (marking, 0)));
+        places.values_mut().zip(0..).for_each(|(place, number)| *place = number);
+        let written = places.keys().map(|marking| ElementLabels::of(marking)).collect();
+        let [by_uuid, others] =
+            [&elements, &others].map(|marked| marked.iter().map(|(uuid, marking)| (*uuid, places[marking])).collect());
         Self {
             container: ElementLabels::of(container),
             nameless: ElementLabels::of(&nameless),
