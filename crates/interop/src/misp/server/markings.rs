@@ -77,8 +77,8 @@ impl Markings {
         places.extend(elements.values().chain(others.values()).map(|marking| (marking, 0)));
         places.values_mut().zip(0..).for_each(|(place, number)| *place = number);
         let written = places.keys().map(|marking| ElementLabels::of(marking)).collect();
-        let [by_uuid, others] =
-            [&elements, &others].map(|marked| marked.iter().map(|(uuid, marking)| (*uuid, places[marking])).collect());
+        let [by_uuid, others] = [&elements, &others]
+            .map(|marked| marked.iter().filter_map(|(uuid, marking)| Some((*uuid, *places.get(marking)?))).collect());
         Self {
             container: ElementLabels::of(container),
             nameless: ElementLabels::of(&nameless),
