@@ -14,10 +14,10 @@ fuzz_target!(|data: &[u8]| {
         if Detectors::default().examine(&mut object).is_err() {
             continue;
         }
-        let attributes = object.units.iter().flat_map(|unit| &unit.attributes);
+        let attributes = object.units.iter().flat_map(|unit| unit.into_owned().attributes);
         assert_eq!(attributes.filter(|attribute| attribute.coarser_of().is_none()).count(), before);
         let victims = Victims::of(&object.units);
-        object.units.iter().for_each(|unit| drop(MarkingClass::of_unit(unit, &unit.marking, &victims)));
+        object.units.iter().for_each(|unit| drop(MarkingClass::of_unit(&unit, &unit.marking, &victims)));
         assert!(AttributeTree::build(&object, AttributeSeed::new([0; 32])).is_ok());
     }
 });
