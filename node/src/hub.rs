@@ -30,6 +30,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cresset_policy::PolicyBundle;
+use cresset_policy::input::Anchoring as Level;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::{REASON_BYTES_MAX, SHARE_BYTES_MAX};
@@ -51,6 +52,7 @@ use data_encoding::{BASE64, HEXLOWER};
 use tokio::sync::watch;
 
 pub(crate) use self::explain::Published;
+use crate::anchoring::Confirmations;
 use crate::api::socket::Caller;
 use crate::api::types::{
     Anchoring, EvidenceAnswer, EvidenceItem, ExportAnswer, ExportRequest, GateAnswer, GateRequest, GateWord,
@@ -549,37 +551,15 @@ impl Hub {
 
     /// Other Member States whose HEADS leaves name a head of this log that includes the leaf.
     pub(crate) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, HubError> {
-        let snapshot = self.parts.membership.snapshot();
-        let owner = snapshot.roster.hub_by_log(log).map(|hub| hub.country);
-        let others: BTreeSet<_> =
-            snapshot.active().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
-        // A head confirms only if it is a head of the history that this hub holds.
-        let tree = self.parts.store.tree(log)?;
-        let agrees = |head: &cresset_protocol::log::writer::Head| {
-            head.size <= tree.size() && tree.frontier_at(head.size).is_ok_and(|frontier| frontier.root() == head.root)
+        let log = Confirmations::of(&self.parts.store, &self.parts.membership.snapshot(), log)?;
+        let level = match log.level(index) {
+            None => "held",
+            Some(Level::Pending) => "pending",
+            Some(Level::Signed) => "signed",
+            Some(Level::Any | Level::Majority | Level::Full) => "confirmed",
         };
-        let confirmed: BTreeSet<_> = self
-            .parts
-            .store
-            .observations(log)?
-            .into_iter()
-            .filter(|(_, seen)| seen.confirmed_by.is_some() && seen.head.size.0 > index.0 && agrees(&seen.head))
-            .filter_map(|(hub, _)| snapshot.roster.hub(&hub).map(|hub| hub.country))
-            .filter(|country| others.contains(country))
-            .collect();
-        let signed = self.parts.store.head(log)?.is_some_and(|head| head.head.size.0 > index.0);
-        let held = self.parts.store.frozen_at(log)?.is_some_and(|frozen| index.0 >= frozen.0);
-        let level = match (held, confirmed.is_empty(), signed) {
-            (true, ..) => "held",
-            (false, false, _) => "confirmed",
-            (false, true, true) => "signed",
-            (false, true, false) => "pending",
-        };
-        Ok(Anchoring {
-            level: level.to_owned(),
-            confirmed_by: confirmed.iter().map(ToString::to_string).collect(),
-            of: others.len(),
-        })
+        let confirmed_by = log.states(index).map(|country| country.to_string()).collect();
+        Ok(Anchoring { level: level.to_owned(), confirmed_by, of: log.others })
     }
 
     fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, HubError> {

@@ -14,6 +14,7 @@ pub mod cli;
 pub mod network;
 pub mod transport;
 
+mod anchoring;
 mod api;
 mod audiences;
 mod backup;

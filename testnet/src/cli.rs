@@ -12,7 +12,8 @@ use crate::load::{self, Amount};
 use crate::network::Network;
 use crate::process::{self, Lifetime, Programs};
 use crate::scenario::{
-    desk, first_light, fork, large, members, national, policy, renewal, restore, ring, standing, token_faults,
+    desk, first_light, fork, large, members, national, policy, policy_examples, renewal, restore, ring, standing,
+    token_faults,
 };
 use crate::simulate::{self, Simulate};
 use crate::story::Story;
@@ -136,6 +137,8 @@ enum Scenario {
     Fork,
     /// Officers agree on another policy, a hub adopts one of its own and takes it back, while all publish.
     Policy,
+    /// Each example policy of the manual is adopted at a running hub, and changes what it releases or serves.
+    PolicyExamples,
     /// A hub changes its log keys, encryption key and certificate while it publishes.
     Renewal,
     /// Hubs lose disks, fences, directories and their way; each comes back by the steps of the recovery guide.
@@ -179,6 +182,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Policy, dir, keep, .. } => {
             in_directory(dir, "policy", keep, policy::run)
+        }
+        Command::Scenario { scenario: Scenario::PolicyExamples, dir, keep, .. } => {
+            in_directory(dir, "policy-examples", keep, policy_examples::run)
         }
         Command::Scenario { scenario: Scenario::Renewal, dir, keep, .. } => {
             in_directory(dir, "renewal", keep, renewal::run)

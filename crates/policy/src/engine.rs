@@ -43,6 +43,7 @@ pub struct Engine {
     bundles: Vec<PolicyDigest>,
     schema_digest: [u8; 32],
     clock_matters: bool,
+    reads_anchoring: bool,
     vocabulary: Vocabulary,
     cache: RwLock<HashMap<[u8; 32], Arc<Decision>>>,
 }
@@ -243,6 +244,11 @@ impl Engine {
             (s.exercise, s.direct, s.owner, s.object.kind, s.object.origin, s.object.anchoring, s.surface),
         ));
         Sha256::digest(canonical).into()
+    }
+
+    /// Whether a rule reads `resource.anchoring`. If none does, a caller need not look it up.
+    pub fn reads_anchoring(&self) -> bool {
+        self.reads_anchoring
     }
 
     /// The schema in force.

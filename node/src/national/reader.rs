@@ -8,17 +8,17 @@ mod holders;
 mod shown;
 mod sightings;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{EventName, IndexEntry, Organisation, Portions, Shelf as Place, first_uuid};
-use cresset_policy::input::OriginHub;
+use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{
     Client, ClientKind, DecisionInput, Engine, MarkingClass, ObjectFacts, Obligation, Situation, Surface,
 };
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -29,6 +29,7 @@ use super::account::Account;
 use super::local_tags::OwnTags;
 use super::shelf::{Card, Shelf};
 use super::{Side, host};
+use crate::anchoring::Confirmations;
 use crate::parts::Parts;
 use crate::publish;
 use crate::stored_view::{self, StoredViewError};
@@ -56,6 +57,7 @@ pub(super) struct Reader<'a> {
     surface: Surface,
     engine: Arc<Engine>,
     local_tags: Arc<OwnTags>,
+    confirmations: Mutex<BTreeMap<LogId, Option<Confirmations>>>,
     /// Gone when nobody waits for the answer any more.
     asker: Weak<()>,
 }
@@ -70,6 +72,7 @@ impl<'a> Reader<'a> {
             surface,
             engine: side.parts.policy.current(),
             local_tags,
+            confirmations: Mutex::default(),
             asker,
         }
     }
@@ -213,7 +216,9 @@ impl<'a> Reader<'a> {
 
     /// Asks the engine; `None` if the caller may not see the container, and so nothing.
     fn verdict(&self, record: &ObjectRecord, card: &Card) -> Option<Verdict> {
-        let situation = self.situation(&record.origin, record.stored)?;
+        let mut situation = self.situation(&record.origin, record.stored)?;
+        situation.object.kind = card.kind;
+        situation.object.anchoring = self.anchoring(record);
         let mut verdict: Vec<Option<BTreeSet<Obligation>>> =
             card.classes.iter().map(|class| self.decide(class, &situation)).collect();
         verdict.get(card.container)?.as_ref()?;
@@ -222,6 +227,18 @@ impl<'a> Reader<'a> {
             verdict.iter_mut().flatten().for_each(|duties| duties.extend([Obligation::StripAttribution]));
         }
         Some(Verdict(verdict))
+    }
+
+    /// The anchoring level of an object's leaf, if a rule asks for it. Each log is looked up once for a request.
+    fn anchoring(&self, record: &ObjectRecord) -> Option<Anchoring> {
+        // The record that stands in for a draft counts no units, and names no leaf.
+        if !self.engine.reads_anchoring() || record.units == 0 {
+            return None;
+        }
+        let (parts, object) = (self.parts(), &record.object);
+        let mut logs = self.confirmations.lock().unwrap_or_else(PoisonError::into_inner);
+        let look_up = || Confirmations::of(&parts.store, &parts.membership.snapshot(), &object.log).ok();
+        logs.entry(object.log).or_insert_with(look_up).as_ref()?.level(object.index)
     }
 
     /// What policy has to know about something beside its marking: whose it is, and since when it is here.
@@ -338,7 +355,7 @@ impl Side {
     fn open(&self, record: &ObjectRecord) -> Result<Option<Opened>, StoreError> {
         match stored_view::open(&self.parts, &record.object) {
             Ok(view) => Ok(view.and_then(|view| {
-                let card = Card::of(&view)?;
+                let card = Card::of(&view, &self.parts.detectors.sources)?;
                 Some((view, self.shelf.keep(record.object, card)))
             })),
             Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),

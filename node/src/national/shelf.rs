@@ -7,10 +7,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cresset_interop::misp::server::{EventName, IndexEntry, first_uuid};
+use cresset_interop::misp::source_of;
 use cresset_policy::MarkingClass;
-use cresset_policy::detectors::Victims;
+use cresset_policy::detectors::{NationalSources, Victims, stated_kind};
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::cti::{ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectRef;
 
@@ -27,6 +28,8 @@ pub(super) struct Shelf(Mutex<HashMap<ObjectUuid, (ObjectRef, Arc<Card>)>>);
 
 /// One object on it.
 pub(super) struct Card {
+    /// What its tags and its source say that it is.
+    pub(super) kind: ObjectKind,
     /// Distinct marking classes of its units.
     pub(super) classes: Vec<MarkingClass>,
     /// Class of the container: without it nothing can be read.
@@ -70,7 +73,7 @@ impl Shelf {
 
 impl Card {
     /// `None` for a view without its container.
-    pub(super) fn of(view: &VerifiedView) -> Option<Self> {
+    pub(super) fn of(view: &VerifiedView, sources: &NationalSources) -> Option<Self> {
         let units = view.units();
         let container = units.iter().position(|unit| unit.kind == UnitKind::Container)?;
         let outer = units.get(container)?.marking.clone();
@@ -92,7 +95,9 @@ impl Card {
         }
         let container = by_unit.get(container).copied()?;
         attributes.sort_unstable();
-        Some(Self { classes, container, by_unit, attributes: attributes.into(), entries: Mutex::default() })
+        let source = if sources.is_empty() { None } else { source_of(units) };
+        let kind = stated_kind(units).max(sources.kind_of(source.as_deref()));
+        Some(Self { kind, classes, container, by_unit, attributes: attributes.into(), entries: Mutex::default() })
     }
 
     /// The attributes with a UUID or number, each with its class.
@@ -108,7 +113,8 @@ impl Card {
 
     /// Whether it says the same of an object, so that what was remembered with it still counts.
     pub(super) fn agrees(&self, other: &Self) -> bool {
-        (&self.classes, self.container, &self.by_unit) == (&other.classes, other.container, &other.by_unit)
+        (self.kind, &self.classes, self.container, &self.by_unit)
+            == (other.kind, &other.classes, other.container, &other.by_unit)
     }
 
     pub(super) fn entry(&self, verdict: &Verdict) -> Option<Arc<IndexEntry>> {

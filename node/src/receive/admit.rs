@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_policy::detectors::{Victims, stated_kind};
-use cresset_policy::input::OriginHub;
+use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, Situation};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectRoot};
@@ -165,7 +165,8 @@ fn by_policy(parts: &Parts, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> 
             origin: Some(OriginHub { hub: hub.id, country: hub.country }),
             logged: Some(leaf.time),
             kind: stated_kind(view.units()),
-            ..ObjectFacts::default()
+            // Only leaves under a verified checkpoint get here, and others confirm them later.
+            anchoring: Some(Anchoring::Signed),
         },
         ..Situation::new(parts.now(), own.country)
     };

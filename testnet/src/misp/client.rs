@@ -16,7 +16,7 @@ const ARRIVAL_DEADLINE: Duration = Duration::from_secs(600);
 const PULLED: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
                       includeWarninglistHits:0/excludeLocalTags:1";
 
-/// An account of a hub's own organisation that publishes.
+/// An account at a hub; by default one of its own organisation that publishes.
 pub(crate) struct Client {
     url: String,
     key: String,
@@ -30,8 +30,13 @@ struct Added {
 
 impl Client {
     pub(crate) fn of(hub: &Hub<'_>) -> Result<Self> {
-        let options = ["--kind", "organisation", "--publishes", "--organisation", "CERT Example"];
-        let arguments: Vec<&str> = ["--json", "account", "add", "misp.example"].into_iter().chain(options).collect();
+        Self::with(hub, "misp.example", "--kind organisation --publishes")
+    }
+
+    /// Adds an account with these options of `cresset account add`.
+    pub(crate) fn with(hub: &Hub<'_>, name: &str, options: &str) -> Result<Self> {
+        let mut arguments = vec!["--json", "account", "add", name, "--organisation", "CERT Example"];
+        arguments.extend(options.split_whitespace());
         let added: Added = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(hub.site.data().join("national/certificate.pem"))?)?;

@@ -8,6 +8,7 @@ pub(crate) mod large;
 pub(crate) mod members;
 pub(crate) mod national;
 pub(crate) mod policy;
+pub(crate) mod policy_examples;
 pub(crate) mod release_words;
 pub(crate) mod renewal;
 pub(crate) mod restore;

@@ -4,6 +4,7 @@
 //! be trusted holds the element for review as TLP:RED. Writing never widens either: what a language cannot say becomes a
 //! stricter label, or a [`Loss`](crate::Loss) where no label covers it.
 
+mod conditions;
 mod document;
 mod label;
 mod stated;

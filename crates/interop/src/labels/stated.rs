@@ -10,6 +10,7 @@ use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Ma
 
 use crate::format::Warning;
 use crate::iep;
+use crate::labels::conditions::Condition;
 use crate::labels::label::Label;
 
 /// Handling data as stated, defaults not filled in.
@@ -26,6 +27,8 @@ pub(crate) struct Stated {
     pub(crate) exercise: bool,
     pub(crate) role: Option<IdentifierRole>,
     pub(crate) terms: BTreeSet<String>,
+    /// Conditions of use that machine tags state, merged.
+    pub(crate) conditions: Option<Marking>,
 }
 
 impl Stated {
@@ -61,6 +64,10 @@ impl Stated {
             exercise: self.exercise || other.exercise,
             role: self.role.max(other.role),
             terms: self.terms.clone(),
+            conditions: match (&self.conditions, &other.conditions) {
+                (Some(one), Some(other)) => Some(one.merge(other)),
+                (one, other) => one.clone().or_else(|| other.clone()),
+            },
         };
         other.terms.iter().for_each(|term| both.add_term(term));
         both
@@ -85,7 +92,7 @@ impl Stated {
             (None, None) if self.floor == Some(Tlp::AmberStrict) => Handling::new(Tlp::AmberStrict),
             (None, None) => Handling::unlabelled(),
         };
-        Marking::stated(Handling {
+        let marking = Marking::stated(Handling {
             pap: self.pap.unwrap_or(base.pap),
             groups: self.groups.clone(),
             classifications: self.classifications.iter().copied().map(str::to_owned).collect(),
@@ -94,7 +101,10 @@ impl Stated {
             identifier_role: self.role,
             licences: self.terms.clone(),
             ..base
-        })
+        })?;
+        let Some(conditions) = &self.conditions else { return Ok(marking) };
+        let marking = marking.merge(conditions);
+        marking.check_limits().map(|()| marking)
     }
 }
 
@@ -147,7 +157,17 @@ impl<'r> Reading<'r> {
             Label::ChathamHouse => self.stated.strip_attribution = true,
             Label::Exercise => self.stated.exercise = true,
             Label::Iep { field, value } => iep::read_term(self, field, value),
-            Label::Other => {}
+            Label::Other => self.condition(written),
+        }
+    }
+
+    fn condition(&mut self, tag: &str) {
+        match Condition::of_tag(tag) {
+            Condition::None => {}
+            // A list that is over its limit already refuses the document: it need not grow with every further tag.
+            Condition::Stated(_) if self.stated.conditions.as_ref().is_some_and(|all| all.check_limits().is_err()) => {}
+            Condition::Stated(marking) => self.add(&Stated { conditions: Some(marking), ..Stated::default() }),
+            Condition::Invalid => self.label(Label::Held(HeldReason::UnknownLabel), tag),
         }
     }
 

@@ -16,29 +16,41 @@ pub struct NationalSources {
     pub notifications: BTreeSet<String>,
 }
 
-/// Tags that say it, anywhere in an object: one part is not published apart from the others.
+/// Tags that say it (in lower case, without quotes and spaces), anywhere in an object: one part is not published apart from the others.
 const TAGS: [(&str, ObjectKind); 2] = [
-    ("cresset:information=\"telemetry\"", ObjectKind::Telemetry),
-    ("cresset:information=\"victim-notification\"", ObjectKind::VictimNotification),
+    ("cresset:information=telemetry", ObjectKind::Telemetry),
+    ("cresset:information=victim-notification", ObjectKind::VictimNotification),
 ];
+
+impl NationalSources {
+    /// Whether no source is listed.
+    pub fn is_empty(&self) -> bool {
+        self.telemetry.is_empty() && self.notifications.is_empty()
+    }
+
+    /// The kind of everything that comes from a source.
+    pub fn kind_of(&self, source: Option<&str>) -> ObjectKind {
+        let is_in = |list: &BTreeSet<String>| {
+            source.is_some_and(|source| list.iter().any(|it| it.eq_ignore_ascii_case(source)))
+        };
+        match (is_in(&self.notifications), is_in(&self.telemetry)) {
+            (true, _) => ObjectKind::VictimNotification,
+            (false, true) => ObjectKind::Telemetry,
+            (false, false) => ObjectKind::Intelligence,
+        }
+    }
+}
 
 /// What the parser, the source and the tags say; where they differ, what is closest to a victim.
 pub(super) fn kind_of(object: &CtiObject, sources: &NationalSources) -> ObjectKind {
-    let is_from =
-        |source: &String, list: &BTreeSet<String>| list.iter().any(|known| known.eq_ignore_ascii_case(source));
-    let from = |list| object.source.as_ref().is_some_and(|source| is_from(source, list));
-    let by_source = match (from(&sources.notifications), from(&sources.telemetry)) {
-        (true, _) => ObjectKind::VictimNotification,
-        (false, true) => ObjectKind::Telemetry,
-        (false, false) => ObjectKind::Intelligence,
-    };
-    stated_kind(&object.units).max(object.kind).max(by_source)
+    stated_kind(&object.units).max(object.kind).max(sources.kind_of(object.source.as_deref()))
 }
 
 /// What the tags of an object say: all that another hub's recipients can know of it.
 pub fn stated_kind(units: &Units) -> ObjectKind {
     let stated = |attribute: &Attribute| {
         let tag = text(attribute).filter(|_| name(attribute) == "name")?;
+        let tag = tag.to_lowercase().replace(|c: char| c == '"' || c.is_whitespace(), "");
         TAGS.into_iter().find(|(known, _)| *known == tag).map(|(_, kind)| kind)
     };
     let tags = units.of_kind(UnitKind::Tag);

@@ -32,7 +32,8 @@ pub(super) fn engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
     for bundle in bundles {
         loading.add(bundle)?;
     }
-    let Loading { rulebooks, rules, obligations, defaults, clock_matters, schema, vocabulary, .. } = loading;
+    let Loading { rulebooks, rules, obligations, defaults, clock_matters, reads_anchoring, schema, vocabulary, .. } =
+        loading;
     Ok(Engine {
         rulebooks,
         rules,
@@ -40,6 +41,7 @@ pub(super) fn engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
         obligations,
         defaults,
         clock_matters,
+        reads_anchoring,
         schema,
         bundles: bundles.iter().map(PolicyBundle::digest).collect(),
         schema_digest: baseline.schema_digest(),
@@ -78,6 +80,7 @@ pub(crate) struct Loading {
     obligations: BTreeMap<String, Obligation>,
     defaults: BTreeMap<String, Tlp>,
     clock_matters: bool,
+    reads_anchoring: bool,
     schema: Schema,
     vocabulary: Vocabulary,
     validator: Validator,
@@ -94,6 +97,7 @@ impl Loading {
             obligations: BTreeMap::new(),
             defaults: BTreeMap::new(),
             clock_matters: false,
+            reads_anchoring: false,
             validator: Validator::new(schema.clone()),
             schema,
             vocabulary,
@@ -170,7 +174,8 @@ impl Loading {
             let (bundle, policy) = (bundle.name.clone(), id.to_owned());
             return Err(EngineError::Word { bundle, policy, attribute, word, known });
         }
-        self.clock_matters |= reads_clock(&json);
+        self.clock_matters |= reads(&json, "context", "now") || reads(&json, "resource", "logged");
+        self.reads_anchoring |= reads(&json, "resource", "anchoring");
         let policy = policy.new_id(PolicyId::new(id));
         for rulebook in self.rulebooks.values_mut().filter(|rulebook| touches(&policy, &rulebook.action)) {
             rulebook.policies.add(policy.clone()).map_err(|e| text(bundle, e))?;
@@ -249,19 +254,17 @@ fn is_rule_id(id: &str) -> bool {
     !id.is_empty() && id.len() <= 64 && id.chars().all(allowed)
 }
 
-/// Whether a policy reads `context.now` or `resource.logged`, or either of the two as a whole, whatever it does with it. Walks Cedar's JSON form of the policy.
-fn reads_clock(json: &Value) -> bool {
+/// Whether a policy reads an attribute of a variable, or the variable as a whole. Walks Cedar's JSON form of the policy.
+fn reads(json: &Value, of: &str, attribute: &str) -> bool {
     match json {
         Value::Object(map) => map.iter().any(|(operator, operand)| match operator.as_str() {
-            "Var" => operand == "context" || operand == "resource",
-            "." | "has" => match (operand.get("left").and_then(variable), operand.get("attr")) {
-                (Some("context"), attribute) => attribute.is_none_or(|attribute| attribute == "now"),
-                (Some("resource"), attribute) => attribute.is_none_or(|attribute| attribute == "logged"),
-                _ => reads_clock(operand),
-            },
-            _ => reads_clock(operand),
+            "Var" => operand == of,
+            "." | "has" if operand.get("left").and_then(variable) == Some(of) => {
+                operand.get("attr").is_none_or(|name| name == attribute)
+            }
+            _ => reads(operand, of, attribute),
         }),
-        Value::Array(items) => items.iter().any(reads_clock),
+        Value::Array(items) => items.iter().any(|item| reads(item, of, attribute)),
         _ => false,
     }
 }

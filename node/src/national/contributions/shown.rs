@@ -105,7 +105,7 @@ impl Reader<'_> {
         match view_of(parts, &document) {
             Ok(view) => {
                 let object = stand_in(parts, entry).object;
-                Ok(Card::of(&view).map(|card| (view, self.drafts_shelf().keep(object, card))))
+                Ok(Card::of(&view, &parts.detectors.sources).map(|card| (view, self.drafts_shelf().keep(object, card))))
             }
             Err(error) => {
                 tracing::warn!(event = %entry.of.event.hyphenated(), %error, "a draft cannot be read any more: not shown");

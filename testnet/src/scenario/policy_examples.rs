@@ -1,0 +1,265 @@
+//! Every example policy of the manual is adopted at a running hub, and has to change what that hub releases or serves.
+//!
+//! `cresset policy test` feeds a rule the facts of its cases. Only a running hub shows that it supplies those facts itself.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use crate::answers::Published;
+use crate::eventually::eventually;
+use crate::fixture;
+use crate::founding::{self, GroupPlan, Office};
+use crate::hub::Hub;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::process::{Lifetime, Programs, output, run as run_program};
+use crate::story::Story;
+use crate::topology::Topology;
+
+const HUBS: usize = 3;
+const OFFICERS: usize = 3;
+/// The hub that adopts the examples.
+const AUSTRIA: usize = 0;
+const LUXEMBOURG: usize = 1;
+const GROUP: GroupPlan<'_> = GroupPlan { name: "Players", members: &["AT", "LU"] };
+/// The group that the exercise example names; an operator puts their own in its place.
+const EXAMPLE_GROUP: &str = "c7be2026c7be2026c7be2026c7be2026";
+const DEADLINE: Duration = Duration::from_secs(120);
+
+type Check = fn(&Examples<'_>) -> Result<()>;
+
+macro_rules! example {
+    ($name:literal, $check:expr) => {
+        ($name, include_str!(concat!("../../../docs/guides/policies/", $name, "/rules.cedar")), $check)
+    };
+}
+
+/// Name, rules, and the check of their effect.
+const EXAMPLES: [(&str, &str, Check); 10] = [
+    example!("contribution", contribution),
+    example!("country-caveat", country_caveat),
+    example!("embargo", embargo),
+    example!("exercise", exercise),
+    example!("feed-licence", feed_licence),
+    example!("four-eyes", four_eyes),
+    example!("health-victims", health_victims),
+    example!("sector-constituents", sector_constituents),
+    example!("telemetry", telemetry),
+    example!("block-lists", block_lists),
+];
+
+/// A rule on the kind of an object, asked when it is served.
+const NOTIFICATIONS: &str = r#"@id("notifications-stay-here")
+@words("a victim's notification is for our own organisation only")
+forbid (principal, action in [Action::"serve", Action::"export"], resource)
+when { resource.kind == "victim-notification" && !principal.own };
+"#;
+
+/// Runs the scenario in a new directory.
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let story = Story::new();
+    println!("The example policies of the manual, each at a running hub.");
+    let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
+    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+    let (hub, peer) = (network.hub(AUSTRIA), network.hub(LUXEMBOURG));
+    story.step("Luxembourg contributes nothing, and Estonia's hub is under Swiss law", || {
+        let office = Office { programs: &programs, topology: &topology };
+        let body = directory.join("roster-2.body.cbor");
+        let mut next = programs.command("cresset-pki");
+        next.args(["roster", "next", "--roles", "LU=contribution-0", "--jurisdiction", "EE=CH", "--out"]).arg(&body);
+        next.arg("--officer").arg(founding::keyholder(&topology.officers[0]));
+        run_program(office.with_chain(&mut next, 1, &founded.consortium), &[0])?;
+        office.sign_and_assemble(&body, 2, &founded.consortium)?;
+        network.hubs().try_for_each(|hub| hub.import_roster(&office.roster(2)))
+    })?;
+    let examples = Examples {
+        own: Client::of(&hub)?,
+        energy: Client::with(&hub, "grid.example", "--kind constituent --need-to-know --sector energy")?,
+        bank: Client::with(&hub, "bank.example", "--kind constituent --need-to-know --sector banking")?,
+        runtime: Runtime::new()?,
+        events: Cell::new(0),
+        hub,
+        peer,
+        directory,
+    };
+    let group = founded.group.context("the group was not founded")?;
+    let on_kind: (&str, &str, Check) = ("notifications", NOTIFICATIONS, notifications);
+    for (name, rules, check) in EXAMPLES.into_iter().chain([on_kind]) {
+        story.step(name, || {
+            let file = directory.join(format!("{name}.cedar"));
+            std::fs::write(&file, rules.replace(EXAMPLE_GROUP, &group))?;
+            run_program(hub.command(&["policy", "adopt", "--reason", "example"]).arg(&file), &[0])?;
+            check(&examples)
+        })?;
+    }
+    network.stop_all()
+}
+
+struct Examples<'a> {
+    hub: Hub<'a>,
+    peer: Hub<'a>,
+    directory: &'a Path,
+    runtime: Runtime,
+    /// Accounts at `hub`: its own organisation, and two constituents with need to know.
+    own: Client,
+    energy: Client,
+    bank: Client,
+    events: Cell<usize>,
+}
+
+/// An event with one domain.
+struct Event {
+    uuid: String,
+    value: String,
+    file: PathBuf,
+}
+
+impl Examples<'_> {
+    fn event(&self, tags: &[&str]) -> Result<Event> {
+        let name = format!("example-{}", self.events.replace(self.events.get() + 1));
+        let (uuid, mut event) = fixture::small(&name);
+        event["Event"]["Tag"] = tags.iter().map(|name| json!({ "name": name })).collect();
+        let value = event["Event"]["Attribute"][0]["value"].as_str().context("the event has no value")?.to_owned();
+        let file = self.directory.join(format!("{name}.json"));
+        std::fs::write(&file, event.to_string())?;
+        Ok(Event { uuid, value, file })
+    }
+
+    /// Checks which countries would get the domain of an event, and that `rule` holds it back from another.
+    fn releases(&self, tags: &[&str], options: &[&str], to: &[&str], rule: Option<&str>) -> Result<()> {
+        let mut command = self.hub.command(&["--json", "publish", "--dry-run"]);
+        let answer = output(command.arg(self.event(tags)?.file).args(options))?;
+        let plan: Published = serde_json::from_slice(&answer.stdout)
+            .with_context(|| format!("no plan: {}", String::from_utf8_lossy(&answer.stderr)))?;
+        let hubs = &plan.objects.first().context("the plan is empty")?.hubs;
+        let gets = hubs.iter().filter(|hub| hub.released.iter().any(|unit| unit.label.contains("domain")));
+        let gets: BTreeSet<&str> = gets.map(|hub| hub.country.as_str()).collect();
+        ensure!(gets == to.iter().copied().collect(), "{tags:?} {options:?} goes to {gets:?}, not to {to:?}");
+        let rules: BTreeSet<&str> = hubs.iter().flat_map(|hub| &hub.held).map(|held| held.rule.as_str()).collect();
+        ensure!(rule.is_none_or(|rule| rules.contains(rule)), "{tags:?} is held by {rules:?}, not by {rule:?}");
+        Ok(())
+    }
+
+    fn needs_second_person(&self, tags: &[&str], options: &[&str]) -> Result<bool> {
+        let answer = output(self.hub.command(&["publish"]).arg(self.event(tags)?.file).args(options))?;
+        let refused = String::from_utf8_lossy(&answer.stderr).contains("second person");
+        ensure!(refused != answer.status.success(), "publish failed: {}", String::from_utf8_lossy(&answer.stderr));
+        Ok(refused)
+    }
+
+    /// Publishes an event at the other hub and waits until it is here.
+    fn receive(&self, tags: &[&str]) -> Result<Event> {
+        let event = self.event(tags)?;
+        self.peer.publish(&event.file, &["--to", "AT", "--lane", "urgent"])?;
+        eventually("the event to arrive", DEADLINE, || self.hub.show(&event.uuid))?;
+        Ok(event)
+    }
+
+    fn finds(&self, client: &Client, format: &str, event: &Event) -> Result<bool> {
+        let query: Value = json!({ "returnFormat": format, "eventid": event.uuid });
+        let answer = self.runtime.block_on(client.post("attributes/restSearch", query.to_string()))?;
+        Ok(String::from_utf8_lossy(&answer).contains(&event.value))
+    }
+
+    /// Checks who finds an event: the own organisation, the energy company, the bank.
+    fn serves(&self, event: &Event, expected: [bool; 3]) -> Result<()> {
+        let clients = [&self.own, &self.energy, &self.bank];
+        let found = clients.iter().map(|client| self.finds(client, "json", event)).collect::<Result<Vec<_>>>()?;
+        ensure!(found == expected, "own organisation, energy company and bank find it: {found:?}, not {expected:?}");
+        Ok(())
+    }
+}
+
+const GREEN: &str = "tlp:green";
+const BOTH: &[&str] = &["EE", "LU"];
+
+fn contribution(at: &Examples<'_>) -> Result<()> {
+    at.releases(&["tlp:amber"], &["--group", GROUP.name], &[], Some("contributors-first"))?;
+    at.releases(&["tlp:amber"], &["--group", GROUP.name, "--lane", "urgent"], &["LU"], None)
+}
+
+fn country_caveat(at: &Examples<'_>) -> Result<()> {
+    let sector = r#"nis2:impact-sectors-impacted="public-administration""#;
+    at.releases(&[GREEN, sector], &[], &["LU"], Some("administration-eu-law"))?;
+    at.releases(&[GREEN], &[], BOTH, None)
+}
+
+fn embargo(at: &Examples<'_>) -> Result<()> {
+    let purpose = r#"cresset:purpose="coordinated-disclosure""#;
+    at.releases(&[GREEN, purpose], &[], &[], Some("disclosure-by-name"))?;
+    at.releases(&[GREEN, purpose], &["--to", "EE"], &["EE"], None)?;
+    at.releases(&[GREEN, purpose, r#"cresset:not-before="2020-01-01""#], &[], BOTH, None)?;
+    at.releases(&[GREEN, purpose, r#"cresset:not-before="2200-01-01""#], &["--to", "EE"], &[], Some("embargo"))
+}
+
+fn exercise(at: &Examples<'_>) -> Result<()> {
+    let tags = [GREEN, r#"exercise:cyber-europe="2026""#];
+    at.releases(&tags, &["--group", GROUP.name], &["LU"], Some("exercise-players"))
+}
+
+fn feed_licence(at: &Examples<'_>) -> Result<()> {
+    let tags = [GREEN, r#"cresset:licence="internal-use""#];
+    at.releases(&tags, &["--to", "EE"], &[], Some("licence-hubs"))?;
+    at.serves(&at.receive(&tags)?, [true, false, false])?;
+    at.serves(&at.receive(&[GREEN])?, [true, true, true])
+}
+
+fn four_eyes(at: &Examples<'_>) -> Result<()> {
+    ensure!(at.needs_second_person(&["tlp:red"], &["--to", "EE"])?, "TLP:RED left without a second person");
+    ensure!(!at.needs_second_person(&["tlp:amber"], &["--to", "EE"])?, "TLP:AMBER needs a second person");
+    Ok(())
+}
+
+fn health_victims(at: &Examples<'_>) -> Result<()> {
+    let (health, banking) = (r#"nis2:impact-sectors-impacted="health""#, r#"nis2:impact-sectors-impacted="banking""#);
+    ensure!(at.needs_second_person(&[GREEN, health], &[])?, "it left without a second person");
+    ensure!(!at.needs_second_person(&[GREEN, banking], &[])?, "another sector needs a second person");
+    Ok(())
+}
+
+fn sector_constituents(at: &Examples<'_>) -> Result<()> {
+    at.serves(&at.receive(&["tlp:amber", r#"nis2:impact-sectors-impacted="energy""#])?, [true, true, false])
+}
+
+fn telemetry(at: &Examples<'_>) -> Result<()> {
+    let tags = [GREEN, r#"cresset:information="telemetry""#];
+    at.releases(&tags, &["--to", "EE"], &[], Some("telemetry-never-leaves"))
+}
+
+fn notifications(at: &Examples<'_>) -> Result<()> {
+    at.serves(&at.receive(&[GREEN, r#"cresset:information="victim-notification""#])?, [true, false, false])
+}
+
+/// The value reaches the block list, and not before another Member State has confirmed its leaf.
+fn block_lists(at: &Examples<'_>) -> Result<()> {
+    let event = at.receive(&[GREEN, "PAP:GREEN"])?;
+    let is_confirmed = eventually("the value to reach the block list", DEADLINE, || {
+        let is_blocked = at.finds(&at.own, "text", &event)?;
+        let shown = at.hub.show(&event.uuid)?.context("the event is gone")?;
+        Ok(is_blocked.then_some(!shown.anchoring.confirmed_by.is_empty()))
+    })?;
+    ensure!(is_confirmed, "it is on the block list before any confirmation");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_shipped_example_is_checked() {
+        let shipped = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/policies")).unwrap();
+        let shipped: BTreeSet<String> =
+            shipped.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        assert_eq!(shipped, EXAMPLES.iter().map(|(name, ..)| (*name).to_owned()).collect());
+    }
+}
