@@ -76,12 +76,10 @@ fn open_and_copy(programs: &Programs, topology: &mut Topology) -> Result<()> {
     let (port, half) = austria.elsewhere.clone().context("Austria has one address only")?;
     let twin = HubSite {
         name: "Austria's twin".to_owned(),
-        directory: topology.root.join("at-twin"),
         port,
         network: half,
         elsewhere: None,
-        metrics_port: free_ports::<1>()?[0],
-        ..austria.clone()
+        ..austria.twin(topology.root.join("at-twin"))?
     };
     disk::copy(&austria.directory, &twin.directory)?;
     twin.write_config(&programs.softtoken)?;
