@@ -25,12 +25,14 @@ async fn call(address: &str, way: &Way, path: &str) -> Result<Answer, OutboundEr
     remote.send(request.header(AUTHORIZATION, "secret"), LIMIT).await
 }
 
-/// Every way to write an address that is not on the internet: none of them reaches a listener on loopback.
+/// The guard's decision about a server, made without connecting: a broken guard must fail the test, not dial the address.
+async fn decision(address: &str, way: &Way) -> Result<(), OutboundError> {
+    let remote = Remote::new(address, way)?;
+    remote.reach.check_name(&remote.base).await
+}
+
 #[tokio::test]
-async fn no_form_of_a_closed_address_is_called() {
-    let canary = TcpListener::bind("127.0.0.1:0").unwrap();
-    canary.set_nonblocking(true).unwrap();
-    let port = canary.local_addr().unwrap().port();
+async fn every_spelling_of_a_closed_address_is_refused() {
     let hosts = [
         // Loopback: dotted, short, decimal, octal, hexadecimal, mixed, full width, with a dot at the end, escaped.
         "127.0.0.1",
@@ -96,7 +98,7 @@ async fn no_form_of_a_closed_address_is_called() {
     ];
     assert!(hosts.len() >= 57);
     for host in hosts {
-        let outcome = call(&format!("https://{host}:{port}"), &Way::default(), "x").await;
+        let outcome = decision(&format!("https://{host}"), &Way::default()).await;
         assert!(matches!(outcome, Err(OutboundError::Closed(_))), "{host}: {outcome:?}");
     }
     for address in [
@@ -117,15 +119,28 @@ async fn no_form_of_a_closed_address_is_called() {
         let refused = Remote::new(address, &Way::default()).map(drop);
         assert!(matches!(refused, Err(OutboundError::Address(_))), "{address}: {refused:?}");
     }
+}
+
+/// A name is judged again by the resolver of the connection. Only a listener of this test could be reached.
+#[tokio::test]
+async fn a_name_of_a_closed_address_is_not_connected_to() {
+    let canary = TcpListener::bind("127.0.0.1:0").unwrap();
+    canary.set_nonblocking(true).unwrap();
+    let port = canary.local_addr().unwrap().port();
+    for host in ["localhost", "127.0.0.1"] {
+        let outcome = call(&format!("https://{host}:{port}"), &Way::default(), "x").await;
+        assert!(matches!(outcome, Err(OutboundError::Closed(_))), "{host}: {outcome:?}");
+    }
     assert_eq!(canary.accept().map(drop).unwrap_err().kind(), ErrorKind::WouldBlock, "the canary heard something");
 }
 
 #[tokio::test]
 async fn a_path_cannot_lead_to_another_host() {
-    let server = TestServer::start(Router::new().fallback(|uri: axum::http::Uri| async move { uri.path().to_owned() }));
+    let server = TestServer::start(Router::new());
+    let remote = Remote::new(&format!("{}/below/", server.url()), &server.way()).unwrap();
     for path in ["//192.0.2.1/x", "../../x", "https://192.0.2.1/x", "\\\\192.0.2.1\\x", "@192.0.2.1", "x?y#z"] {
-        let answer = call(&format!("{}/below/", server.url()), &server.way(), path).await.unwrap();
-        assert_eq!(answer.status, Status::OK, "{path}");
+        let request = remote.ask(Method::GET, path).build().unwrap();
+        assert_eq!(request.url().origin(), remote.base.origin(), "{path}");
     }
 }
 
@@ -205,29 +220,32 @@ async fn a_server_is_known_by_its_certificate() {
     assert!(matches!(Remote::new(&server.url(), &missing).map(drop), Err(OutboundError::Authority(_))));
 }
 
-/// Without DNS, and with a proxy that would go anywhere: literal addresses and local names are refused before it is asked.
+/// A proxy would go anywhere, so closed addresses are refused before it is asked. Proxy and target are listeners of this test.
 #[tokio::test]
-async fn a_proxy_is_asked_for_public_places_only() {
-    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+async fn a_proxy_is_asked_for_allowed_addresses_only() {
+    let (proxy, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     proxy.set_nonblocking(true).unwrap();
+    let port = target.local_addr().unwrap().port();
     let way = Way { proxy: Some(format!("http://{}", proxy.local_addr().unwrap())), ..Way::default() };
-    for address in ["https://localhost", "https://169.254.169.254", "https://[::1]"] {
-        assert!(matches!(call(address, &way, "x").await, Err(OutboundError::Closed(_))), "{address}");
+    for address in ["https://169.254.169.254", "https://[::1]"] {
+        assert!(matches!(decision(address, &way).await, Err(OutboundError::Closed(_))), "{address}");
     }
+    let outcome = call(&format!("https://localhost:{port}"), &way, "x").await;
+    assert!(matches!(outcome, Err(OutboundError::Closed(_))), "{outcome:?}");
     assert_eq!(proxy.accept().map(drop).unwrap_err().kind(), ErrorKind::WouldBlock);
-    let call = call("https://1.1.1.1", &way, "x");
+
+    let way = Way { reach: Reach(vec!["127.0.0.1/32".parse().unwrap()]), ..way };
+    let address = format!("https://127.0.0.1:{port}");
     let heard = async {
         let proxy = tokio::net::TcpListener::from_std(proxy).unwrap();
         let (mut stream, _) = proxy.accept().await.unwrap();
-        let mut line = [0; 15];
+        let mut line = [0; 17];
         stream.read_exact(&mut line).await.unwrap();
         line
     };
-    let (outcome, heard) = tokio::join!(call, heard);
+    let (outcome, heard) = tokio::join!(call(&address, &way, "x"), heard);
     assert!(outcome.is_err());
-    assert_eq!(&heard, b"CONNECT 1.1.1.1");
-    assert!(matches!(
-        Remote::new("https://1.1.1.1", &Way { proxy: Some("x".into()), ..way }),
-        Err(OutboundError::Proxy(_))
-    ));
+    assert_eq!(&heard, b"CONNECT 127.0.0.1");
+    let invalid = Remote::new(&address, &Way { proxy: Some("x".into()), ..way });
+    assert!(matches!(invalid, Err(OutboundError::Proxy(_))));
 }

@@ -28,6 +28,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::api::socket::Caller;
 use crate::api::types::PublishQuery;
+use crate::outbound::{Reach, Way};
 use crate::national::accounts::Accounts;
 use crate::outbound::fixture::TestServer;
 use crate::parts::Parts;
@@ -413,7 +414,10 @@ async fn a_server_that_is_away_costs_nothing_but_time() {
     let bench = Bench::open(settings::Kind::Server).await;
     bench.content().events.insert(uuid(1), event(1, "tlp:green").to_string());
     bench.content().list.push((uuid(1), 1_790_000_000, AT_HOME));
-    let closed = Settings { url: "https://192.0.2.1".into(), ..bench.link.settings.clone() };
+    let closed = Settings {
+        way: Way { reach: Reach::default(), ..bench.link.settings.way.clone() },
+        ..bench.link.settings.clone()
+    };
     let run = Arc::new(Link::new(closed, bench.link.side.clone())).exchange(Direction::Pull).await;
     assert!(run.error.unwrap().contains("not on the public internet") && run.hint.unwrap().contains("`networks`"));
     assert_eq!(bench.exchange(Direction::Pull).await.len(), 1);
