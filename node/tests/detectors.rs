@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
@@ -11,21 +10,11 @@ use cresset_policy::detectors::{Detectors, Victims, findings};
 use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 
-fn files_under(folder: &Path, out: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { files_under(&path, out) } else { out.push(path) }
-    }
-}
-
 /// What detectors add to what the events' own types and categories say.
 #[test]
 fn detectors_hold_back_little_of_real_events() {
-    let shared = std::env::var("CRESSET_TEST_DATA")
-        .map_or_else(|_| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared"), PathBuf::from);
-    let mut files = Vec::new();
-    files_under(&shared.join("corpus/misp"), &mut files);
-    files.sort();
+    let Some(corpus) = cresset_test_support::data("corpus/misp") else { return };
+    let files = cresset_test_support::files_under(&corpus);
     let (mut before, mut added, mut classes) = (0, BTreeMap::new(), BTreeMap::new());
     for file in &files {
         for parsed in MispFormat.parse_all(&std::fs::read(file).unwrap()).unwrap_or_default() {

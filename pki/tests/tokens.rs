@@ -21,9 +21,7 @@ fn module() -> Option<PathBuf> {
     if path.is_file() {
         return Some(path);
     }
-    let required = std::env::var("CRESSET_REQUIRE").is_ok_and(|list| list.contains("softtoken"));
-    assert!(!required, "the software token is required and not built");
-    eprintln!("SKIPPED: the software token is not built (testnet/softtoken/build.sh)");
+    cresset_test_support::skip("softtoken", "the software token (testnet/softtoken/build.sh)");
     None
 }
 

@@ -23,6 +23,7 @@ mod process;
 mod scenario;
 mod sim;
 mod simulate;
+mod skip;
 mod story;
 mod token;
 mod topology;

@@ -10,7 +10,6 @@
 
 use std::convert::Infallible;
 use std::io::Read;
-use std::path::PathBuf;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::agreement::{ECDH_P384, PrivateKey, UnparsedPublicKey, agree};
@@ -250,15 +249,8 @@ impl std::fmt::Display for Case {
 
 /// All cases of a file with their groups; `None` after printing why, unless `CRESSET_REQUIRE` names `data`.
 fn cases(name: &str) -> Option<Vec<Case>> {
-    let root = std::env::var_os("CRESSET_TEST_DATA")
-        .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared"), PathBuf::from);
-    let path = root.join("vectors/wycheproof").join(format!("{name}_test.json.gz"));
-    let Ok(file) = std::fs::File::open(&path) else {
-        let required = std::env::var("CRESSET_REQUIRE").is_ok_and(|required| required.contains("data"));
-        assert!(!required, "test data is required: {} is missing", path.display());
-        println!("SKIPPED: {} is missing", path.display());
-        return None;
-    };
+    let file =
+        std::fs::File::open(cresset_test_support::data(&format!("vectors/wycheproof/{name}_test.json.gz"))?).unwrap();
     let mut text = String::new();
     flate2::read::GzDecoder::new(file).read_to_string(&mut text).unwrap();
     let mut root: Value = serde_json::from_str(&text).unwrap();

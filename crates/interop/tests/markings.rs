@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use cresset_interop::labels::{MarkedDocument, read_labels};
 use cresset_protocol::object::marking::Marking;
@@ -96,12 +96,8 @@ const OWN: [Row; 5] = [
 
 #[test]
 fn documents_of_the_corpus_are_marked_as_a_reader_would() {
-    let root = std::env::var("CRESSET_TEST_DATA")
-        .map_or_else(|_| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared"), PathBuf::from);
-    let absent = check(&root.join("corpus"), &CORPUS);
-    println!("markings: {} of {} files checked, {absent} skipped", CORPUS.len() - absent, CORPUS.len());
-    let required = std::env::var("CRESSET_REQUIRE").is_ok_and(|required| required.split(',').any(|one| one == "data"));
-    assert!(absent == 0 || !required, "{absent} files are missing under {}", root.display());
+    let Some(corpus) = cresset_test_support::data("corpus") else { return };
+    assert_eq!(check(&corpus, &CORPUS), 0, "files are missing under {}", corpus.display());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cresset_interop::misp::{MispFormat, source_of};
@@ -61,18 +61,6 @@ fn unit_with_value<'o>(object: &'o CtiObject, value: &str) -> UnitRef<'o> {
     object.units.iter().find(|unit| unit.attributes.iter().any(|attribute| attribute.value == token)).unwrap()
 }
 
-fn shared() -> PathBuf {
-    std::env::var("CRESSET_TEST_DATA")
-        .map_or_else(|_| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared"), PathBuf::from)
-}
-
-fn files_under(folder: &Path, out: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { files_under(&path, out) } else { out.push(path) }
-    }
-}
-
 /// The members of a document that hold one event each.
 fn events_in(document: &Value) -> Vec<Value> {
     match document.get("response").unwrap_or(document) {
@@ -83,9 +71,8 @@ fn events_in(document: &Value) -> Vec<Value> {
 
 #[test]
 fn every_file_of_the_misp_corpus_rebuilds_equal_or_is_refused_precisely() {
-    let mut files = Vec::new();
-    files_under(&shared().join("corpus/misp"), &mut files);
-    files.sort();
+    let Some(corpus) = cresset_test_support::data("corpus/misp") else { return };
+    let files = cresset_test_support::files_under(&corpus);
     let (mut parsed_files, mut events, mut units, mut refused) = (0, 0, 0, std::collections::BTreeMap::new());
     for file in &files {
         let bytes = std::fs::read(file).unwrap();

@@ -62,11 +62,6 @@ fn runs_python() -> bool {
     if Command::new("python3").arg("--version").stdout(Stdio::null()).status().is_ok_and(|status| status.success()) {
         return true;
     }
-    let line = "the reference evaluator needs python3";
-    assert!(!std::env::var("CRESSET_REQUIRE").is_ok_and(|list| list.contains("python3")), "{line}");
-    println!("SKIPPED: {line}");
-    if let Some(list) = std::env::var_os("CRESSET_SKIPS") {
-        writeln!(std::fs::File::options().append(true).open(list).unwrap(), "{line}").unwrap();
-    }
+    cresset_test_support::skip("python3", "python3");
     false
 }

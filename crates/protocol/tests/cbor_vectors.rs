@@ -3,8 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails where it cannot go on")]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::path::PathBuf;
-
 use cresset_protocol::codec::check_canonical;
 use serde_json::Value;
 
@@ -48,19 +46,8 @@ fn every_reject_vector_is_refused() {
 
 /// `None` after printing why, unless `CRESSET_REQUIRE` names `data`.
 fn load(name: &str) -> Option<Value> {
-    let root = std::env::var_os("CRESSET_TEST_DATA")
-        .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared"), PathBuf::from);
-    let path = root.join("vectors/cbor").join(name);
-    match std::fs::read(&path) {
-        Ok(bytes) => Some(serde_json::from_slice(&bytes).unwrap()),
-        Err(_) if std::env::var("CRESSET_REQUIRE").is_ok_and(|required| required.contains("data")) => {
-            panic!("test data is required: {} is missing", path.display())
-        }
-        Err(_) => {
-            println!("SKIPPED: {} is missing", path.display());
-            None
-        }
-    }
+    let path = cresset_test_support::data(&format!("vectors/cbor/{name}"))?;
+    Some(serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap())
 }
 
 fn hex(text: &str) -> Vec<u8> {

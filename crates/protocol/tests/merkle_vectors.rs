@@ -11,6 +11,7 @@ use cresset_protocol::log::merkle::{
     MemoryTree, covering_subtrees, is_subtree, leaf_hash, prove_subtree_consistency, prove_subtree_inclusion,
     subtree_hash, verify_consistency, verify_inclusion, verify_subtree_consistency, verify_subtree_inclusion,
 };
+use cresset_test_support::data as test_data;
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -224,15 +225,4 @@ fn collect(folder: &Path, into: &mut Vec<PathBuf>) {
 
 fn read_json(path: &Path) -> Value {
     serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
-}
-
-fn test_data(under: &str) -> Option<PathBuf> {
-    let default = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared");
-    let root = std::env::var_os("CRESSET_TEST_DATA").map_or(default, PathBuf::from);
-    let path = root.join(under);
-    if !path.exists() {
-        eprintln!("skipped: no test data at {}", path.display());
-        return None;
-    }
-    Some(path)
 }

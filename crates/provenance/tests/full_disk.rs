@@ -41,7 +41,7 @@ impl Drop for SmallDisk {
 fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
-        return eprintln!("SKIPPED: a_value_that_is_too_large_for_the_disk_leaves_no_trace (mounting needs root)");
+        return cresset_test_support::skip("root", "root, to mount a file system");
     };
     let store = Store::create(&disk.0.join("db"), &StoreOptions::default()).unwrap();
     for _ in 0..3 {
@@ -58,7 +58,7 @@ fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
 fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path()) else {
-        return eprintln!("SKIPPED: a_full_disk_refuses_writes_serves_reads_and_recovers (mounting needs root)");
+        return cresset_test_support::skip("root", "root, to mount a file system");
     };
     let (db, ballast) = (disk.0.join("db"), disk.0.join("ballast"));
     std::fs::write(&ballast, vec![1; 40 << 20]).unwrap();

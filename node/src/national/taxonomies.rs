@@ -67,9 +67,7 @@ mod tests {
     /// The ones that MISP ships, where the shared test data is there.
     #[test]
     fn the_taxonomies_of_misp_are_read() {
-        let data = std::env::var_os("CRESSET_TEST_DATA").unwrap_or_else(|| "../../shared".into());
-        let corpus = Path::new(&data).join("corpus/taxonomies");
-        if corpus.is_dir() {
+        if let Some(corpus) = cresset_test_support::data("corpus/taxonomies") {
             let folders = std::fs::read_dir(&corpus).unwrap().filter(|entry| entry.as_ref().unwrap().path().is_dir());
             assert_eq!(read(&corpus).unwrap().len(), folders.count());
         }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::path::{Path, PathBuf};
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::CERTIFICATE_CHAIN_MAX;
@@ -168,15 +167,7 @@ fn is_key(key: &SubjectPublicKeyInfoOwned) -> bool {
 
 /// `None` after saying so, unless `CRESSET_REQUIRE` names `data`.
 fn suite() -> Option<Suite> {
-    let shared = std::env::var_os("CRESSET_TEST_DATA")
-        .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared"), PathBuf::from);
-    let path = shared.join("vectors/x509-limbo/limbo.json.gz");
-    let Ok(packed) = std::fs::File::open(&path) else {
-        let required = std::env::var("CRESSET_REQUIRE").is_ok_and(|required| required.contains("data"));
-        assert!(!required, "`{}` is missing", path.display());
-        eprintln!("SKIPPED: `{}` is not there", path.display());
-        return None;
-    };
+    let packed = std::fs::File::open(cresset_test_support::data("vectors/x509-limbo/limbo.json.gz")?).unwrap();
     let mut text = String::new();
     flate2::read::GzDecoder::new(packed).read_to_string(&mut text).unwrap();
     Some(serde_json::from_str(&text).unwrap())

@@ -120,8 +120,7 @@ async fn classical_and_other_hybrid_groups_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn openssl_cannot_complete_a_handshake() {
     if Command::new("openssl").arg("version").stdout(Stdio::null()).status().is_err() {
-        eprintln!("skipped: there is no `openssl` here");
-        return;
+        return cresset_test_support::skip("openssl", "the program `openssl`");
     }
     let consortium = Consortium::found(2);
     let listener = consortium.handshaker(1, consortium.membership());

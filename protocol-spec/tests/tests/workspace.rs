@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 12] = [
+const DIRECTION: [(&str, &[&str]); 13] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -22,6 +22,7 @@ const DIRECTION: [(&str, &[&str]); 12] = [
     // Its tests also play the auditor.
     ("testnet", &["protocol", "crypto", "token", "policy", "interop", "provenance", "audit"]),
     ("testnet/softtoken", &[]),
+    ("testnet/support", &[]),
     ("testnet/oracle", &["protocol", "crypto"]),
 ];
 
@@ -87,7 +88,7 @@ fn dependencies_point_one_way() {
     for (member, allowed) in DIRECTION {
         for dependency in dependencies(member) {
             let Some(name) = dependency.strip_prefix("cresset-") else { continue };
-            assert!(allowed.contains(&name), "`{member}` must not depend on cresset-{name}");
+            assert!(allowed.contains(&name) || name == "test-support", "`{member}` must not depend on cresset-{name}");
         }
     }
 }
@@ -99,6 +100,15 @@ fn each_engine_is_named_by_one_crate() {
             assert!(member == owner || !dependencies(member).contains(engine), "`{member}` names {engine}");
         }
     }
+}
+
+/// A test that looks for the data by itself would skip without being counted, or fail where there is none.
+#[test]
+fn tests_find_third_party_data_in_one_way() {
+    let arguments =
+        ["grep", "-l", concat!("\"CRESSET_", "TEST_DATA\""), "--", "*.rs", ":!testnet/support", ":!testnet/src"];
+    let output = Command::new("git").args(arguments).current_dir(workspace()).output().unwrap();
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), "", "use `cresset_test_support::data`");
 }
 
 #[test]

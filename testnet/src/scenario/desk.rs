@@ -89,6 +89,8 @@ fn planned(hub: Hub<'_>, directory: &Path) -> Result<()> {
         approve_as_second_user(hub, directory, &[plan, path(&file)?])?;
         let shown = ask(hub, &["plan", "show", plan], 0)?;
         ensure!(shown["approved_by"][0]["uid"] == SECOND_USER, "nobody approved it: {shown}");
+    } else {
+        crate::skip::skip("scenario desk", "root, to approve as a second user", "root")?;
     }
     let refused = output(&mut hub.command(&["publish", "--plan", plan, path(&other)?]))?;
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();

@@ -72,7 +72,7 @@ fn knock(story: &Story, network: &Network<'_>) -> Result<()> {
         Some(answer) => story.say(&format!(
             "Hubs agree on keys with ML-KEM-1024 and P-384 together, never with an elliptic curve alone. {answer}."
         )),
-        None => story.say("Skipped: there is no `openssl` on this machine."),
+        None => crate::skip::skip("scenario first-light", "the program `openssl`", "openssl")?,
     }
     Ok(())
 }

@@ -8,7 +8,6 @@ mod sightings;
 mod stix;
 mod writes;
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -93,7 +92,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
                 round_trip::compare(&story, &client, &network.hub(AUSTRIA))
             })?;
         }
-        None => skipped(&story, "PyMISP from PyPI", "pymisp")?,
+        None => skipped("PyMISP from PyPI", "pymisp")?,
     }
     if let Some(python) = python(INTELMQ) {
         let client = Client { python, hub: luxembourg, directory };
@@ -107,7 +106,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         Some(python) => story.step("Whatever the API's description allows is tried", || {
             described::call(&story, &python, &luxembourg, directory)
         })?,
-        None => skipped(&story, "schemathesis from PyPI", "schemathesis")?,
+        None => skipped("schemathesis from PyPI", "schemathesis")?,
     }
     network.stop_all()
 }
@@ -214,7 +213,7 @@ fn pull(story: &Story, client: &Client<'_>) -> Result<()> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default();
     let transcript = folder.join(TRANSCRIPT);
     let Ok(text) = std::fs::read_to_string(&transcript) else {
-        return skipped(story, "the recorded transcripts", "data");
+        return skipped("the recorded transcripts", "data");
     };
     let event =
         text.lines().find_map(|line| line.strip_prefix("   resp ").filter(|body| body.starts_with("{\"Event\"")));
@@ -278,14 +277,6 @@ fn add_account_of(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) 
 }
 
 /// Counts what this machine cannot do; an error where `CRESSET_REQUIRE` lists it.
-fn skipped(story: &Story, what: &str, requirement: &str) -> Result<()> {
-    let line = format!("scenario national needs {what}");
-    let is_required =
-        std::env::var("CRESSET_REQUIRE").is_ok_and(|list| list.split(',').any(|entry| entry == requirement));
-    ensure!(!is_required, "{line}, and CRESSET_REQUIRE demands it");
-    if let Some(list) = std::env::var_os("CRESSET_SKIPS") {
-        writeln!(std::fs::File::options().append(true).open(list)?, "{line}")?;
-    }
-    story.say(&format!("Skipped: {line}."));
-    Ok(())
+fn skipped(what: &str, requirement: &str) -> Result<()> {
+    crate::skip::skip("scenario national", what, requirement)
 }

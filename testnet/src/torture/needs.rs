@@ -1,22 +1,16 @@
 //! What a kind of torture needs of the machine. Where it is missing, the run is skipped and counted, not failed.
 
-use std::io::Write;
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
+
+use crate::skip::skip;
 
 /// Whether this process may mount file systems and finds these programs. Says what is missing; an error where
 /// `CRESSET_REQUIRE` lists it.
 pub(super) fn met(torture: &str, programs: &[&str]) -> Result<bool> {
     let Some(missing) = first_missing(programs) else { return Ok(true) };
-    let line = format!("torture {torture} needs {missing}");
-    if std::env::var("CRESSET_REQUIRE").is_ok_and(|list| list.split(',').any(|entry| entry == missing)) {
-        bail!("{line}, and CRESSET_REQUIRE demands it");
-    }
-    println!("skipped: {line}");
-    if let Some(list) = std::env::var_os("CRESSET_SKIPS") {
-        writeln!(std::fs::File::options().append(true).open(list)?, "{line}")?;
-    }
+    skip(&format!("torture {torture}"), missing, missing)?;
     Ok(false)
 }
 

@@ -249,7 +249,5 @@ pub(crate) fn in_child(test: &str, variable: &str, configure: impl FnOnce(&Path)
 
 /// Reports a missing module: a skip, or a failure when `CRESSET_REQUIRE` lists it.
 pub(crate) fn missing(what: &str) {
-    let required = std::env::var("CRESSET_REQUIRE").unwrap_or_default();
-    assert!(!required.split(',').any(|entry| entry == what), "{what} is required and was not found");
-    println!("skipped: no {what} (see testnet/softtoken/build.sh)");
+    cresset_test_support::skip(what, &format!("the module of {what}"));
 }

@@ -2,7 +2,6 @@
 
 use std::future::pending;
 use std::io::Read;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::stream;
@@ -30,9 +29,8 @@ fn around(field: &str) -> Vec<u8> {
 
 /// The cases of the JSONTestSuite, where the shared test data are.
 fn json_test_suite() -> Vec<(String, Vec<u8>)> {
-    let folder = std::env::var_os("CRESSET_TEST_DATA")
-        .map_or_else(|| concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared").into(), PathBuf::from);
-    let file = std::fs::File::open(folder.join("vectors/json-test-suite/cases.b64.json.gz")).unwrap();
+    let Some(path) = cresset_test_support::data("vectors/json-test-suite/cases.b64.json.gz") else { return Vec::new() };
+    let file = std::fs::File::open(path).unwrap();
     let mut text = String::new();
     flate2::read::GzDecoder::new(file).read_to_string(&mut text).unwrap();
     let cases: std::collections::BTreeMap<String, String> = serde_json::from_str(&text).unwrap();

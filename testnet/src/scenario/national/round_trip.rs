@@ -26,7 +26,7 @@ struct Done {
 pub(super) fn compare(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(CORPUS);
     if !corpus.is_dir() {
-        return skipped(story, "the shared corpus", "data");
+        return skipped("the shared corpus", "data");
     }
     let server = |hub: &Hub<'_>, options: &str| -> Result<Value> {
         let ((url, ca), added) = (national_side(hub), add_account(hub, "round-trip.example", options)?);

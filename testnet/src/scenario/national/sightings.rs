@@ -98,7 +98,7 @@ fn check_rules(story: &Story, rules: &Path, directory: &Path) -> Result<()> {
     let count = text.lines().filter(|line| line.starts_with("alert ")).count();
     ensure!(count == RULES, "{count} rules instead of {RULES}:\n{text}");
     if Command::new(SURICATA).arg("-V").output().is_err() {
-        return skipped(story, "Suricata (Debian package `suricata`)", SURICATA);
+        return skipped("Suricata (Debian package `suricata`)", SURICATA);
     }
     let mut test = Command::new(SURICATA);
     test.args(["-T", "--init-errors-fatal", "-l"]).arg(directory).arg("-S").arg(rules);

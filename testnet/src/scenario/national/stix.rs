@@ -24,7 +24,7 @@ const READERS: [(&str, &str, &[&str]); 3] = [
 pub(super) fn read(story: &Story, client: &Client<'_>, events: &Events) -> Result<()> {
     let schemas = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(SCHEMAS);
     if !schemas.is_dir() {
-        return skipped(story, "the schemas of STIX 2.1", "data");
+        return skipped("the schemas of STIX 2.1", "data");
     }
     let accounts = READERS.iter().map(|(name, options, sees)| account(&client.hub, name, options, sees));
     let plan = json!({

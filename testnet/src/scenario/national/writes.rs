@@ -74,7 +74,7 @@ fn push(story: &Story, client: &Client<'_>) -> Result<()> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default();
     let transcript = folder.join(TRANSCRIPT);
     if !transcript.is_file() {
-        return skipped(story, "the recorded transcripts", "data");
+        return skipped("the recorded transcripts", "data");
     }
     let server = add_account(&client.hub, "push@hub.example", "--kind organisation --publishes")?;
     let done: Repeated = client.run(PUSHES, json!({ "key": server.key, "transcript": transcript }))?;

@@ -217,21 +217,12 @@ fn every_event_of_the_corpus_keeps_what_it_says() {
 
 /// Every event of the shared corpus, with its file.
 pub(super) fn corpus() -> Vec<(PathBuf, Parsed)> {
-    let folder = std::env::var("CRESSET_TEST_DATA")
-        .map_or_else(|_| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared"), PathBuf::from);
-    let (mut folders, mut events) = (vec![folder.join("corpus/misp")], Vec::new());
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).into_iter().flatten() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                folders.push(path);
-                continue;
-            }
-            let parsed = MispFormat.parse_all(&std::fs::read(&path).unwrap());
-            events.extend(parsed.into_iter().flatten().map(|parsed| (path.clone(), parsed)));
-        }
-    }
-    events
+    let files = cresset_test_support::data("corpus/misp").map(|corpus| cresset_test_support::files_under(&corpus));
+    let events = |path: PathBuf| {
+        let parsed = MispFormat.parse_all(&std::fs::read(&path).unwrap());
+        parsed.into_iter().flatten().map(move |parsed| (path.clone(), parsed))
+    };
+    files.into_iter().flatten().flat_map(events).collect()
 }
 
 fn rebuilt(parsed: &Parsed) -> Vec<u8> {

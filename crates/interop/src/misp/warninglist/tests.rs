@@ -86,11 +86,8 @@ fn what_is_no_list_is_refused() {
 /// Lists as MISP publishes them, among the shared test data.
 #[test]
 fn published_lists_are_read_and_find_what_is_on_them() {
-    let data = std::env::var_os("CRESSET_TEST_DATA").map_or_else(|| PathBuf::from("../../../shared"), PathBuf::from);
-    let Ok(folders) = std::fs::read_dir(data.join("corpus/misp-warninglists/lists")) else {
-        assert!(!std::env::var("CRESSET_REQUIRE").is_ok_and(|list| list.contains("data")), "no warning lists");
-        return println!("SKIPPED: no warning lists in the test data");
-    };
+    let Some(lists) = cresset_test_support::data("corpus/misp-warninglists/lists") else { return };
+    let folders = std::fs::read_dir(lists).unwrap();
     let read = |path: PathBuf| WarningList::parse(&std::fs::read(path).unwrap()).unwrap();
     let lists: Vec<WarningList> = folders.map(|folder| read(folder.unwrap().path().join("list.json"))).collect();
     assert!(lists.len() > 50 && lists.iter().all(|list| list.unusable == 0 && list.len > 0));

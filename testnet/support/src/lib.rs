@@ -1,0 +1,57 @@
+//! What tests need from outside the repository, and what they do without it.
+//!
+//! A test that cannot run adds a line to the file `CRESSET_SKIPS`, which `make test` lists. `CRESSET_REQUIRE` names
+//! what must be present (`data,root,softtoken`), and turns such a skip into a failure.
+
+#![warn(missing_docs)]
+
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+/// Reports that the running test is skipped because `what` is missing.
+///
+/// # Panics
+/// If `CRESSET_REQUIRE` lists `requirement`.
+pub fn skip(requirement: &str, what: &str) {
+    let required = std::env::var("CRESSET_REQUIRE").unwrap_or_default();
+    assert!(
+        !required.split(',').any(|entry| entry == requirement),
+        "{what} is missing, and CRESSET_REQUIRE demands it"
+    );
+    let line = format!("{} needs {what}\n", std::thread::current().name().unwrap_or("a test"));
+    print!("SKIPPED: {line}");
+    // Test runners hide the output of tests that pass.
+    if let Some(list) = std::env::var_os("CRESSET_SKIPS") {
+        let appended = File::options().append(true).open(list).and_then(|mut list| list.write_all(line.as_bytes()));
+        appended.expect("the list of skips is writable");
+    }
+}
+
+/// A file or folder of the third-party test data in `CRESSET_TEST_DATA`, by default `../shared` beside the repository.
+/// Reports a skip if it is missing.
+///
+/// # Panics
+/// As [`skip`], for the requirement `data`.
+pub fn data(path: &str) -> Option<PathBuf> {
+    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared");
+    let found = std::env::var_os("CRESSET_TEST_DATA").map_or_else(default, PathBuf::from).join(path);
+    if !found.exists() {
+        skip("data", &format!("the test data `{path}`"));
+        return None;
+    }
+    Some(found)
+}
+
+/// Every file below a folder, sorted.
+///
+/// # Panics
+/// If a folder cannot be read.
+pub fn files_under(folder: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(folder).expect("the folder is readable");
+    let paths = entries.map(|entry| entry.expect("the folder is readable").path());
+    let mut files: Vec<PathBuf> =
+        paths.flat_map(|path| if path.is_dir() { files_under(&path) } else { vec![path] }).collect();
+    files.sort();
+    files
+}
