@@ -1,11 +1,11 @@
-# Cresset: `make demo` shows the main job, `make test` runs every test. Both set the machine up first (Debian 12).
+# Cresset: `make demo` shows the main job, `make test` runs the tests. Both set the machine up first (Debian 12).
 SHELL := /bin/bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/cresset/target
 export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build softtoken demo test test-clients guides lint docs deny bench bench-large soak oracle clean-demo
+.PHONY: help setup build softtoken demo test test-long test-clients guides lint fuzz-check docs deny bench bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
@@ -13,9 +13,9 @@ help: ## list the targets
 setup: ## system packages and the Rust version check
 	@./.ci/setup
 
-# With tests and benches: one feature set for demo, test and CI, so that nothing is compiled twice.
+# With tests: one feature set for demo, test and CI, so that nothing is compiled twice. Benches are left to clippy and `make bench`.
 build: setup ## all programs
-	cargo build --release --all-targets
+	cargo build --release --locked --bins --tests
 
 softtoken: setup ## the PKCS#11 software token for demonstrations and tests
 	@testnet/softtoken/build.sh >/dev/null
@@ -23,8 +23,11 @@ softtoken: setup ## the PKCS#11 software token for demonstrations and tests
 demo: build softtoken ## three national hubs share an event, crash, recover and are audited
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) $(CRESSET_BIN)/cresset-testnet scenario first-light
 
-test: build softtoken ## every test of the default members
+test: build softtoken ## all tests, the demo and one more scenario in rotation
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/test
+
+test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
+	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/test-long
 
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI)
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/test-clients
@@ -35,12 +38,16 @@ guides: build softtoken ## found a consortium and enrol hubs from the text of th
 oracle: softtoken ## tests against OpenSSL 3.6 (links OpenSSL, built apart)
 	cargo test --release -p cresset-oracle
 
-lint: setup ## formatting and clippy
+lint: setup ## formatting, clippy, shellcheck, ruff and mypy
 	cargo fmt --all --check
 	cargo clippy --release --all-targets -- -D warnings
+	./.ci/lint-scripts
+
+fuzz-check: setup ## the fuzz targets still compile
+	cargo check --release --locked --quiet --manifest-path protocol-spec/fuzz/Cargo.toml
 
 docs: setup ## API documentation, warnings are errors
-	RUSTDOCFLAGS="-D warnings" cargo doc --release --no-deps
+	RUSTDOCFLAGS="-D warnings" cargo doc --release --no-deps --quiet
 
 deny: setup ## bans, licences, sources, advisories
 	@./.ci/deny

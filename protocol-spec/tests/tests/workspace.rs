@@ -112,6 +112,19 @@ fn tests_find_third_party_data_in_one_way() {
 }
 
 #[test]
+fn every_scenario_has_its_turn() {
+    let cli = cresset_spec_tests::text("testnet/src/cli.rs");
+    let (_, variants) = cli.split_once("enum Scenario {").unwrap();
+    let variants = variants.lines().map(str::trim).take_while(|line| *line != "}");
+    let names: Vec<&str> = variants.filter(|line| !line.starts_with("///")).filter_map(|line| line.strip_suffix(',')).collect();
+    let script = cresset_spec_tests::text(".ci/scenarios").replace('-', "");
+    assert!(names.len() > 10, "{names:?}");
+    for name in names {
+        assert!(script.contains(&format!("\"{}\"", name.to_lowercase())), "`.ci/scenarios` never runs {name}");
+    }
+}
+
+#[test]
 fn no_module_is_called_after_nothing() {
     let output = Command::new("git").args(["ls-files", "*.rs"]).current_dir(workspace()).output().unwrap();
     for path in String::from_utf8(output.stdout).unwrap().lines() {
