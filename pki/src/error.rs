@@ -75,6 +75,10 @@ pub(crate) enum PkiError {
     NoSeat(String),
     #[error("there is a sharing group `{0}` already")]
     GroupExists(String),
+    #[error("--group-uuid names `{0}`, which this version does not create; a sharing group keeps its UUID for life")]
+    GroupNotNew(String),
+    #[error("another sharing group has or had the UUID {0}; use a new sharing group in MISP")]
+    GroupUuidTaken(String),
     #[error("the chain has no version {0}")]
     NoVersion(RosterVersion),
     #[error("this key holder knows version {known} already, which the chain up to version {offered} does not have")]
@@ -186,6 +190,8 @@ impl PkiError {
             Self::ConsortiumId(_)
             | Self::Seated(_)
             | Self::GroupExists(_)
+            | Self::GroupNotNew(_)
+            | Self::GroupUuidTaken(_)
             | Self::Config { .. }
             | Self::NoRole { .. }
             | Self::BadValue { .. }

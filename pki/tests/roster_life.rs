@@ -114,6 +114,15 @@ fn groups_change_by_name_and_signers_see_how() {
     refuse("--rename-group energy=coal", 5, "no sharing group `energy`");
     refuse("--history-from rail=soon", 2, "`soon` is not a valid date");
     contains(&change("--dissolve rail"), &["sharing group `rail`", "dissolved", "LU lu.hub.example"]);
+    let uuid = "7d0f6a52-3c1e-4b7a-9e55-0a1b2c3d4e5f";
+    change(&format!("--group water=AT,LU --group-uuid water={uuid}"));
+    let shown = consortium.on_chain(&format!("roster groups {officer}"), 0);
+    let uuids: Vec<&str> = shown.lines().filter_map(|line| line.trim().strip_prefix("UUID: ")).collect();
+    let is_version_4 = |uuid: &&str| uuid.as_bytes()[14] == b'4' && b"89ab".contains(&uuid.as_bytes()[19]);
+    assert!(uuids.len() == 2 && uuids.contains(&uuid) && uuids.iter().all(is_version_4), "{shown}");
+    refuse(&format!("--dissolve water --group gas=AT,EE --group-uuid gas={uuid}"), 2, "has or had the UUID");
+    refuse(&format!("--group-uuid power={}", uuid.replace("7d", "8d")), 2, "keeps its UUID");
+    refuse("--group gas=AT,EE --group-uuid gas=7", 2, "`7` is not a valid UUID");
     contains(&consortium.on_chain("roster next --dissolve-unread -o x", 0), &["- sharing group"]);
 }
 

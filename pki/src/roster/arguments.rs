@@ -173,6 +173,9 @@ pub(crate) struct GroupChanges {
     /// Create a sharing group, or give one other members: NAME=HUB,HUB,...
     #[arg(long, value_name = "NAME=HUBS")]
     pub(crate) group: Vec<String>,
+    /// Give a sharing group that `--group` creates the UUID of a sharing group in MISP.
+    #[arg(long, value_name = "NAME=UUID")]
+    pub(crate) group_uuid: Vec<String>,
     /// Rename a sharing group.
     #[arg(long, value_name = "OLD=NEW")]
     pub(crate) rename_group: Vec<String>,

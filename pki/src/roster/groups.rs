@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cresset_crypto::group::{encrypt_group_document, open_group_document};
 use cresset_crypto::random_bytes;
-use cresset_protocol::ids::{GroupId, HubId};
+use cresset_protocol::ids::{GroupId, HubId, ObjectUuid};
 use cresset_protocol::membership::group::StanzaRecipient;
 use cresset_protocol::membership::roster::{CustodyDemand, GroupDocument, RosterBody};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
@@ -32,12 +32,14 @@ pub(super) fn show(arguments: &GroupsArguments) -> Result<Report, PkiError> {
     let mut groups = Vec::new();
     for document in documents.values() {
         let words = Words::of(roster.body(), document);
+        let uuid = ObjectUuid(document.id.0).hyphenated();
         lines.push(format!("  `{}` ({}) version {}", words.name, document.id, document.version));
+        lines.push(format!("      UUID: {uuid}"));
         lines.push(format!("      members: {}", words.members.join(", ")));
         lines.push(format!("      history from: {}", words.history_from));
         lines.push(format!("      post-quantum keys: {}", words.custody));
         groups.push(json!({
-            "id": document.id.to_string(), "version": document.version, "name": words.name, "members": words.members,
+            "id": document.id.to_string(), "uuid": uuid, "version": document.version, "name": words.name, "members": words.members,
             "history_from": document.history_from.0, "post_quantum_keys": words.custody,
         }));
     }
@@ -69,8 +71,12 @@ pub(super) fn rebuild(
     let in_standing: BTreeSet<HubId> =
         body.hubs.iter().filter(|hub| hub.status.in_standing()).map(|hub| hub.id).collect();
     documents.values_mut().for_each(|document| document.members.retain(|id| in_standing.contains(id)));
+    let mut adopted = adopted_ids(chain, &changes.group_uuid)?;
     for text in &changes.group {
-        set_members(body, &mut documents, text)?;
+        set_members(body, &mut documents, text, &mut adopted)?;
+    }
+    if let Some(name) = adopted.into_keys().next() {
+        return Err(PkiError::GroupNotNew(name.to_owned()));
     }
     for text in &changes.history_from {
         set_history(&mut documents, text)?;
@@ -117,15 +123,44 @@ fn rename(documents: &mut Documents, text: &str) -> Result<(), PkiError> {
     Ok(())
 }
 
+/// Reads each `NAME=UUID`. An id is never used twice: content marked for an earlier group would reach the members of the new one.
+fn adopted_ids<'a>(chain: &RosterChain, texts: &'a [String]) -> Result<BTreeMap<&'a str, GroupId>, PkiError> {
+    let mut adopted = BTreeMap::new();
+    for text in texts {
+        let (name, uuid) = pair(text, "UUID of a group (NAME=UUID)")?;
+        let invalid = |_| PkiError::BadValue { what: "UUID", value: uuid.to_owned() };
+        let id = GroupId(ObjectUuid::parse_hyphenated(uuid).map_err(invalid)?.0);
+        if chain.iter().any(|roster| roster.group(&id).is_some()) || adopted.values().any(|other| *other == id) {
+            return Err(PkiError::GroupUuidTaken(uuid.to_owned()));
+        }
+        adopted.insert(name, id);
+    }
+    Ok(adopted)
+}
+
+/// A random UUID of version 4: MISP accepts no sharing group with arbitrary bytes for one.
+fn random_id() -> Result<GroupId, PkiError> {
+    let mut bytes: [u8; 16] = random_bytes()?;
+    let [_, _, _, _, _, _, version, _, variant, ..] = &mut bytes;
+    *version = *version & 0x0f | 0x40;
+    *variant = *variant & 0x3f | 0x80;
+    Ok(GroupId(bytes))
+}
+
 /// `NAME=HUB,HUB`: a new group, or other members for one.
-fn set_members(body: &RosterBody, documents: &mut Documents, text: &str) -> Result<(), PkiError> {
+fn set_members(
+    body: &RosterBody,
+    documents: &mut Documents,
+    text: &str,
+    adopted: &mut BTreeMap<&str, GroupId>,
+) -> Result<(), PkiError> {
     let (name, hubs) = pair(text, "group (NAME=HUB,HUB)")?;
     let members = hubs.split(',').map(|hub| super::next::find(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
     if let Ok(document) = find(documents, name) {
         document.members = members;
         return Ok(());
     }
-    let id = GroupId(random_bytes()?);
+    let id = adopted.remove(name).map_or_else(random_id, Ok)?;
     let (name, history_from) = (name.to_owned(), body.issued);
     documents.insert(id, GroupDocument { id, version: 0, name, members, history_from, salt: [0; 32], demand: None });
     Ok(())
