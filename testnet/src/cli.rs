@@ -42,6 +42,9 @@ enum Command {
         /// Directory of the network; must not exist.
         #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
         dir: PathBuf,
+        /// Also create a sharing group of this name, with every hub in it.
+        #[arg(long, value_name = "NAME")]
+        group: Option<String>,
     },
     /// Stop the hubs that `up` left running and remove the network.
     Down {
@@ -171,7 +174,7 @@ pub(crate) fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<()> {
     match command {
-        Command::Up { hubs, dir } => up(hubs, &dir),
+        Command::Up { hubs, dir, group } => up(hubs, &dir, group.as_deref()),
         Command::Down { dir, keep } => down(&dir, keep),
         Command::Status { dir } => status(&dir),
         Command::Scenario { scenario: Scenario::FirstLight, dir, keep, seed, .. } => {
@@ -229,11 +232,16 @@ fn run(command: Command) -> Result<()> {
     }
 }
 
-fn up(hubs: usize, directory: &Path) -> Result<()> {
+fn up(hubs: usize, directory: &Path, group: Option<&str>) -> Result<()> {
     let programs = Programs::locate()?;
     let mut topology = Topology::create(&absolute(directory)?, hubs, OFFICERS)?;
     let story = Story::new();
-    let founded = founding::found(&story, &programs, &topology, None)?;
+    let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
+    let group = group.map(|name| founding::GroupPlan { name, members: &members });
+    let founded = founding::found(&story, &programs, &topology, group)?;
+    if let Some(id) = &founded.group {
+        story.say(&format!("The sharing group has the UUID {}.", crate::fixture::hyphenated(id)?));
+    }
     let pids = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, Lifetime::Detached)?;
         network.wait_until_connected()?;

@@ -131,13 +131,13 @@ fn write(directory: &Path, name: &str, event: &Value) -> Result<PathBuf> {
 /// A UUID (version 8: by a rule of our own) for a name.
 pub(crate) fn uuid_of(name: &str) -> String {
     let mut hex = data_encoding::HEXLOWER.encode(&Sha256::digest(name.as_bytes())[..16]);
-    hex.replace_range(12..13, "8");
+    hex.replace_range(12..13, "4");
     hex.replace_range(16..17, "9");
     hyphens(&hex)
 }
 
 /// A group id as MISP writes it.
-fn hyphenated(hex: &str) -> Result<String> {
+pub(crate) fn hyphenated(hex: &str) -> Result<String> {
     if hex.len() != 32 || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         bail!("`{hex}` is no group id");
     }

@@ -38,8 +38,8 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cresset_interop::misp::server::{Organisation, Taxonomy};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_interop::misp::server::{Organisation, Taxonomy, portable_uuid};
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use thiserror::Error;
 use tokio::sync::Semaphore;
 
@@ -78,6 +78,7 @@ pub(crate) struct Side {
     taxonomies: Vec<Taxonomy>,
     shelf: Shelf,
     drafts: Shelf,
+    retired: reader::RetiredCache,
     readers: Arc<Semaphore>,
     uploads: Arc<Semaphore>,
     /// Documents on their way in, for each organisation: whoever sends slowly holds up their own.
@@ -98,6 +99,7 @@ impl Side {
             taxonomies: Vec::new(),
             shelf: Shelf::default(),
             drafts: Shelf::default(),
+            retired: reader::RetiredCache::default(),
             readers: Arc::new(readers),
             uploads: Arc::new(uploads),
             arriving: Places::new(1),
@@ -120,7 +122,12 @@ impl Side {
 fn host(parts: &Parts) -> Organisation {
     let snapshot = parts.membership.snapshot();
     let name = snapshot.roster.hub(&parts.me).map(|own| format!("{} {}", own.country, own.domain));
-    Organisation { uuid: ObjectUuid(parts.me.0), name: name.unwrap_or_else(|| parts.origin.to_string()) }
+    Organisation { uuid: hub_uuid(&parts.me), name: name.unwrap_or_else(|| parts.origin.to_string()) }
+}
+
+/// A hub as an organisation in MISP. Its id is a hash, which MISP mostly rejects as a UUID.
+fn hub_uuid(hub: &HubId) -> ObjectUuid {
+    portable_uuid(&ObjectUuid(hub.0))
 }
 
 /// Why the national side does not open.

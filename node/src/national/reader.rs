@@ -4,6 +4,7 @@
 
 mod ahead;
 mod extent;
+mod history;
 mod holders;
 mod shown;
 mod sightings;
@@ -36,6 +37,7 @@ use crate::stored_view::{self, StoredViewError};
 
 pub(crate) use ahead::look_ahead;
 pub(super) use extent::{Closed, Extent, Known};
+pub(super) use history::{RetiredCache, stored_uuid};
 pub(super) use shown::Shown;
 use shown::unmade;
 
@@ -110,6 +112,10 @@ impl<'a> Reader<'a> {
 
     /// One event; `None` where there is none for this caller.
     pub(super) fn event(&self, name: EventName) -> Result<Option<Shown>, StoreError> {
+        let name = match name {
+            EventName::Uuid(uuid) => EventName::Uuid(stored_uuid(&self.side.parts.store, &uuid)?),
+            number => number,
+        };
         let from = match name {
             EventName::Uuid(uuid) => Some(uuid),
             EventName::Number(number) => first_uuid(number),
@@ -282,7 +288,7 @@ impl<'a> Reader<'a> {
     fn organisation(&self, hub: &HubId) -> Option<Organisation> {
         let snapshot = self.side.parts.membership.snapshot();
         let hub = snapshot.roster.hub(hub)?;
-        Some(Organisation { uuid: ObjectUuid(hub.id.0), name: format!("{} {}", hub.country, hub.domain) })
+        Some(Organisation { uuid: super::hub_uuid(&hub.id), name: format!("{} {}", hub.country, hub.domain) })
     }
 
     /// TLP:RED is read under a reading log.

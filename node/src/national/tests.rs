@@ -8,6 +8,7 @@ mod hostile;
 mod large;
 mod matrix;
 mod principals;
+mod servers;
 mod sightings;
 mod writing;
 

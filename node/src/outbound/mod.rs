@@ -23,7 +23,8 @@ use crate::long_text::LongText;
 pub(crate) use reach::{Reach, networks};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest pause within an answer.
+/// The longest pause within the body of a response. Before its headers a server may take all of [`ANSWER_TIMEOUT`]: MISP saves a whole event
+/// first, and gives its own peers as long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// A whole answer. Whoever sends a byte now and then is given up all the same.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -85,7 +86,6 @@ impl Remote {
             .dns_resolver(Arc::new(reach::Resolver::new(reach.clone(), proxy_host)))
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(SILENCE_MAX)
             .timeout(ANSWER_TIMEOUT);
         let is_proxied = proxy.is_some();
         if let Some(proxy) = proxy {
@@ -118,7 +118,9 @@ impl Remote {
             return Err(too_large);
         }
         let mut body = LongText::up_to(bytes_max);
-        while let Some(chunk) = response.chunk().await.map_err(OutboundError::of)? {
+        loop {
+            let chunk = tokio::time::timeout(SILENCE_MAX, response.chunk()).await.map_err(|_| OutboundError::Slow)?;
+            let Some(chunk) = chunk.map_err(OutboundError::of)? else { break };
             if body.write_all(&chunk).is_err() {
                 return Err(too_large);
             }

@@ -2,6 +2,7 @@
 
 mod again;
 mod error;
+pub(crate) mod group_ids;
 pub(crate) mod hold;
 mod make;
 mod ownership;

@@ -116,7 +116,8 @@ fn every_scenario_has_its_turn() {
     let cli = cresset_spec_tests::text("testnet/src/cli.rs");
     let (_, variants) = cli.split_once("enum Scenario {").unwrap();
     let variants = variants.lines().map(str::trim).take_while(|line| *line != "}");
-    let names: Vec<&str> = variants.filter(|line| !line.starts_with("///")).filter_map(|line| line.strip_suffix(',')).collect();
+    let names: Vec<&str> =
+        variants.filter(|line| !line.starts_with("///")).filter_map(|line| line.strip_suffix(',')).collect();
     let script = cresset_spec_tests::text(".ci/scenarios").replace('-', "");
     assert!(names.len() > 10, "{names:?}");
     for name in names {

@@ -10,15 +10,17 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_test_support::misp::saved;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::Misp;
-use super::shelf::saved;
 
 pub(super) fn routes(misp: Arc<Misp>) -> Router {
     Router::new()
         .route("/servers/getVersion", get(version))
+        .route("/users/view/me", get(user))
+        .route("/eventReports/add", get(async || Json(json!({ "description": "POST a report" }))))
         .route("/servers/index", get(links))
         .route("/organisations/index/{*named}", get(organisations))
         .route("/events/index", post(index))
@@ -57,6 +59,12 @@ async fn version() -> Json<Value> {
         "version": "2.5.1", "pymisp_recommended_version": "2.5.1", "perm_sync": true, "perm_sighting": true, "perm_galaxy_editor": true,
         "perm_analyst_data": true, "request_encoding": [], "filter_sightings": true,
     }))
+}
+
+async fn user() -> Json<Value> {
+    Json(json!({ "Role": {
+        "name": "Sync user", "perm_add": true, "perm_modify": true, "perm_publish": true, "perm_tagger": true, "perm_tag_editor": true,
+    }}))
 }
 
 async fn links() -> Json<Value> {
@@ -170,8 +178,9 @@ fn save(misp: &Misp, event: Value) -> Response {
     let metadata =
         json!({ "Event": { "uuid": event["uuid"], "info": event["info"], "timestamp": event["timestamp"] } });
     match misp.shelf().save_foreign(event) {
-        true => Json(metadata).into_response(),
-        false => refuse(StatusCode::FORBIDDEN, "Event could not be saved."),
+        Ok(()) => Json(metadata).into_response(),
+        Err(errors) => (StatusCode::FORBIDDEN, Json(json!({ "message": "Could not save Event", "errors": errors })))
+            .into_response(),
     }
 }
 

@@ -13,14 +13,14 @@ use crate::hub::Hub;
 
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(600);
 /// What a MISP 2.5 server asks for with each event that it pulls, as recorded.
-const PULLED: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
+pub(super) const PULLED: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
                       includeWarninglistHits:0/excludeLocalTags:1";
 
 /// An account at a hub; by default one of its own organisation that publishes.
 pub(crate) struct Client {
-    url: String,
-    key: String,
-    http: Http,
+    pub(super) url: String,
+    pub(super) key: String,
+    pub(super) http: Http,
 }
 
 #[derive(Deserialize)]

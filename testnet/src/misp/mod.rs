@@ -70,6 +70,16 @@ impl Servers {
         }
         Ok(())
     }
+
+    /// Lets a server push its events to a hub, once.
+    pub(crate) fn push(&self, from: &Misp, to: &client::Client) -> Result<()> {
+        self.runtime.block_on(neighbour::push(from, &neighbour::Remote::hub(to)))
+    }
+
+    /// Lets a server pull from a hub, once.
+    pub(crate) fn pull(&self, into: &Misp, from: &client::Client) -> Result<()> {
+        self.runtime.block_on(neighbour::pull(into, &neighbour::Remote::hub(from), &mut String::new()))
+    }
 }
 
 impl Misp {

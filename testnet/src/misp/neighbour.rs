@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cresset_test_support::misp::{self, saved};
 use reqwest::{Client, Method, Response, StatusCode};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
 
-use super::shelf::{after_hop, saved};
+use super::client::{Client as HubClient, PULLED};
 use super::{Misp, NEIGHBOUR};
 
 /// Pause between two rounds: real servers take minutes.
@@ -20,6 +21,8 @@ pub(super) struct Remote {
     url: String,
     key: String,
     http: Client,
+    /// A hub decides itself what an account gets; the simulator serves everything to everybody.
+    is_hub: bool,
 }
 
 impl Remote {
@@ -31,12 +34,17 @@ impl Remote {
         let tls = tls.with_root_certificates(roots).with_no_client_auth();
         let http = Client::builder().use_preconfigured_tls(tls).no_proxy().build()?;
         let key = to.keys.iter().find(|(_, caller)| **caller == NEIGHBOUR).map(|(key, _)| key.clone());
-        Ok(Self { url: to.url.clone(), key: key.context("no key for neighbours")?, http })
+        Ok(Self { url: to.url.clone(), key: key.context("no key for neighbours")?, http, is_hub: false })
+    }
+
+    pub(super) fn hub(client: &HubClient) -> Self {
+        Self { url: client.url.clone(), key: client.key.clone(), http: client.http.clone(), is_hub: true }
     }
 
     async fn call(&self, method: Method, path: &str, etag: &str, body: Option<Value>) -> Result<Response> {
         let request = self.http.request(method, format!("{}/{path}", self.url));
-        let request = request.header("Authorization", &self.key).header("If-None-Match", etag);
+        let request =
+            request.header("Authorization", &self.key).header("If-None-Match", etag).header("User-Agent", "MISP 2.5.1");
         let request = if let Some(body) = body { request.json(&body) } else { request };
         Ok(request.send().await?)
     }
@@ -54,7 +62,7 @@ pub(super) async fn keep_up(own: Arc<Misp>, remote: Remote) {
     }
 }
 
-async fn pull(own: &Misp, remote: &Remote, etag: &mut String) -> Result<()> {
+pub(super) async fn pull(own: &Misp, remote: &Remote, etag: &mut String) -> Result<()> {
     let answer = remote.call(Method::POST, "events/index", etag, Some(json!({ "minimal": 1, "published": 1 }))).await?;
     if answer.status() == StatusCode::NOT_MODIFIED {
         return Ok(());
@@ -63,13 +71,14 @@ async fn pull(own: &Misp, remote: &Remote, etag: &mut String) -> Result<()> {
     for line in answer.json::<Vec<Value>>().await? {
         let uuid = line["uuid"].as_str().unwrap_or_default();
         if own.shelf().wants(uuid, saved(&line)) {
-            let path = format!("events/view/{uuid}/deleted[]:0/deleted[]:1/excludeGalaxy:1");
-            let mut document: Value = remote.call(Method::GET, &path, "", None).await?.json().await?;
-            let mut event = document["Event"].take();
-            // What is for the server's own organisation is not for others.
-            if event["distribution"] != "0" {
-                after_hop(&mut event);
-                own.shelf().save_foreign(event);
+            let path = format!("events/view/{uuid}/{PULLED}");
+            let mut document: Value =
+                remote.call(Method::GET, &path, "", None).await?.error_for_status()?.json().await?;
+            let event = document["Event"].take();
+            let event = if remote.is_hub { Some(event) } else { for_other_organisations(event) };
+            if let Some(event) = event.and_then(misp::pulled) {
+                // MISP logs the reason, and goes on.
+                let _ = own.shelf().save_foreign(event);
             }
         }
         if line["sighting_timestamp"] != "0" && own.event(uuid).is_some() {
@@ -84,16 +93,16 @@ async fn pull(own: &Misp, remote: &Remote, etag: &mut String) -> Result<()> {
     Ok(())
 }
 
-async fn push(own: &Misp, remote: &Remote) -> Result<()> {
-    let leaves = |event: &&Value| ["2", "3"].iter().any(|level| event["distribution"] == *level);
-    let events: Vec<Value> = own.shelf().events().filter(leaves).cloned().collect();
+pub(super) async fn push(own: &Misp, remote: &Remote) -> Result<()> {
+    let events: Vec<Value> = own.shelf().events().cloned().filter_map(misp::pushed).collect();
     let offer = |event: &Value| json!({ "Event": { "uuid": event["uuid"], "timestamp": event["timestamp"] } });
     let offers = json!(events.iter().map(offer).collect::<Vec<_>>());
     let wanted = remote.call(Method::POST, "events/filterEventIdsForPush", "", Some(offers)).await?;
     let wanted: Vec<Value> = wanted.json().await?;
     for mut event in events.into_iter().filter(|event| wanted.contains(&event["uuid"])) {
-        after_hop(&mut event);
-        event["locked"] = json!(1);
+        if event.get("EventReport").is_some() && !takes_reports(remote).await? {
+            event["EventReport"] = json!([]);
+        }
         let uuid = event["uuid"].as_str().unwrap_or_default().to_owned();
         let has = remote.call(Method::HEAD, &format!("events/view/{uuid}"), "", None).await?.status().is_success();
         let path = if has { format!("events/edit/{uuid}/metadata:1") } else { "events/add/metadata:1".to_owned() };
@@ -101,4 +110,17 @@ async fn push(own: &Misp, remote: &Remote) -> Result<()> {
         ensure!(answer.status() != StatusCode::BAD_REQUEST, "the neighbour cannot read an event");
     }
     Ok(())
+}
+
+async fn takes_reports(remote: &Remote) -> Result<bool> {
+    let answer = remote.call(Method::GET, "eventReports/add", "", None).await?;
+    Ok(answer.status().is_success() && answer.json::<Value>().await?["description"].is_string())
+}
+
+/// Leaves out what is for the organisation of the server that has it.
+fn for_other_organisations(mut element: Value) -> Option<Value> {
+    for members in element.as_object_mut()?.values_mut().filter_map(Value::as_array_mut) {
+        *members = std::mem::take(members).into_iter().filter_map(for_other_organisations).collect();
+    }
+    (element["distribution"] != "0").then_some(element)
 }

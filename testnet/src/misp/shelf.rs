@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cresset_test_support::misp::{self, Role, saved};
 use serde_json::{Value, json};
 
 use crate::fixture::uuid_of;
@@ -13,9 +14,6 @@ pub(super) struct Shelf {
     /// By their own UUIDs, each with the event that it is about.
     sightings: BTreeMap<String, Value>,
 }
-
-/// Lists whose members keep their identity from version to version.
-const ELEMENTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
 
 impl Shelf {
     pub(super) fn new(name: &str) -> Self {
@@ -45,19 +43,20 @@ impl Shelf {
         self.put(event)
     }
 
-    /// Saves what another server brings. `false` if this server has the version, or if the event is at home here.
-    pub(super) fn save_foreign(&mut self, mut event: Value) -> bool {
-        let Some(uuid) = event["uuid"].as_str().map(str::to_owned) else { return false };
-        if self.events.get(&uuid).is_some_and(|known| !may_replace(known, saved(&event))) {
-            return false;
-        }
+    /// Saves what another server brings.
+    pub(super) fn save_foreign(&mut self, mut event: Value) -> Result<(), &'static str> {
+        let uuid = event["uuid"].as_str().unwrap_or_default().to_owned();
         event["locked"] = json!(true);
         event["Orgc"]["local"] = json!(event["Orgc"]["uuid"] == self.organisation["uuid"]);
-        let event = match self.events.get(&uuid) {
-            Some(known) => merged(known.clone(), event),
-            None => event,
+        let event = match self.events.get(&uuid).cloned() {
+            Some(known) if !may_replace(&known, saved(&event)) => return Err("It is not newer, or was created here."),
+            Some(mut known) => {
+                misp::edit(&mut known, &event, Role::Sync);
+                known
+            }
+            None => misp::add(event, Role::Sync)?,
         };
-        self.put(event).is_some()
+        self.put(event).ok_or("It has no UUID.")
     }
 
     /// Deletes an event that came from a server.
@@ -76,6 +75,10 @@ impl Shelf {
         let Some(uuid) = sighting["uuid"].as_str().map(str::to_owned) else { return false };
         let is_new = self.events.contains_key(event) && !self.sightings.contains_key(&uuid);
         if is_new {
+            if !misp::is_valid_uuid(&sighting["Organisation"]["uuid"]) {
+                // MISP cannot create that organisation, and books the sighting as its own.
+                sighting["Organisation"] = self.organisation.clone();
+            }
             sighting["event_uuid"] = json!(event);
             self.sightings.insert(uuid, sighting);
         }
@@ -101,65 +104,9 @@ impl Shelf {
     }
 }
 
-/// What is kept of two versions: whatever the next one does not name stays, and so does each element that was saved at the same time or later.
-fn merged(mut known: Value, next: Value) -> Value {
-    let Value::Object(fields) = next else { return known };
-    for (key, value) in fields {
-        match value {
-            Value::Array(members) if ELEMENTS.contains(&key.as_str()) => {
-                let mut kept = known[&key].as_array().cloned().unwrap_or_default();
-                for member in members {
-                    match kept.iter_mut().find(|known| known["uuid"] == member["uuid"]) {
-                        Some(known) if saved(known) < saved(&member) => *known = merged(known.take(), member),
-                        Some(_) => {}
-                        None => kept.push(member),
-                    }
-                }
-                known[&key] = kept.into();
-            }
-            Value::Array(tags) if key == "Tag" => {
-                let mut kept = known[&key].as_array().cloned().unwrap_or_default();
-                for tag in tags {
-                    kept.retain(|known| known["name"] != tag["name"]);
-                    kept.extend(Some(tag).filter(|tag| tag["deleted"] != json!(true)));
-                }
-                known[&key] = kept.into();
-            }
-            value => known[&key] = value,
-        }
-    }
-    known
-}
-
-/// When an event was saved last.
-pub(super) fn saved(event: &Value) -> u64 {
-    let timestamp = &event["timestamp"];
-    timestamp.as_u64().or_else(|| timestamp.as_str()?.parse().ok()).unwrap_or_default()
-}
-
 /// Servers change only what came from servers, and only forwards.
 fn may_replace(known: &Value, version: u64) -> bool {
     known["locked"] == json!(true) && saved(known) < version
-}
-
-/// What the next server stores: one community less, everywhere in the event, and nothing that is for the organisation of this one.
-pub(super) fn after_hop(element: &mut Value) {
-    match element {
-        Value::Object(fields) => {
-            for (key, value) in fields {
-                match (key.as_str(), value.as_str()) {
-                    ("distribution", Some("2")) => *value = json!("1"),
-                    ("distribution", Some("1")) => *value = json!("0"),
-                    _ => after_hop(value),
-                }
-            }
-        }
-        Value::Array(members) => {
-            members.retain(|member| member["distribution"] != "0");
-            members.iter_mut().for_each(after_hop);
-        }
-        _ => {}
-    }
 }
 
 #[cfg(test)]
@@ -167,24 +114,32 @@ mod tests {
     use super::*;
 
     fn event(timestamp: &str) -> Value {
-        json!({ "uuid": "u", "timestamp": timestamp, "Orgc": { "name": "x", "uuid": "y" } })
+        json!({ "uuid": uuid_of("u"), "timestamp": timestamp, "Orgc": { "name": "x", "uuid": uuid_of("y") } })
     }
 
     #[test]
     fn what_a_version_does_not_name_stays() {
-        let element = |uuid: &str, time: u64, value: &str| json!({ "uuid": uuid, "timestamp": time, "value": value });
-        let known = json!({ "Tag": [{ "name": "x" }], "Attribute": [element("1", 5, "a"), element("2", 5, "b"), element("3", 5, "c")] });
-        let next = json!({ "Tag": [{ "name": "x", "deleted": true }, { "name": "y" }], "Attribute": [element("1", 5, "z"), element("2", 6, "z")] });
-        let expected = json!({ "Tag": [{ "name": "y" }], "Attribute": [element("1", 5, "a"), element("2", 6, "z"), element("3", 5, "c")] });
-        assert_eq!(merged(known, next), expected);
+        let element =
+            |name: &str, time: u64, value: &str| json!({ "uuid": uuid_of(name), "timestamp": time, "value": value });
+        let (mut shelf, mut first, mut next) = (Shelf::new("AT"), event("5"), event("6"));
+        first["Tag"] = json!([{ "name": "x" }]);
+        first["Attribute"] = json!([element("1", 5, "a"), element("2", 5, "b"), element("3", 5, "c")]);
+        next["Tag"] = json!([{ "name": "x", "deleted": true }, { "name": "y" }]);
+        let invalid = json!({ "uuid": "0b1c2d3e-0000-8000-8000-000000000001" });
+        next["Attribute"] = json!([element("1", 5, "z"), element("2", 6, "z"), invalid]);
+        [first, next].into_iter().for_each(|version| shelf.save_foreign(version).unwrap());
+        let held = shelf.get(&uuid_of("u")).unwrap();
+        assert_eq!(held["Tag"], json!([{ "name": "y" }]));
+        assert_eq!(held["Attribute"], json!([element("1", 5, "a"), element("2", 6, "z"), element("3", 5, "c")]));
     }
 
     #[test]
     fn servers_change_only_what_came_from_servers() {
         let mut shelf = Shelf::new("AT");
-        assert!(shelf.save_foreign(event("5")) && !shelf.save_foreign(event("5")) && shelf.save_foreign(event("6")));
-        assert!(shelf.wants("u", 7) && !shelf.wants("u", 6) && shelf.wants("other", 1));
+        let uuid = uuid_of("u");
+        assert_eq!(["5", "5", "6"].map(|time| shelf.save_foreign(event(time)).is_ok()), [true, false, true]);
+        assert!(shelf.wants(&uuid, 7) && !shelf.wants(&uuid, 6) && shelf.wants("other", 1));
         shelf.save_own(json!({ "Event": event("7") })).unwrap();
-        assert!(!shelf.save_foreign(event("8")) && !shelf.wants("u", 9));
+        assert!(shelf.save_foreign(event("8")).is_err() && !shelf.wants(&uuid, 9));
     }
 }

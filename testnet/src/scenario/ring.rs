@@ -1,6 +1,8 @@
 //! Five hubs, each with its national MISP both ways, and links between neighbouring MISPs beside them: an event can reach a server on many
 //! ways. Each arrives everywhere, once, and then there is silence.
 
+mod clients;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -128,7 +130,12 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         }
         quiet(&network, &servers)?;
         ensure!(servers.all.iter().all(|misp| misp.sightings(&uuid).len() == 1), "a MISP has the sighting twice");
+        let named = servers.all[0].sightings(&uuid)[0]["Organisation"]["name"].clone();
+        ensure!(named != "CERT-AT", "Austria's MISP booked a foreign sighting as its own");
         Ok(())
+    })?;
+    story.step("A MISP pushes to one hub, another pulls from the next, and follows each later version", || {
+        clients::push_and_pull(directory, &network.hub(0), &network.hub(1))
     })?;
     network.stop_all()
 }

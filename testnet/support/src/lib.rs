@@ -5,6 +5,8 @@
 
 #![warn(missing_docs)]
 
+pub mod misp;
+
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};

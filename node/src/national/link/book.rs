@@ -19,7 +19,7 @@ const PIECES: usize = 256;
 const PIECE_EVENTS_MAX: usize = 2_000;
 const PIECE_BYTES_MAX: usize = PIECE_EVENTS_MAX * (DETAIL_BYTES_MAX + 128);
 /// Longest reason that is kept.
-const DETAIL_BYTES_MAX: usize = 200;
+const DETAIL_BYTES_MAX: usize = 300;
 const MARK_BYTES_MAX: usize = 4_096;
 
 /// What became of an event.
@@ -80,6 +80,9 @@ pub(super) enum Outcome {
     /// It was deleted there, and this hub took back from the others what it said.
     #[n(17)]
     Withdrawn,
+    /// The server accepted it, and dropped a part.
+    #[n(18)]
+    Incomplete,
 }
 
 impl Outcome {
@@ -104,12 +107,22 @@ impl Outcome {
             Self::Unlisted => "unlisted",
             Self::Deleted => "deleted",
             Self::Withdrawn => "withdrawn",
+            Self::Incomplete => "incomplete",
         }
     }
 
     /// Whether the event was offered to the server: then this hub never publishes what the server says of it.
     pub(super) const fn was_offered(self) -> bool {
-        matches!(self, Self::Given | Self::Known | Self::Declined | Self::Failed | Self::TakenBack | Self::StillThere)
+        matches!(
+            self,
+            Self::Given
+                | Self::Incomplete
+                | Self::Known
+                | Self::Declined
+                | Self::Failed
+                | Self::TakenBack
+                | Self::StillThere
+        )
     }
 
     /// Whether the event is at home there: then it is never given.
@@ -129,7 +142,7 @@ impl Outcome {
 
     /// Whether both sides have the event: then each can tell the other what was seen of it.
     pub(super) const fn is_on_both_sides(self) -> bool {
-        matches!(self, Self::Published | Self::Unchanged | Self::NotOurs | Self::Given | Self::Known)
+        matches!(self, Self::Published | Self::Unchanged | Self::NotOurs | Self::Given | Self::Incomplete | Self::Known)
     }
 
     /// Whether somebody may have to do something.
@@ -144,6 +157,7 @@ impl Outcome {
                 | Self::Failed
                 | Self::StillThere
                 | Self::Deleted
+                | Self::Incomplete
         )
     }
 }
@@ -197,6 +211,9 @@ pub(super) struct Marks {
     /// How often the server failed when something was to change there: what fails most is tried last.
     #[cbor(n(6), skip_if = "is_zero")]
     pub(super) missed: u32,
+    /// Whether the server's copy was read back. Earlier releases took its word.
+    #[cbor(n(7), skip_if = "Not::not")]
+    pub(super) is_verified: bool,
 }
 
 impl Marks {

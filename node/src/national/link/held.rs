@@ -57,6 +57,16 @@ impl Held {
         answer.map(|answer| answer.event).filter(|event| event.uuid.is_some()).ok_or(LinkError::Unreadable(what))
     }
 
+    /// Reads an event that this hub is about to give.
+    pub(super) fn of_given(event: &serde_json::Map<String, Value>) -> Result<Self, LinkError> {
+        Self::deserialize(event).map_err(|_| LinkError::Unreadable("events/edit"))
+    }
+
+    /// Whether it has a tag. MISP compares names without regard to case.
+    pub(super) fn has_tag(&self, name: &str) -> bool {
+        self.tags.iter().any(|tag| tag == name || tag.trim().to_lowercase() == name.trim().to_lowercase())
+    }
+
     /// The members of one of MISP's lists.
     pub(super) fn list(&self, name: &str) -> &[Self] {
         match name {
@@ -119,20 +129,25 @@ struct Stated {
     content: Scalar,
     first_seen: Scalar,
     last_seen: Scalar,
-    #[serde(rename = "Tag")]
+    #[serde(rename = "Tag", deserialize_with = "list")]
     tags: Vec<Tag>,
-    #[serde(rename = "Attribute")]
+    #[serde(rename = "Attribute", deserialize_with = "list")]
     attributes: Vec<Held>,
-    #[serde(rename = "Object")]
+    #[serde(rename = "Object", deserialize_with = "list")]
     objects: Vec<Held>,
-    #[serde(rename = "EventReport")]
+    #[serde(rename = "EventReport", deserialize_with = "list")]
     reports: Vec<Held>,
-    #[serde(rename = "Note")]
+    #[serde(rename = "Note", deserialize_with = "list")]
     notes: Vec<Held>,
-    #[serde(rename = "Opinion")]
+    #[serde(rename = "Opinion", deserialize_with = "list")]
     opinions: Vec<Held>,
-    #[serde(rename = "Relationship")]
+    #[serde(rename = "Relationship", deserialize_with = "list")]
     relationships: Vec<Held>,
+}
+
+/// Some tools write `null` for an empty list.
+fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
 #[derive(Deserialize)]
@@ -141,6 +156,8 @@ struct Tag {
     name: Scalar,
     #[serde(default)]
     local: Scalar,
+    #[serde(default)]
+    deleted: Scalar,
 }
 
 impl From<Stated> for Held {
@@ -160,7 +177,8 @@ impl From<Stated> for Held {
             };
             Some(&word.0)
         });
-        let tags = stated.tags.into_iter().filter(|tag| !tag.local.is_true()).map(|tag| tag.name.0);
+        let tags =
+            stated.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true()).map(|tag| tag.name.0);
         let emptied = [&stated.value, &stated.comment, &stated.name];
         Self {
             uuid: ObjectUuid::parse_hyphenated(&stated.uuid.0).ok(),

@@ -20,6 +20,7 @@ mod server;
 mod settings;
 mod sightings;
 mod source;
+mod stored;
 mod update;
 
 use std::collections::BTreeMap;
@@ -132,22 +133,27 @@ impl Link {
 
     /// Nobody waits for the answer: what went wrong is written into the log.
     async fn exchange_by_clock(self: &Arc<Self>, direction: Direction) -> MispRun {
-        let run = self.exchange(direction).await;
+        let run = self.run_exchange(direction, false).await;
         if let Some(error) = &run.error {
             tracing::warn!(server = self.settings.name, ?direction, error, "no events exchanged with a MISP server");
         }
         run
     }
 
-    /// Exchanges events now.
+    /// Exchanges events now, and tries again what the server stored incompletely.
     pub(crate) async fn exchange(self: &Arc<Self>, direction: Direction) -> MispRun {
+        self.run_exchange(direction, true).await
+    }
+
+    /// Only a command `retries`: each attempt makes the server alert its users.
+    async fn run_exchange(self: &Arc<Self>, direction: Direction, retries: bool) -> MispRun {
         let mut held = self.book.lock().await;
         let (mut dealt, sightings, error) = match self.open_book(&mut held) {
             Ok(book) => {
                 let outcome = match direction {
                     Direction::Pull => pull::run(self, book).await,
-                    Direction::Push => push::run(self, book, true).await,
-                    Direction::Update => push::run(self, book, false).await,
+                    Direction::Push => push::run(self, book, true, retries).await,
+                    Direction::Update => push::run(self, book, false, retries).await,
                 };
                 (book.take_changed(), book.take_sightings(), outcome.err())
             }
@@ -205,6 +211,16 @@ impl Link {
         let mut warnings = Vec::new();
         if self.settings.push && !version.takes_others {
             warnings.push(LinkError::NoSync.to_string().replace("\nhint", ""));
+        }
+        if self.settings.push {
+            match server.missing_permissions().await {
+                Ok(missing) if missing.is_empty() => {}
+                Ok(missing) => warnings.push(format!(
+                    "the role of this key lacks {}: the server drops labels or events; use the role `Sync user`",
+                    missing.join(", ")
+                )),
+                Err(error) => warnings.push(format!("the role of this key cannot be checked: {error}")),
+            }
         }
         match server.local_organisations().await {
             Ok(organisations) if organisations.is_empty() && self.settings.organisations.is_empty() => {
@@ -274,7 +290,7 @@ pub(crate) enum LinkError {
     Unreadable(&'static str),
     /// The key may not hand in events of others.
     #[error(
-        "this key cannot push events of others\nhint: give its role `perm_sync` on the server, or set `push = false`"
+        "this key cannot push events of others\nhint: give its user the role `Sync user` on the server, or set `push = false`"
     )]
     NoSync,
     /// The store.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_interop::misp::server::{Contribution, Creator, forget_deleted};
+use cresset_interop::misp::server::{Contribution, Creator, forget_deleted, is_misp_uuid, portable_uuid};
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 use data_encoding::HEXLOWER;
@@ -23,6 +23,7 @@ use crate::first_contact;
 use crate::hub_error::HubError;
 use crate::national::contributions::{State, Turn};
 use crate::national::host;
+use crate::national::reader::stored_uuid;
 use crate::parts::Parts;
 use crate::publish;
 use crate::publish::hold;
@@ -87,7 +88,11 @@ async fn list(link: &Link, source: &Source, book: &mut Book) -> Result<(), LinkE
     take_up_late_holds(link, book)?;
     note_ended_holds(&link.side.parts, book)?;
     let known = book.mark().etag.clone().filter(|_| is_same_basis);
-    if let Some(index) = source.index(known.as_deref()).await? {
+    if let Some(mut index) = source.index(known.as_deref()).await? {
+        // The server lists what it was given under mapped UUIDs: those are not new events.
+        let given = book.entries().filter(|(event, entry)| entry.outcome.was_offered() && !is_misp_uuid(event));
+        let stored: BTreeMap<ObjectUuid, ObjectUuid> = given.map(|(event, _)| (portable_uuid(event), *event)).collect();
+        index.events.iter_mut().for_each(|event| event.uuid = stored.get(&event.uuid).copied().unwrap_or(event.uuid));
         let at_home = source.at_home(&link.settings).await?;
         let is_at_home = |event: &&Listed| {
             at_home.as_ref().is_none_or(|at_home| event.creator.is_some_and(|creator| at_home.contains(&creator)))
@@ -218,7 +223,7 @@ async fn deal_with(
 
 /// What is clear without the event: whose it is, and whether this version is out.
 fn settled(parts: &Parts, event: &ObjectUuid, waiting: &Entry) -> Result<Option<Fate>, LinkError> {
-    let versions = publish::versions_taken(&parts.store, event)?;
+    let versions = publish::versions_taken(&parts.store, &stored_uuid(&parts.store, event)?)?;
     if let Some(foreign) = versions.iter().find(|record| record.origin != parts.me) {
         let snapshot = parts.membership.snapshot();
         let owner = snapshot.roster.hub(&foreign.origin).map(|hub| hub.country.to_string()).unwrap_or_default();

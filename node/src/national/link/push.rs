@@ -1,7 +1,7 @@
 //! From the hubs to the server: what policy lets this hub's own organisation see. What the server was given and may not have any more is
 //! taken back before anything new is given.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_interop::misp::server::{DocumentWriter, EventName, Fields, ServedEvent};
@@ -12,9 +12,11 @@ use cresset_provenance::StoreError;
 use serde_json::Value;
 
 use super::book::{Book, Entry, Marks, Outcome};
+use super::held::Held;
 use super::patience::Patience;
 use super::server::Server;
 use super::settings::Kind;
+use super::stored::Missing;
 use super::update::{Deletion, complete};
 use super::{Link, LinkError, reason, recall, sightings};
 use crate::long_text::LongText;
@@ -24,7 +26,7 @@ use crate::national::reader::{Extent, Reader};
 const OFFERED_MAX: usize = 1_000;
 
 /// Without `gives`, the server gets nothing but the next versions of what it has from here.
-pub(super) async fn run(link: &Arc<Link>, book: &mut Book, gives: bool) -> Result<(), LinkError> {
+pub(super) async fn run(link: &Arc<Link>, book: &mut Book, gives: bool, retries: bool) -> Result<(), LinkError> {
     if link.settings.kind == Kind::Feed {
         return Err(LinkError::NoServer);
     }
@@ -33,7 +35,7 @@ pub(super) async fn run(link: &Arc<Link>, book: &mut Book, gives: bool) -> Resul
     }
     let shown = link.read(|reader| reader.extents()).await?;
     let closed = recall::closed(link, book, &shown).await?;
-    let (updates, mut offers) = due(link, book, &shown);
+    let (updates, mut offers) = due(link, book, &shown, retries);
     offers.retain(|_| gives);
     let is_told = !gives || !sightings::has_news(book, &shown);
     if closed.is_empty() && updates.is_empty() && offers.is_empty() && is_told {
@@ -67,7 +69,7 @@ pub(super) async fn run(link: &Arc<Link>, book: &mut Book, gives: bool) -> Resul
 type Shown = (ObjectUuid, Extent);
 
 /// Events whose copy on the server has to be looked at, and events that it may not have yet. What is at home there is never given.
-fn due(link: &Link, book: &Book, shown: &BTreeMap<ObjectUuid, Extent>) -> (Vec<Shown>, Vec<Shown>) {
+fn due(link: &Link, book: &Book, shown: &BTreeMap<ObjectUuid, Extent>, retries: bool) -> (Vec<Shown>, Vec<Shown>) {
     let may_recall = recall::is_time(link);
     let (mut updates, mut offers) = (Vec::new(), Vec::new());
     for (event, extent) in shown {
@@ -80,7 +82,9 @@ fn due(link: &Link, book: &Book, shown: &BTreeMap<ObjectUuid, Extent>) -> (Vec<S
         }
         let marks = entry.marks();
         let is_to_do = entry.version < extent.version
-            || matches!(entry.outcome, Outcome::Failed | Outcome::StillThere | Outcome::TakenBack);
+            || matches!(entry.outcome, Outcome::Failed | Outcome::StillThere | Outcome::TakenBack)
+            || (retries && entry.outcome == Outcome::Incomplete)
+            || (matches!(entry.outcome, Outcome::Given | Outcome::Declined) && !marks.is_verified);
         match marks.was_given {
             true if is_to_do || (may_recall && marks.view != extent.view) => updates.push((*event, *extent)),
             false if is_to_do => offers.push((*event, *extent)),
@@ -118,7 +122,10 @@ async fn give_all(
                 let was_given = was_given || entry.outcome != Outcome::Declined;
                 book.note(vec![(
                     event,
-                    Entry { marks: Some(Marks { view: extent.view, was_given, missed: 0, ..marks }), ..entry },
+                    Entry {
+                        marks: Some(Marks { view: extent.view, was_given, missed: 0, is_verified: true, ..marks }),
+                        ..entry
+                    },
                 )])?;
                 patience.renew();
             }
@@ -157,12 +164,18 @@ async fn give(
     let mut left = 0;
     for deletion in [Deletion::Emptied, Deletion::Bare] {
         let Some(held) = server.copy(&event).await? else {
-            let was_there = |before: &Entry| matches!(before.outcome, Outcome::Given | Outcome::StillThere);
+            let was_there = |before: &Entry| {
+                matches!(before.outcome, Outcome::Given | Outcome::Incomplete | Outcome::StillThere)
+                    && marks.is_verified
+            };
             if before.is_some_and(|before| was_there(before) && before.version == extent.version) {
-                // Its people deleted it. The next version is another matter.
-                return entry(Outcome::Given, String::new());
+                // The next version is another matter.
+                return entry(Outcome::Declined, "it was deleted on the server".to_owned());
             }
-            let Some(text) = link.read(move |reader| text(reader, event)).await? else { return Ok(None) };
+            let read =
+                link.read(move |reader| Ok(text(reader, event)?.map(|text| (Held::read("events/add", &text), text))));
+            let Some((given, text)) = read.await? else { return Ok(None) };
+            let given = given?;
             // Noted first: the server may store it and never say so.
             marks.was_added = true;
             book.mark_events(vec![(event, *marks)])?;
@@ -170,13 +183,14 @@ async fn give(
                 marks.was_added = false;
                 return entry(Outcome::Declined, reason);
             }
-            return entry(Outcome::Given, String::new());
+            return Ok(Some(verified(extent.version, &given, server.copy(&event).await?.as_ref())));
         };
         let Some(mut document) = link.read(move |reader| document(reader, event)).await? else { return Ok(None) };
         let known = link.read(move |reader| reader.known_elements(&event)).await?;
         let Some(fields) = document.get_mut("Event").and_then(Value::as_object_mut) else { return Ok(None) };
+        let is_stored = Missing::of(&Held::of_given(fields)?, &held).detail().is_none();
         let update = complete(fields, &held, &known, deletion);
-        let is_settled = held.saved >= extent.version && !update.differs;
+        let is_settled = is_stored && !update.differs;
         let is_to_wait = before.is_some_and(|before| before.version == extent.version && recall::is_to_wait(before));
         if is_settled && update.removed.is_empty() {
             return entry(Outcome::Given, String::new());
@@ -186,25 +200,36 @@ async fn give(
             left = held.count_living(&|element| update.removed.contains(element));
             break;
         }
-        let refusal = server.refusal(server.edit(&event, &document).await).await?;
-        match refusal {
+        let given = Held::of_given(fields)?;
+        drop(held);
+        match server.refusal(server.edit(&event, &document).await).await? {
             Some(reason) if update.removed.is_empty() => return entry(Outcome::Declined, reason),
             Some(reason) => return Ok(Some(recall::refused(extent.version, &reason))),
-            None if update.removed.is_empty() => return entry(Outcome::Given, String::new()),
-            None => left = left_of(server, &event, &update.removed).await?,
+            None => drop(document),
         }
+        let held = server.copy(&event).await?;
+        left = held.as_ref().map_or(0, |held| held.count_living(&|element| update.removed.contains(element)));
         if left == 0 {
-            return entry(Outcome::Given, String::new());
+            return Ok(Some(verified(extent.version, &given, held.as_ref())));
         }
     }
     let before = before.cloned().unwrap_or_else(|| Entry::new(extent.version, Outcome::StillThere, ""));
     Ok(Some(recall::still_there(&before, extent.version, left)))
 }
 
-/// How many of these elements a server still shows.
-async fn left_of(server: &Server, event: &ObjectUuid, removed: &BTreeSet<ObjectUuid>) -> Result<usize, LinkError> {
-    let held = server.copy(event).await?;
-    Ok(held.map_or(0, |held| held.count_living(&|element| removed.contains(element))))
+/// The outcome for an event that the server accepted, by its copy afterwards.
+fn verified(version: u64, given: &Held, held: Option<&Held>) -> Entry {
+    let Some(held) = held else {
+        return Entry::new(
+            version,
+            Outcome::Incomplete,
+            "the server accepted it, but does not have it: see its audit log",
+        );
+    };
+    match Missing::of(given, held).detail() {
+        Some(detail) => Entry::new(version, Outcome::Incomplete, detail),
+        None => Entry::new(version, Outcome::Given, ""),
+    }
 }
 
 /// What the server may have of an event, to be compared with its copy.
@@ -228,7 +253,7 @@ fn text(reader: &Reader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, Store
 
 /// As a server that pulls would store it.
 fn for_server(mut event: ServedEvent) -> ServedEvent {
-    event.leave_out_own_notes();
+    event.prepare_for_server();
     lower(event.fields_mut());
     // Only what is locked takes its next version from another server.
     event.fields_mut().insert("locked".into(), true.into());

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
 use axum::http::{Method, StatusCode};
+use cresset_interop::misp::server::{is_true, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -31,6 +32,9 @@ const QUOTE_CHARS_MAX: usize = 200;
 /// What MISP servers ask of each other: content with everything that was deleted, and none of what only the asked server can know.
 const VIEW: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/includeWarninglistHits:0/\
                     excludeLocalTags:1";
+
+/// Without these MISP silently drops tags, or leaves events unpublished.
+const PERMISSIONS: [&str; 5] = ["perm_add", "perm_modify", "perm_publish", "perm_tagger", "perm_tag_editor"];
 
 /// One server, with the key to it.
 pub(super) struct Server {
@@ -126,7 +130,7 @@ impl Server {
 
     /// One event as the server has it; `None` if it has none for this key.
     pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>, LinkError> {
-        let request = self.request(Method::GET, &format!("events/view/{}/{VIEW}", uuid.hyphenated()));
+        let request = self.request(Method::GET, &format!("events/view/{}/{VIEW}", name(uuid)));
         let answer = self.remote.send(request, EVENT_BYTES_MAX).await?;
         if answer.status == StatusCode::NOT_FOUND {
             return Ok(None);
@@ -159,18 +163,19 @@ impl Server {
     /// Which of these versions the server does not have.
     pub(super) async fn wanted(&self, events: &[(ObjectUuid, u64)]) -> Result<BTreeSet<ObjectUuid>, LinkError> {
         let offer = |(uuid, saved): &(ObjectUuid, u64)| Offer {
-            event: Offered { uuid: uuid.hyphenated(), timestamp: saved.to_string() },
+            event: Offered { uuid: name(uuid), timestamp: saved.to_string() },
         };
         let offers = json!(events.iter().map(offer).collect::<Vec<_>>());
         const WHAT: &str = "events/filterEventIdsForPush";
         let answer = self.ask(WHAT, Method::POST, WHAT, Some(&offers), ANSWER_BYTES_MAX).await?;
         let wanted = read_members(WHAT, &answer, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());
-        Ok(wanted?.into_iter().collect())
+        let wanted: BTreeSet<ObjectUuid> = wanted?.into_iter().collect();
+        Ok(events.iter().map(|(uuid, _)| *uuid).filter(|uuid| wanted.contains(&portable_uuid(uuid))).collect())
     }
 
     /// Whether the server has an event for this key, published or not.
     pub(super) async fn has(&self, uuid: &ObjectUuid) -> Result<bool, LinkError> {
-        let request = self.request(Method::HEAD, &format!("events/view/{}", uuid.hyphenated()));
+        let request = self.request(Method::HEAD, &format!("events/view/{}", name(uuid)));
         let answer = self.remote.send(request, ANSWER_BYTES_MAX).await?;
         if answer.status == StatusCode::NOT_FOUND {
             return Ok(false);
@@ -192,12 +197,7 @@ impl Server {
 
     /// Hands in the next version of one that it has.
     pub(super) async fn edit(&self, uuid: &ObjectUuid, event: &Value) -> Result<(), LinkError> {
-        self.put(
-            "events/edit",
-            &format!("events/edit/{}/metadata:1", uuid.hyphenated()),
-            event.to_string().into_bytes(),
-        )
-        .await
+        self.put("events/edit", &format!("events/edit/{}/metadata:1", name(uuid)), event.to_string().into_bytes()).await
     }
 
     async fn put(&self, what: &'static str, path: &str, event: Vec<u8>) -> Result<(), LinkError> {
@@ -207,7 +207,7 @@ impl Server {
 
     /// Deletes an event.
     pub(super) async fn delete(&self, uuid: &ObjectUuid) -> Result<(), LinkError> {
-        let path = format!("events/delete/{}", uuid.hyphenated());
+        let path = format!("events/delete/{}", name(uuid));
         self.ask("events/delete", Method::POST, &path, None, ANSWER_BYTES_MAX).await.map(drop)
     }
 
@@ -227,7 +227,7 @@ impl Server {
     /// What was seen of an event there, as this hub reads it from servers that push.
     pub(super) async fn sightings(&self, event: &ObjectUuid) -> Result<Vec<u8>, LinkError> {
         const WHAT: &str = "sightings/restSearch";
-        let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [event.hyphenated()] });
+        let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [name(event)] });
         self.ask(WHAT, Method::POST, "sightings/restSearch/event", Some(&asked), ANSWER_BYTES_MAX).await
     }
 
@@ -238,7 +238,7 @@ impl Server {
         sightings: &[String],
     ) -> Result<BTreeSet<ObjectUuid>, LinkError> {
         const WHAT: &str = "sightings/filterSightingUuidsForPush";
-        let path = format!("{WHAT}/{}", event.hyphenated());
+        let path = format!("{WHAT}/{}", name(event));
         let answer = self.ask(WHAT, Method::POST, &path, Some(&json!(sightings)), ANSWER_BYTES_MAX).await?;
         let known = read_members(WHAT, &answer, |_, uuid: String| ObjectUuid::parse_hyphenated(&uuid).ok());
         Ok(known?.into_iter().collect())
@@ -247,8 +247,16 @@ impl Server {
     /// Hands in sightings of an event.
     pub(super) async fn add_sightings(&self, event: &ObjectUuid, sightings: &Value) -> Result<(), LinkError> {
         const WHAT: &str = "sightings/bulkSaveSightings";
-        let path = format!("{WHAT}/{}", event.hyphenated());
+        let path = format!("{WHAT}/{}", name(event));
         self.ask(WHAT, Method::POST, &path, Some(sightings), ANSWER_BYTES_MAX).await.map(drop)
+    }
+
+    /// Permissions that giving events takes and that the role of the hub's user lacks.
+    pub(super) async fn missing_permissions(&self) -> Result<Vec<&'static str>, LinkError> {
+        const WHAT: &str = "users/view/me";
+        let user: Value = read(WHAT, &self.ask(WHAT, Method::GET, WHAT, None, TREE_BYTES_MAX).await?)?;
+        let role = user.get("Role").ok_or(LinkError::Unreadable(WHAT))?;
+        Ok(PERMISSIONS.into_iter().filter(|permission| !is_true(role.get(permission))).collect())
     }
 
     /// Other servers that it synchronises with.
@@ -299,6 +307,11 @@ impl Line<'_> {
     }
 }
 
+/// What the server calls an event.
+fn name(event: &ObjectUuid) -> String {
+    portable_uuid(event).hyphenated()
+}
+
 /// The key in a file, ready to be sent and never to be shown.
 pub(super) fn read_key(path: &Path) -> Result<HeaderValue, LinkError> {
     let unusable = || LinkError::Key(path.to_owned());
@@ -323,8 +336,22 @@ fn read<'b, T: Deserialize<'b>>(what: &'static str, body: &'b [u8]) -> Result<T,
 
 /// What counts of a refusal.
 #[derive(Deserialize)]
-struct Refusal {
+struct Refusal<'a> {
+    #[serde(default)]
     message: String,
+    /// The cause, as a text or by field. Where it is present, the message says only that something failed.
+    #[serde(borrow, default)]
+    errors: Option<&'a RawValue>,
+}
+
+impl Refusal<'_> {
+    fn reason(&self) -> Option<String> {
+        let errors =
+            self.errors.map(|errors| serde_json::from_str(errors.get()).unwrap_or_else(|_| errors.get().to_owned()));
+        let errors = errors.filter(|errors: &String| !["", "[]", "{}", &self.message].contains(&errors.as_str()));
+        let message = Some(self.message.clone()).filter(|message| !message.is_empty());
+        [message, errors].into_iter().flatten().reduce(|message, errors| format!("{message}: {errors}"))
+    }
 }
 
 /// The answer, unless the server refuses.
@@ -333,8 +360,8 @@ pub(super) fn granted(what: &'static str, answer: Answer) -> Result<Answer, Link
         return Ok(answer);
     }
     let refusal = Some(&answer.body).filter(|body| body.len() <= TREE_BYTES_MAX);
-    let refusal = refusal.and_then(|body| serde_json::from_slice::<Refusal>(body).ok());
-    let message = refusal.map_or_else(|| "no reason given".to_owned(), |refusal| quote(&refusal.message));
+    let refusal = refusal.and_then(|body| serde_json::from_slice::<Refusal<'_>>(body).ok()?.reason());
+    let message = refusal.map_or_else(|| "no reason given".to_owned(), |reason| quote(&reason));
     Err(LinkError::Refused { status: answer.status.as_u16(), what, message })
 }
 
@@ -364,9 +391,16 @@ mod tests {
     }
 
     #[test]
-    fn of_a_refusal_only_its_message_is_read() {
+    fn a_refusal_is_quoted_with_its_errors_within_limits() {
+        let text = refusal(r#"{"message":"Could not add Event","errors":"Blocked by blocklist"}"#).to_string();
+        assert!(text.ends_with(": Could not add Event: Blocked by blocklist"), "{text}");
+        let text = refusal(r#"{"message":"Error","errors":{"Event":{"uuid":["invalid"]}}}"#).to_string();
+        assert!(text.ends_with(r#": Error: {"Event":{"uuid":["invalid"]}}"#), "{text}");
+        assert!(refusal(r#"{"message":"no","errors":[]}"#).to_string().ends_with("x: no"));
         let filler = "[0],".repeat(10_000);
-        assert!(refusal(&format!(r#"{{"errors":[{filler}0],"message":"no"}}"#)).to_string().ends_with(": no"));
+        assert!(
+            refusal(&format!(r#"{{"errors":[{filler}0],"message":"no"}}"#)).to_string().len() < 2 * QUOTE_CHARS_MAX
+        );
         let filler = "[0],".repeat(TREE_BYTES_MAX);
         assert!(
             refusal(&format!(r#"{{"errors":[{filler}0],"message":"no"}}"#)).to_string().ends_with("no reason given")

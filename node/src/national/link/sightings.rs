@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_interop::misp::server::{EventName, ServedSighting, pushed_sightings};
+use cresset_interop::misp::server::{EventName, ServedSighting, portable_uuid, pushed_sightings};
 use cresset_interop::sightings::Sighting;
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
@@ -86,7 +86,7 @@ async fn hand_over(server: &Server, event: &ObjectUuid, seen: Vec<ServedSighting
 
 fn line(seen: &ServedSighting) -> Value {
     let mut fields = seen.with_reporter();
-    fields.insert("attribute_uuid".to_owned(), seen.sighting.attribute.hyphenated().into());
+    fields.insert("attribute_uuid".to_owned(), portable_uuid(&seen.sighting.attribute).hyphenated().into());
     fields.into()
 }
 

@@ -3,6 +3,7 @@
 mod missing;
 mod recall;
 mod sightings;
+mod stored;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex as StdMutex;
@@ -22,6 +23,7 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_provenance::Reception;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_test_support::misp::{self, Role};
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
@@ -68,37 +70,12 @@ struct Content {
     keeps_all: bool,
     /// Whether the key may delete events.
     deletes: bool,
+    /// The role of the hub's user.
+    role: Role,
     /// Next versions that it was given.
     edits: usize,
     /// In the form in which `sightings/restSearch` answers.
     sightings: Vec<Value>,
-}
-
-/// Saves a version as MISP does: what it does not name stays, and so does what was saved at the same time or later.
-fn save(held: &mut Value, given: &Value) {
-    let saved =
-        |element: &Value| element["timestamp"].as_str().and_then(|time| time.parse::<u64>().ok()).unwrap_or_default();
-    if saved(given) <= saved(held) {
-        return;
-    }
-    for (key, value) in given.as_object().unwrap() {
-        let Some(members) =
-            value.as_array().filter(|_| ["Attribute", "Object", "EventReport", "Tag"].contains(&&**key))
-        else {
-            held[key] = value.clone();
-            continue;
-        };
-        let name = if key == "Tag" { "name" } else { "uuid" };
-        let mut kept = held[key].as_array().cloned().unwrap_or_default();
-        for member in members {
-            match kept.iter().position(|known| known[name] == member[name]) {
-                Some(at) if key == "Tag" && member["deleted"] == true => drop(kept.remove(at)),
-                Some(at) => save(&mut kept[at], member),
-                None => kept.push(member.clone()),
-            }
-        }
-        held[key] = kept.into();
-    }
 }
 
 type Shared = Arc<StdMutex<Content>>;
@@ -115,7 +92,10 @@ fn routes(content: Shared) -> Router {
         }
         content.taken.push(event.clone());
         let uuid = event["Event"]["uuid"].as_str().unwrap().to_owned();
-        content.events.insert(uuid, event.to_string());
+        match misp::add(event["Event"].clone(), content.role) {
+            Ok(stored) => drop(content.events.insert(uuid, json!({ "Event": stored }).to_string())),
+            Err(errors) => return (StatusCode::FORBIDDEN, Json(json!({ "errors": errors }))).into_response(),
+        }
         Json(event).into_response()
     };
     let edit = |State(content): State<Shared>, Path(path): Path<Vec<(String, String)>>, Json(given): Json<Value>| async move {
@@ -124,11 +104,11 @@ fn routes(content: Shared) -> Router {
         if let Some(status) = content.refuses {
             return (status, Json(json!({ "message": "You do not have permission to do that." }))).into_response();
         }
-        let keeps_all = content.keeps_all;
+        let (keeps_all, role) = (content.keeps_all, content.role);
         let event = content.events.get_mut(&path[0].1).unwrap();
         let mut held: Value = serde_json::from_str(event).unwrap();
         if !keeps_all {
-            save(&mut held["Event"], &given["Event"]);
+            misp::edit(&mut held["Event"], &given["Event"], role);
         }
         *event = held.to_string();
         Json(held).into_response()
@@ -164,7 +144,14 @@ fn routes(content: Shared) -> Router {
         let new = offers.iter().filter(|_| !content.lock().unwrap().knows_all);
         Json(new.map(|offer| offer["Event"]["uuid"].clone()).collect::<Vec<_>>())
     };
+    let user = |State(content): State<Shared>| async move {
+        let edits_tags = content.lock().unwrap().role == Role::Sync;
+        Json(json!({ "Role": {
+            "perm_add": true, "perm_modify": true, "perm_publish": true, "perm_tagger": true, "perm_tag_editor": edits_tags,
+        }}))
+    };
     Router::new()
+        .route("/users/view/me", get(user))
         .route(
             "/servers/getVersion",
             get(|| async { Json(json!({ "version": "2.5.1", "perm_sync": true, "perm_sighting": true })) }),

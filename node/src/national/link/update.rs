@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use cresset_interop::misp::server::{DELETABLE, DELETED, Fields, is_true, nothing_said};
+use cresset_interop::misp::server::{
+    DELETABLE, DELETED, Fields, is_true, nothing_said, portable_uuid, unstamp_deleted_objects,
+};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -38,9 +40,11 @@ pub(super) fn complete(event: &mut Fields, held: &Held, known: &Known, deletion:
     let mut shown = BTreeSet::new();
     collect(event, &mut shown);
     let mut work = Work { known, shown, deletion, removed: BTreeSet::new() };
-    let differs = work.compare(event, held, Strictness::default()) || words_given(event) != held.words;
+    let differs =
+        work.compare(event, held, Strictness::default()) || words_given(event) != held.words || lacks_tags(event, held);
     // Else the server says that it has something newer.
     save_after(event, held.saved);
+    unstamp_deleted_objects(event);
     Update { removed: work.removed, differs }
 }
 
@@ -54,7 +58,7 @@ pub(super) fn emptied(
     let gone = |tag: &String| json!({ "name": tag, "deleted": true });
     let mut fields = Fields::new();
     let stated = [
-        ("uuid", event.hyphenated().into()),
+        ("uuid", portable_uuid(event).hyphenated().into()),
         ("info", DELETED.into()),
         ("timestamp", held.saved.saturating_add(1).to_string().into()),
         // Other servers of its organisation hear of it only then.
@@ -65,12 +69,13 @@ pub(super) fn emptied(
     ];
     fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
     for list in DELETABLE {
-        let is_living = |element: &&Held| !element.is_emptied || element.count_living(is_to_go) > 0;
+        let is_living = |element: &&Held| has_content(element, is_to_go) || element.count_living(is_to_go) > 0;
         let living = held.list(list).iter().filter(|element| element.uuid.as_ref().is_some_and(is_to_go));
         let living = living.filter(is_living);
         let living: Vec<Value> = living.map(|element| deleted(list, element, is_to_go, deletion).into()).collect();
         fields.insert(list.to_owned(), living.into());
     }
+    unstamp_deleted_objects(&mut fields);
     json!({ "Event": fields })
 }
 
@@ -86,7 +91,7 @@ impl Work<'_> {
     /// Completes an element and what stands in it. Gives whether the server has it otherwise.
     fn compare(&mut self, element: &mut Fields, held: &Held, around: Strictness) -> bool {
         let strictness = around.within(tags(element));
-        let mut differs = drop_wider_labels(element, held, strictness);
+        let mut differs = drop_tags(element, held, strictness, self.known);
         // A note is deleted by hand. Named here, it counts as still there afterwards.
         let notes = held.notes.iter().filter(|note| !note.is_deleted).filter_map(|note| note.uuid);
         let notes = notes.filter(|note| self.is_to_go(note));
@@ -112,12 +117,14 @@ impl Work<'_> {
             let member = places.get(&uuid).and_then(|at| members.get_mut(*at)).and_then(Value::as_object_mut);
             if let Some(member) = member {
                 found += 1;
-                let is_other = self.compare(member, held, around) || is_otherwise(member, held);
+                let is_other = self.compare(member, held, around)
+                    || is_otherwise(member, held)
+                    || (list == "Attribute" && !held.is_deleted && lacks_tags(member, held));
                 if is_other {
                     save_after(member, held.saved);
                 }
                 differs |= is_other;
-            } else if !held.is_emptied && self.is_to_go(&uuid) {
+            } else if self.is_to_go(&uuid) && has_content(held, &|inside| self.is_to_go(inside)) {
                 // Also what somebody deleted there: it keeps its value.
                 members.push(deleted(list, held, &|inside| self.is_to_go(inside), self.deletion).into());
                 let living = std::iter::once(held).chain(held.list("Attribute")).filter(|held| !held.is_deleted);
@@ -135,6 +142,17 @@ impl Work<'_> {
     fn is_to_go(&self, element: &ObjectUuid) -> bool {
         self.known.elements.contains(element) && !self.shown.contains(element)
     }
+}
+
+/// Whether an element, or an attribute of it that is to go, is not emptied yet.
+fn has_content(held: &Held, is_to_go: &dyn Fn(&ObjectUuid) -> bool) -> bool {
+    let is_left = |inside: &Held| !inside.is_emptied && inside.uuid.as_ref().is_some_and(is_to_go);
+    !held.is_emptied || held.list("Attribute").iter().any(is_left)
+}
+
+/// Whether the server lacks a tag of the element, for example because it dropped that the first time.
+fn lacks_tags(element: &Fields, held: &Held) -> bool {
+    tags(element).any(|tag| !held.has_tag(tag))
 }
 
 /// Whether an element says something else there, or is gone there because of this hub.
@@ -191,17 +209,20 @@ fn tags(element: &Fields) -> impl Iterator<Item = &str> {
     element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter_map(|tag| tag.get("name")?.as_str())
 }
 
-/// Takes labels off the server that allow more than the element does now: whoever reads both goes by the one that suits them.
-fn drop_wider_labels(element: &mut Fields, held: &Held, strictness: Strictness) -> bool {
-    let is_wider = |tag: &&String| strictness.is_stricter_than(tag) && !tags(element).any(|own| own == **tag);
-    let wider: Vec<Value> =
-        held.tags.iter().filter(is_wider).map(|tag| json!({ "name": tag, "deleted": true })).collect();
-    if wider.is_empty() {
+/// Takes tags off the server that the author has removed, and labels that allow more than the element does now: whoever reads both goes by
+/// the one that suits them.
+fn drop_tags(element: &mut Fields, held: &Held, strictness: Strictness, known: &Known) -> bool {
+    let was_given = |tag: &str| held.uuid.is_some_and(|uuid| known.tags.contains(&(uuid, tag.to_lowercase())));
+    let is_current = |tag: &str| tags(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase());
+    let is_to_go = |tag: &&String| (strictness.is_stricter_than(tag) || was_given(tag)) && !is_current(tag);
+    let gone: Vec<Value> =
+        held.tags.iter().filter(is_to_go).map(|tag| json!({ "name": tag, "deleted": true })).collect();
+    if gone.is_empty() {
         return false;
     }
     match element.entry("Tag").or_insert_with(|| Value::Array(Vec::new())) {
-        Value::Array(tags) => tags.extend(wider),
-        other => *other = wider.into(),
+        Value::Array(tags) => tags.extend(gone),
+        other => *other = gone.into(),
     }
     true
 }
@@ -269,7 +290,7 @@ mod tests {
     fn update(ours: Value, theirs: &Value, known: &[u8]) -> (Value, Update) {
         let held = Held::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
         let Value::Object(mut event) = ours else { panic!() };
-        let known = Known { elements: known.iter().map(|number| uuid(*number)).collect(), has_gaps: false };
+        let known = Known { elements: known.iter().map(|number| uuid(*number)).collect(), ..Known::default() };
         let update = complete(&mut event, &held, &known, Deletion::Emptied);
         (event.into(), update)
     }

@@ -55,6 +55,7 @@ pub(super) async fn index(
     let is_minimal = is_true(asked.fields.get("minimal"));
     // Servers that pull take what is out, and nothing that somebody still works on.
     let with_drafts = !is_minimal && !is_true(asked.fields.get("published"));
+    let is_pull = is_minimal && is_true(asked.fields.get("published"));
     let answer = reading(side, caller, Surface::Misp, move |reader| {
         let (mut count, mut text) = (0, "[".to_owned());
         let mut add = |entry: &IndexEntry, sighted: Option<UnixSeconds>| {
@@ -88,6 +89,14 @@ pub(super) async fn index(
                 None => add(&entry, sighted),
             })
         })?;
+        if is_pull {
+            // A server empties its copy only of an event that is listed, whatever its pull rules ask for.
+            reader.retired(&mut |event, was_fetched| {
+                let entry = IndexEntry::from(&event);
+                let is_asked = was_fetched || (!criteria.asks_for_content() && criteria.may_hold(&entry));
+                Ok(if is_asked { add(&entry, None) } else { ControlFlow::Continue(()) })
+            })?;
+        }
         if text.len() > ANSWER_BYTES_MAX {
             return Err(Refusal::too_long());
         }
@@ -126,18 +135,17 @@ pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: A
         state => is_true(state),
     };
     let is_metadata = is_true(asked.fields.get("metadata"));
+    if is_pull && with_deleted && !with_sightings && !is_metadata {
+        return super::pull::event(side, caller, Surface::Misp, name).await;
+    }
     let find = move |reader: &Reader<'_>| {
         let event = if is_pull { reader.event(name)? } else { reader.current(name).map_err(HubError::from)? };
         let Some(event) = event else { return Ok(None) };
         let seen = if with_sightings { reader.sightings(event.uuid())? } else { Vec::new() };
         let mut sightings: SightingsByAttribute = seen.into_iter().collect();
-        let mut lacks_last_word = is_pull && ServedEvent::is_over(event.readable());
         let change = move |portion: &mut ServedEvent| {
             if is_pull {
                 portion.leave_out_own_notes();
-            }
-            if std::mem::take(&mut lacks_last_word) {
-                portion.add_last_word();
             }
             portion.add_sightings(&mut sightings);
             if !with_deleted {

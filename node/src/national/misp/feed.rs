@@ -8,17 +8,15 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use cresset_interop::misp::server::{EventName, Fields, ServedEvent, is_local, is_true};
+use cresset_interop::misp::server::{EventName, Fields, is_local, portable_uuid};
 use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Map, Value, json};
-use tokio::time::Instant;
 
-use super::events::{document, or_none};
 use super::refusal::Refusal;
-use super::{ANSWER_BYTES_MAX, reading, schemas};
+use super::{ANSWER_BYTES_MAX, pull, reading, schemas};
 use crate::national::Side;
 use crate::national::authenticate::Caller;
-use crate::national::reader::Reader;
 
 /// The events of the feed, by UUID: what a server that fetches it compares.
 #[utoipa::path(
@@ -30,12 +28,14 @@ use crate::national::reader::Reader;
 pub(super) async fn manifest(State(side): State<Arc<Side>>, caller: Caller) -> Result<Json<Value>, Refusal> {
     let lines = reading(side, caller, Surface::Feed, |reader| {
         let (mut lines, mut length) = (Map::new(), 0);
-        reader.index(&mut |record, entry| {
-            let line = line(entry.fields());
+        let mut add = |uuid: &ObjectUuid, event: &Fields| {
+            let line = line(event);
             length += line.to_string().len();
-            lines.insert(record.object.uuid.hyphenated(), line);
+            lines.insert(portable_uuid(uuid).hyphenated(), line);
             Ok(if length > ANSWER_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        })?;
+        };
+        reader.index(&mut |record, entry| add(&record.object.uuid, entry.fields()))?;
+        reader.retired(&mut |event, _| add(event.uuid(), event.fields()))?;
         if length > ANSWER_BYTES_MAX { Err(Refusal::too_long()) } else { Ok(lines) }
     });
     Ok(Json(Value::Object(lines.await?)))
@@ -47,25 +47,17 @@ pub(super) async fn manifest(State(side): State<Arc<Side>>, caller: Caller) -> R
     path = "/feed/{event}",
     tag = "Feed",
     params(("event" = String, Path, description = "UUID with `.json` behind it")),
-    responses((status = 200, description = "The event, without what was deleted in it.", body = schemas::EventDocument))
+    responses((status = 200, description = "The event; of what was deleted or withheld since an earlier version, only a tombstone.", body = schemas::EventDocument))
 )]
 pub(super) async fn event(
     State(side): State<Arc<Side>>,
     caller: Caller,
     Path(file): Path<String>,
 ) -> Result<Response, Refusal> {
-    let asked_at = Instant::now();
     // Numbers are for clients of the API.
     let name = file.strip_suffix(".json").and_then(EventName::parse).filter(|name| matches!(name, EventName::Uuid(_)));
     let name = name.ok_or_else(Refusal::no_event)?;
-    let find = move |reader: &Reader<'_>| {
-        let change = |portion: &mut ServedEvent| {
-            portion.retain(|element| !is_true(element.get("deleted")));
-            portion.leave_out_own_notes();
-        };
-        Ok(reader.event(name)?.map(|event| (event, change)))
-    };
-    or_none(asked_at, document(side, caller, Surface::Feed, Fields::new(), find).await).await
+    pull::event(side, caller, Surface::Feed, name).await
 }
 
 /// Numbers are numbers here, unlike everywhere else in MISP.

@@ -11,6 +11,7 @@ mod find;
 mod galaxies;
 mod none;
 mod outlet;
+mod pull;
 mod push;
 mod refusal;
 mod release;
@@ -61,6 +62,7 @@ pub(super) fn routes() -> Routes {
         .routes(named(routes!(edit::unpublish)))
         .routes(named(routes!(edit::delete)))
         .routes(routes!(push::wanted))
+        .routes(routes!(push::takes_reports))
         .routes(named(routes!(elements::add_attributes)))
         .routes(named(routes!(elements::add_object)))
         .routes(named(routes!(elements::edit_attribute)))

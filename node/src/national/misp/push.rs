@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
+use cresset_interop::misp::server::portable_uuid;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use super::reading;
 use super::refusal::Refusal;
@@ -17,6 +19,7 @@ use super::upload::Upload;
 use super::writing::carry_out;
 use crate::hub_error::HubError;
 use crate::national::Side;
+use crate::national::authenticate::Caller;
 use crate::national::reader::Reader;
 
 /// An event that a server could push.
@@ -57,7 +60,9 @@ pub(super) async fn wanted(State(side): State<Arc<Side>>, upload: Upload) -> Res
             // All of it in one go, so that no single answer takes longer for what is hidden.
             let mut visible = HashMap::new();
             reader.index(&mut |record, _| {
-                visible.insert(record.object.uuid, record.object.version.0);
+                // A server that has pulled the event offers it under the mapped UUID.
+                let uuids = [record.object.uuid, portable_uuid(&record.object.uuid)];
+                visible.extend(uuids.map(|uuid| (uuid, record.object.version.0)));
                 Ok(ControlFlow::Continue(()))
             })?;
             let drafts = reader.drafts().map_err(HubError::from)?;
@@ -73,6 +78,23 @@ pub(super) async fn wanted(State(side): State<Arc<Side>>, upload: Upload) -> Res
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };
     carry_out(work).await
+}
+
+/// Tells a server that it may push event reports: it leaves them out unless this has a `description`.
+#[utoipa::path(
+    get,
+    path = "/eventReports/add",
+    tag = "Events",
+    responses((status = 200, description = "A description of the call.", body = Value))
+)]
+pub(super) async fn takes_reports(_: Caller) -> Json<Value> {
+    Json(json!({
+        "name": "/eventReports/add API description",
+        "description": "Event reports are accepted in the `EventReport` list of an event.",
+        "mandatory_fields": ["name"],
+        "optional_fields": ["content", "distribution", "sharing_group_id", "uuid"],
+        "url": "/eventReports/add",
+    }))
 }
 
 /// An event of somebody else that the caller sees would be refused, and one that it does not see is not there.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use cresset_interop::misp::server::{EventName, Organisation, number_of};
+use cresset_interop::misp::server::{EventName, Organisation, number_of, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::roster::GroupDocument;
 use serde_json::{Value, json};
@@ -55,7 +55,7 @@ pub(super) async fn view(
 ) -> Result<Json<Value>, Refusal> {
     let groups = groups(&side, &account);
     let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name));
-    let group = name.and_then(|name| groups.values().find(|group| name.is_of(&ObjectUuid(group.id.0))));
+    let group = name.and_then(|name| groups.values().find(|group| name.is_of(&uuid_of(group))));
     let group = group.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "Invalid sharing group."))?;
     Ok(Json(line(&side, &account, group)))
 }
@@ -64,12 +64,17 @@ pub(super) async fn view(
 fn groups(side: &Side, account: &Account) -> BTreeMap<ObjectUuid, GroupDocument> {
     let snapshot = side.parts.membership.snapshot();
     let known = snapshot.groups.values().filter(|group| account.kind.is_own() || account.groups.contains(&group.id));
-    known.map(|group| (ObjectUuid(group.id.0), group.clone())).collect()
+    known.map(|group| (uuid_of(group), group.clone())).collect()
+}
+
+/// Groups that are older than the ids of version 4 mostly have one that MISP rejects.
+fn uuid_of(group: &GroupDocument) -> ObjectUuid {
+    portable_uuid(&ObjectUuid(group.id.0))
 }
 
 /// Who else is in it is for the hubs to know.
 fn line(side: &Side, account: &Account, group: &GroupDocument) -> Value {
-    let (host, uuid) = (host(&side.parts), ObjectUuid(group.id.0));
+    let (host, uuid) = (host(&side.parts), uuid_of(group));
     let own = Organisation { uuid: account.organisation.uuid, name: account.organisation.name.clone() };
     let is_host = own.uuid == host.uuid;
     let organisations = [Some(host.clone()), (!is_host).then_some(own)].into_iter().flatten();

@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use cresset_interop::misp::server::portable_uuid;
 use cresset_interop::misp::server::{
     EventName, ServedSighting, Sighted, SightingCriteria, SightingReport, pushed_sightings,
 };
@@ -181,13 +182,16 @@ async fn search_in(
     }
     let found = find(side, caller, criteria, context).await?;
     let count = found.len();
+    // A parameter of servers that pull.
+    let is_server = asked.fields.contains_key("includeUuid");
+    let uuid = |stored: &ObjectUuid| if is_server { portable_uuid(stored) } else { *stored }.hyphenated();
     let line = |found: Found| {
         let Found { sighting, value, attribute, event } = found;
         let mut fields = sighting.with_reporter();
         let stated = [
             ("value", value),
-            ("attribute_uuid", sighting.sighting.attribute.hyphenated().into()),
-            ("event_uuid", sighting.sighting.event.hyphenated().into()),
+            ("attribute_uuid", uuid(&sighting.sighting.attribute).into()),
+            ("event_uuid", uuid(&sighting.sighting.event).into()),
         ];
         fields.extend(stated.map(|(key, value)| (key.to_owned(), value)));
         fields.extend(attribute.map(|attribute| ("Attribute".to_owned(), attribute)));

@@ -6,13 +6,15 @@ use axum::RequestPartsExt;
 use axum::extract::{FromRequest, FromRequestParts, RawPathParams, Request};
 use axum::http::header::USER_AGENT;
 use axum::response::{IntoResponse, Response};
-use cresset_interop::misp::server::EventName;
+use cresset_interop::misp::server::{EventName, has_push_mark, restore_pushed_distribution};
+use cresset_policy::ClientKind;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::asked;
 use super::refusal::Refusal;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
+use crate::publish::group_ids;
 
 /// Largest event, unpacked: 250,000 attributes as MISP servers write them.
 const DOCUMENT_BYTES_MAX: usize = 128 << 20;
@@ -61,7 +63,21 @@ impl FromRequest<Arc<Side>> for Upload {
         let place = side.uploads.clone().acquire_owned().await.ok();
         let body = asked::read(body, DOCUMENT_BYTES_MAX).await.map_err(IntoResponse::into_response)?;
         drop(arriving);
-        Ok(Self { writer, subject, is_brief, is_push: is_brief && is_server, body, _place: place })
+        let (parts, may_push) =
+            (side.parts.clone(), is_brief && (is_server || writer.0.kind == ClientKind::Organisation));
+        let prepare = move || {
+            let mut body = body;
+            // A proxy may have replaced the user agent.
+            let is_push = may_push && (is_server || has_push_mark(&body));
+            if is_push {
+                restore_pushed_distribution(&mut body);
+            }
+            group_ids::resolve(&parts, &mut body);
+            (is_push, body)
+        };
+        let (is_push, body) =
+            tokio::task::spawn_blocking(prepare).await.map_err(|_| Refusal::stopped().into_response())?;
+        Ok(Self { writer, subject, is_brief, is_push, body, _place: place })
     }
 }
 

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::misp::server::portable_uuid;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStanding;
@@ -33,15 +35,32 @@ pub(in crate::national) enum Closed {
     ForNow,
 }
 
-/// Everything that any version of an event here holds.
+/// Everything that any version of an event here holds, by the UUIDs that MISP servers know.
 #[derive(Debug, Default)]
 pub(in crate::national) struct Known {
     pub(in crate::national) elements: BTreeSet<ObjectUuid>,
+    /// Names of tags in lower case, by the event or attribute that had them.
+    pub(in crate::national) tags: BTreeSet<(ObjectUuid, String)>,
     /// A version is erased or damaged: there may have been more.
     pub(in crate::national) has_gaps: bool,
 }
 
 impl Known {
+    fn add(&mut self, event: &ObjectUuid, unit: &Unit) {
+        self.elements.extend(unit.uuid.as_ref().map(portable_uuid));
+        let Some(field) = unit.attributes.first().filter(|_| unit.kind == UnitKind::Tag) else { return };
+        let mut owner = *event;
+        for step in &field.path {
+            match step {
+                PathStep::Uuid(uuid) => owner = ObjectUuid(*uuid),
+                PathStep::Tag(name) => drop(self.tags.insert((portable_uuid(&owner), name.to_lowercase()))),
+                // An element without a UUID.
+                PathStep::Ordinal(_) => return,
+                PathStep::Key(_) | PathStep::Coarser(_) => {}
+            }
+        }
+    }
+
     /// Whether somebody else may have an element from this hub.
     pub(in crate::national) fn may_hold(&self, element: &ObjectUuid) -> bool {
         self.has_gaps || self.elements.contains(element)
@@ -88,7 +107,7 @@ impl Reader<'_> {
         let mut known = Known::default();
         for record in publish::versions_taken(&parts.store, event)? {
             match stored_view::open(parts, &record.object) {
-                Ok(Some(view)) => known.elements.extend(view.units().iter().filter_map(|unit| unit.uuid)),
+                Ok(Some(view)) => view.units().iter().for_each(|unit| known.add(event, &unit)),
                 Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
                 // What does not verify is reported by whoever serves it.
                 Ok(None) | Err(_) => known.has_gaps = true,

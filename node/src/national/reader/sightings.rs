@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use cresset_interop::misp::server::{EventName, Fields, Organisation, ServedSighting, SightingReport, first_uuid};
+use cresset_interop::misp::server::{
+    EventName, Fields, Organisation, ServedSighting, SightingReport, first_uuid, portable_uuid,
+};
 use cresset_interop::observable::Sought;
 use cresset_interop::sightings::Sighting;
 use cresset_policy::{MarkingClass, Obligation};
@@ -15,7 +17,7 @@ use cresset_provenance::sightings::SightingName;
 use serde_json::Value;
 
 use super::{Reader, Shown, Verdict};
-use crate::national::host;
+use crate::national::{host, hub_uuid};
 use crate::observables::candidates;
 use crate::sightings::{self, Reported, Reporter};
 
@@ -63,9 +65,11 @@ impl Reader<'_> {
     ) -> Result<Vec<ServedSighting>, StoreError> {
         let host = host(self.parts());
         let mut seen = self.sightings(event)?;
+        let snapshot = self.parts().membership.snapshot();
+        let hubs: HashSet<ObjectUuid> = snapshot.roster.body().hubs.iter().map(|hub| hub_uuid(&hub.id)).collect();
         for sighting in &mut seen {
             sighting.source.clear();
-            if self.organisation(&HubId(sighting.reporter.uuid.0)).is_none() {
+            if !hubs.contains(&sighting.reporter.uuid) {
                 sighting.reporter = host.clone();
             }
         }
@@ -159,11 +163,15 @@ impl Reader<'_> {
         event: &Shown,
         mut pushed: Vec<(Sighting, String)>,
     ) -> Result<usize, StoreError> {
-        let mut attributes = HashSet::<ObjectUuid>::new();
+        // Servers may know an attribute by a mapped UUID.
+        let mut attributes = HashMap::<ObjectUuid, ObjectUuid>::new();
         for portion in event.readable() {
-            attributes.extend(portion.attributes().filter_map(|(_, fields)| uuid_of(fields)));
+            let stored = portion.attributes().filter_map(|(_, fields)| uuid_of(fields));
+            attributes.extend(stored.map(|uuid| (portable_uuid(&uuid), uuid)));
         }
-        pushed.retain(|(sighting, _)| attributes.contains(&sighting.attribute));
+        pushed.retain_mut(|(sighting, _)| {
+            attributes.get(&portable_uuid(&sighting.attribute)).map(|stored| sighting.attribute = *stored).is_some()
+        });
         Ok(self.add(pushed)?.len())
     }
 

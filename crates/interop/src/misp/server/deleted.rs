@@ -30,7 +30,7 @@ const IDENTITY: [&str; 3] = ["uuid", "timestamp", "object_relation"];
 /// Fields that say, beside tags, who may know of something.
 const REACH: [&str; 4] = ["distribution", "sharing_group_id", "sharing_group_uuid", "SharingGroup"];
 /// Fields of objects that say nothing but which template they follow.
-const TEMPLATE: [&str; 5] = ["name", "meta-category", "description", "template_uuid", "template_version"];
+pub(super) const TEMPLATE: [&str; 5] = ["name", "meta-category", "description", "template_uuid", "template_version"];
 /// Fields of an event that say whose it is and what MISP needs of every event.
 const EVENT: [&str; 6] = ["uuid", "Orgc", "date", "analysis", "threat_level_id", "published"];
 

@@ -39,18 +39,21 @@ impl<W: Write> DocumentWriter<W> {
                 Some(Value::Array(members)) => std::mem::take(members),
                 _ => continue,
             };
-            for member in members {
-                if self.lists.last() == Some(&list) {
-                    self.out.write_all(b",")?;
-                } else {
-                    self.out.write_all(if self.lists.is_empty() { b"" } else { b"]," })?;
-                    write!(self.out, "\"{list}\":[")?;
-                    self.lists.push(list);
-                }
-                serde_json::to_writer(&mut self.out, &member)?;
-            }
+            members.into_iter().try_for_each(|member| self.add_member(list, &member))?;
         }
         Ok(())
+    }
+
+    /// Writes one element. All members of a list come one after the other.
+    pub(super) fn add_member(&mut self, list: &'static str, member: &Value) -> io::Result<()> {
+        if self.lists.last() == Some(&list) {
+            self.out.write_all(b",")?;
+        } else {
+            self.out.write_all(if self.lists.is_empty() { b"" } else { b"]," })?;
+            write!(self.out, "\"{list}\":[")?;
+            self.lists.push(list);
+        }
+        Ok(serde_json::to_writer(&mut self.out, member)?)
     }
 
     /// Writes the event's own fields, and `beside` the event what else there is to say.

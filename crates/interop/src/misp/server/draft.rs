@@ -28,7 +28,8 @@ impl ServedEvent {
         ];
         let mut fields: Fields = stated.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect();
         add_lists(&mut fields);
-        Self { uuid, fields, markings: Arc::new(Markings::of(&Units::default(), &Marking::new(Tlp::Red))) }
+        let markings = Arc::new(Markings::of(&Units::default(), &Marking::new(Tlp::Red)));
+        Self { uuid, fields, markings, groups: Default::default() }
     }
 
     /// The same event, not published; `standing` says why.

@@ -3,9 +3,10 @@
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
+use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::{Fields, ServedEvent};
+use super::{Fields, ServedEvent, portable_uuid};
 
 /// An event without its content, as `events/index` lists it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -94,12 +95,15 @@ impl IndexEntry {
     /// What a server that pulls compares.
     pub fn minimal(&self) -> Value {
         let creator = self.event.get("Orgc").and_then(|creator| creator.get("uuid")).cloned().unwrap_or_default();
+        let uuid = self.text("uuid");
+        let uuid = ObjectUuid::parse_hyphenated(uuid)
+            .map_or_else(|_| uuid.to_owned(), |uuid| portable_uuid(&uuid).hyphenated());
         json!({
             "id": self.text("id"),
             "timestamp": self.text("timestamp"),
             "sighting_timestamp": "0",
             "published": true,
-            "uuid": self.text("uuid"),
+            "uuid": uuid,
             "orgc_uuid": creator,
         })
     }

@@ -1,18 +1,36 @@
-//! Events in which everything was deleted, for servers that pull.
+//! Events in which everything was deleted or withheld, for servers that pull.
 
 use std::borrow::Borrow;
 
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
 use super::moment::date_of;
 use super::number::derived_uuid;
-use super::{Fields, ServedEvent, is_true, members, number_of};
+use super::{DELETED, Fields, ServedEvent, Shelf, is_true, members, number_of, portable_uuid};
 
 impl ServedEvent {
+    /// An empty stand-in for an event that the reader saw in an earlier version and may not see any more. It tells nothing of any version,
+    /// not even whose it is.
+    pub fn retired(uuid: ObjectUuid, version: ObjectVersion, shelf: Shelf<'_>) -> Self {
+        let mut event = Self::undisclosed(uuid, version);
+        let markings = event.markings.clone();
+        event.complete(shelf, version, &markings);
+        event.fields.insert("info".into(), DELETED.into());
+        event.fields.insert("Tag".into(), Value::Array(Vec::new()));
+        event.fields.insert("locked".into(), true.into());
+        event
+    }
+
+    /// Whether this portion holds an attribute or report that is not deleted.
+    pub fn has_live_content(&self) -> bool {
+        self.is_all_deleted() == Some(false)
+    }
+
     /// Adds a comment, for an event that [is over](Self::is_over). MISP's servers refuse an event in which nothing lives, and would go on with
     /// what they have of it.
     pub fn add_last_word(&mut self) {
-        let uuid = derived_uuid(&[b"last word", &self.uuid.0]);
+        let uuid = portable_uuid(&derived_uuid(&[b"last word", &self.uuid.0]));
         let timestamp = self.fields.get("timestamp").and_then(Value::as_str).unwrap_or_default();
         // Stays true if the event goes on: servers keep what a later version does not name.
         let words =

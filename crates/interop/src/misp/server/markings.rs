@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
@@ -33,6 +33,14 @@ impl ElementLabels {
             other => other.level(),
         }
         .to_string()
+    }
+
+    /// The one sharing group that it may go to.
+    pub(super) fn group(&self) -> Option<GroupId> {
+        match self.distribution {
+            Distribution::SharingGroup(group) => Some(group),
+            _ => None,
+        }
     }
 
     /// The number inside another element: "as around it" where that is true.

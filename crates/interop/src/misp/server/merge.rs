@@ -1,5 +1,5 @@
 //! Changes of an event, as MISP's `events/edit` takes them: elements are found by UUID, the newer one counts, unknown ones are
-//! added, and what is not mentioned stays.
+//! added. What a client does not mention stays. A server pushes the whole event: elements, tags and sharing groups that it omits are removed.
 //!
 //! Clients send back whole events that they were shown, with numbers, labels and defaults that only a server says, and without what
 //! they may not see. So a client changes only what comes back different from how it was shown; a server that has the event itself
@@ -30,7 +30,7 @@ use crate::misp::{WRAPPER, not_misp};
 /// so that nothing of it comes to light, and the labels stay.
 #[derive(Clone, Copy, Debug)]
 pub enum Sender<'s> {
-    /// A server that has the event, too: newer elements count as it sends them, their tags included.
+    /// A server that has the event, too: elements count as it sends them, their tags included, unless they were changed here since.
     Server(&'s ServedEvent),
     /// A client that changes what it is shown: what comes back like that is no change.
     Client(&'s ServedEvent),
@@ -130,6 +130,11 @@ impl Merge {
         }
         for (key, value) in fields_of(old).filter(|(key, _)| *key != "timestamp" || time.is_none()) {
             let change = new.get(key);
+            let is_label = TAG_KEYS.contains(&key) || unseen::GROUP.contains(&key);
+            if shown.is_to_server() && change.is_none() && (holds_elements(key) || (is_label && time.is_some())) {
+                // MISP omits empty lists.
+                continue;
+            }
             if holds_elements(key) {
                 self.elements(key, Some(value), change, shown);
             } else if TAG_KEYS.contains(&key) {
@@ -181,11 +186,17 @@ impl Merge {
         for element in old.and_then(list_of).into_iter().flatten() {
             let change = uuid_of(element).and_then(|uuid| Some((uuid, by_uuid.remove(&uuid)?)));
             let Some((uuid, change)) = change else {
-                self.out.value(element.raw);
+                if !shown.is_to_server() {
+                    self.out.value(element.raw);
+                }
                 continue;
             };
             match seen.get(uuid.hyphenated().as_str()) {
                 Some(fields) => self.element(Pair { old: element, new: change, shown: shown.inside(fields) }),
+                // Its author has changed it there, perhaps to lift a label. Nothing of the old element is kept.
+                None if shown.is_to_server() && time_of(change) > time_of(element) => {
+                    self.newcomers.write(change, &mut self.out);
+                }
                 None => self.unseen(element, change),
             }
         }
@@ -205,6 +216,8 @@ impl Merge {
         let shown_time = shown.fields().get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
         let known = time_of(old).max(shown_time).unwrap_or(0);
         let time = match time_of(new) {
+            // Timestamps count seconds, and MISP does not advance them for every change.
+            Some(sent) if sent == known && shown.is_to_server() => Some(sent),
             Some(sent) if sent <= known => None,
             // Servers take a changed element only with a newer time.
             sent => Some(sent.unwrap_or(self.now).min(self.now).max(known.saturating_add(1))),

@@ -11,7 +11,9 @@ mod document;
 mod draft;
 mod edits;
 mod element;
+mod for_server;
 mod galaxies;
+mod history;
 mod index;
 mod last_word;
 mod limits;
@@ -22,7 +24,9 @@ mod moment;
 mod newcomers;
 mod number;
 mod own_notes;
+mod portable;
 mod portions;
+mod pushed;
 mod sighting;
 mod suricata;
 mod table;
@@ -48,12 +52,16 @@ pub use deleted::{DELETABLE, DELETED, forget_all, forget_deleted, nothing_said};
 pub use document::DocumentWriter;
 pub use edits::{Addition, Edit, Element, ElementList};
 pub use element::is_true;
+pub use for_server::unstamp_deleted_objects;
 pub use galaxies::Galaxies;
+pub use history::History;
 pub use index::IndexEntry;
 pub use merge::{MergeError, Merged, Sender, Stamp, merge};
 pub use number::{first_uuid, number_of, number_of_name};
 pub use own_notes::is_local;
+pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};
 pub use portions::Portions;
+pub use pushed::{has_push_mark, restore_pushed_distribution};
 pub use sighting::{ServedSighting, Sighted, SightingReport, SightingsByAttribute, pushed_sightings};
 pub use suricata::{RULES_HEADING, suricata_rules};
 pub use table::Table;
@@ -88,6 +96,7 @@ pub struct ServedEvent {
     uuid: ObjectUuid,
     fields: Fields,
     markings: Arc<Markings>,
+    groups: for_server::Groups,
 }
 
 const TITLE_MISSING: &str = "(not disclosed)";
@@ -99,7 +108,9 @@ impl ServedEvent {
         markings: Arc<Markings>,
         shelf: Shelf<'_>,
     ) -> Result<Self, RebuildError> {
-        let mut event = Self { uuid: share.uuid, fields: event_fields(document)?, markings: markings.clone() };
+        let (fields, mut groups) = (event_fields(document)?, for_server::Groups::new());
+        for_server::collect_groups(&fields, &mut groups);
+        let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups };
         event.complete(shelf, share.version, &markings);
         event.complete_elements(&markings);
         Ok(event)
@@ -255,6 +266,8 @@ fn numbered(mut organisation: Fields) -> Fields {
         let name = organisation.get("name").and_then(Value::as_str).unwrap_or_default();
         number::derived_uuid(&[b"organisation", name.as_bytes()])
     });
+    // Stored events may name a hub by its id.
+    let uuid = portable_uuid(&uuid);
     organisation.insert("uuid".into(), uuid.hyphenated().into());
     organisation.insert("id".into(), number_of(&uuid).to_string().into());
     organisation

@@ -55,7 +55,7 @@ async fn a_server_hears_once_what_was_seen_and_never_at_whom() {
         .map(|line| &line["Sighting"])
         .map(|seen| (seen["uuid"].as_str().unwrap(), seen["Organisation"]["uuid"].as_str().unwrap()))
         .collect();
-    let hyphenated = |hub: HubId| ObjectUuid(hub.0).hyphenated();
+    let hyphenated = |hub: HubId| crate::national::hub_uuid(&hub).hyphenated();
     let (me, ee) = (hyphenated(bench.alone.node.parts.me), hyphenated(hub("EE")));
     assert_eq!(named, [(&*uuid(0x60), &*me), (&*uuid(0x61), &*ee)].into());
     assert!(!json!(told).to_string().contains("bank"));

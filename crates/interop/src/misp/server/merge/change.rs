@@ -55,6 +55,10 @@ impl<'s> Shown<'s> {
         }
     }
 
+    pub(super) const fn is_to_server(self) -> bool {
+        matches!(self, Self::ToServer(_))
+    }
+
     /// The same of an element inside.
     pub(super) const fn inside(self, fields: &'s Fields) -> Self {
         match self {

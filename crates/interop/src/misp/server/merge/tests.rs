@@ -105,6 +105,7 @@ fn what_a_sender_does_not_see_is_replaced_as_a_whole() {
 #[test]
 fn the_labels_of_what_a_sender_does_not_see_stay() {
     let change = json!({ "Attribute": [
+        { "uuid": uuid(2) },
         { "uuid": uuid(3), "type": "text", "value": "x", "distribution": "0", "Tag": [{ "name": "tlp:red", "deleted": true }, { "name": "tlp:clear" }] },
     ] });
     let shown = shown();
@@ -156,7 +157,30 @@ fn a_client_says_which_tags_come_and_go_and_a_server_which_there_are() {
     check(json!([tag("a"), tag("a"), tag("tlp:amber")]), client, &["tlp:amber", "a"]);
     check(json!([{ "name": "tlp:amber", "deleted": true }, tag("tlp:green")]), client, &["tlp:green"]);
     check(json!([tag("tlp:green")]), Sender::Server(&shown), &["tlp:green"]);
-    assert_eq!(names(&merged(json!({ "info": "x" }), Sender::Server(&shown)).1), ["tlp:amber"]);
+    assert_eq!(names(&merged(json!({ "info": "x" }), client).1), ["tlp:amber"]);
+}
+
+#[test]
+fn what_a_server_omits_is_removed() {
+    let mut stored: Json = serde_json::from_str(&stored()).unwrap();
+    stored["Event"]["SharingGroup"] = json!({ "uuid": uuid(9) });
+    stored["Event"]["Note"] = json!([{ "uuid": uuid(8), "note": "pushed by itself" }]);
+    stored["Event"]["Attribute"][0]["Tag"] = json!([{ "name": "PAP:RED" }]);
+    let change =
+        json!({ "timestamp": "1500", "Attribute": [{ "uuid": uuid(2), "timestamp": "900", "value": "a.example" }] });
+    let (shown, stored, change) = (serve(stored.clone()), stored.to_string(), change.to_string());
+    let merged = merge(stored.as_bytes(), change.as_bytes(), Sender::Server(&shown), STAMP).unwrap();
+    let after = &serde_json::from_slice::<Json>(&merged.document).unwrap()["Event"];
+    assert!(["Tag", "Object", "SharingGroup"].iter().all(|key| after.get(key).is_none()), "{after}");
+    assert_eq!((after["Attribute"].as_array().unwrap().len(), after["Attribute"][0].get("Tag")), (1, None));
+    assert_eq!(after["Note"][0]["uuid"], uuid(8));
+}
+
+#[test]
+fn a_server_lifts_a_label_by_sending_a_newer_element() {
+    let change = json!({ "Attribute": [{ "uuid": uuid(3), "timestamp": "1400", "value": "public.example" }] });
+    let (_, after) = merged(change.clone(), Sender::Server(&shown()));
+    assert_eq!(after["Attribute"], change["Attribute"]);
 }
 
 #[test]
@@ -164,7 +188,7 @@ fn a_server_changes_what_is_newer_there_and_nothing_else() {
     let change = json!({ "Event": {
         "uuid": uuid(1), "timestamp": "1500", "info": "pushed", "distribution": "1", "published": true, "Orgc": { "name": "Mallory" },
         "Attribute": [
-            { "uuid": uuid(2), "timestamp": "900", "value": "older.example" },
+            { "uuid": uuid(2), "timestamp": "899", "value": "older.example" },
             { "uuid": uuid(3), "timestamp": "1400", "value": "newer.example" },
         ],
     }});

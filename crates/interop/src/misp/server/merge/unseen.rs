@@ -16,7 +16,7 @@ use crate::misp::units::is_true;
 
 const DISTRIBUTION: &str = "distribution";
 /// Who is meant by a distribution to a sharing group.
-const GROUP: [&str; 3] = ["sharing_group_id", "sharing_group_uuid", "SharingGroup"];
+pub(super) const GROUP: [&str; 3] = ["sharing_group_id", "sharing_group_uuid", "SharingGroup"];
 /// MISP's distributions: below this one a smaller number reaches fewer.
 const SHARING_GROUP: u8 = 4;
 /// As the event.

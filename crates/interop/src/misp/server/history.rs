@@ -1,0 +1,297 @@
+//! The difference between the versions of an event, for a MISP server that pulls it or reads the feed.
+//!
+//! MISP keeps every element and tag that a new version omits, and ignores an element whose timestamp has not advanced. So the hub replays
+//! the versions that the reader could see, and serves the newest with a tombstone for each element that is gone, and with a later timestamp
+//! on each that changed. A tombstone holds the element's UUID and nothing of its content.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use serde_json::{Value, json};
+
+use super::deleted::{TEMPLATE, nothing_said};
+use super::element::uuid_of;
+use super::for_server::unstamp_attributes;
+use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut};
+use crate::misp::portions::CONTENT;
+
+/// The lists of an object.
+const IN_OBJECT: [&str; 2] = ["Attribute", "ObjectReference"];
+/// Distribution of a tombstone. Servers behind the reader may still be entitled to the element, and would delete it if they heard of this.
+const OWN_ORGANISATION: &str = "0";
+
+/// Names of tags, in lower case as MISP compares them.
+type Tags = Vec<Arc<str>>;
+
+/// Everything that one reader could see in the versions of one event.
+#[derive(Debug, Default)]
+pub struct History {
+    elements: HashMap<ObjectUuid, Element>,
+    /// Elements that the last version lacks, by the object that they were in.
+    removed: BTreeMap<Option<ObjectUuid>, BTreeSet<ObjectUuid>>,
+    event_tags: Tags,
+    /// One allocation for each tag name.
+    names: HashSet<Arc<str>>,
+    /// Versions read so far.
+    versions: usize,
+}
+
+#[derive(Debug)]
+struct Element {
+    list: &'static str,
+    parent: Option<ObjectUuid>,
+    /// The timestamp to serve.
+    timestamp: u64,
+    /// Hash of the content; `None` while it is removed.
+    content: Option<u64>,
+    /// Count of the last version that has it.
+    seen_in: usize,
+    /// Whether it was deleted or removed in any version.
+    was_deleted: bool,
+    /// Tags that the reader has fetched with it.
+    tags: Tags,
+    /// What MISP requires of an object.
+    template: Option<Box<Fields>>,
+}
+
+impl History {
+    /// Adds the next version, [prepared for a server](ServedEvent::prepare_for_server); no portions if the reader sees nothing of it.
+    ///
+    /// Tags are removed later only if the version `was_fetched` by this reader: a MISP that stores an event for the first time attaches
+    /// even the tags that are marked as deleted.
+    pub fn add(&mut self, version: ObjectVersion, was_fetched: bool, portions: impl Iterator<Item = ServedEvent>) {
+        self.versions += 1;
+        for portion in portions {
+            if was_fetched {
+                remember_tags(&portion.fields, &mut self.event_tags, &mut self.names);
+            }
+            for list in DELETABLE {
+                members(&portion.fields, list).for_each(|element| self.add_element(list, None, element, was_fetched));
+            }
+        }
+        self.removed.clear();
+        for (uuid, element) in self.elements.iter_mut().filter(|(_, element)| element.seen_in < self.versions) {
+            if element.content.take().is_some() {
+                element.timestamp = version.0.max(element.timestamp.saturating_add(1));
+                element.was_deleted = true;
+            }
+            self.removed.entry(element.parent).or_default().insert(*uuid);
+        }
+    }
+
+    /// Whether the last version lacks something that an earlier one had.
+    pub fn has_removals(&self) -> bool {
+        !self.removed.is_empty()
+    }
+
+    /// Writes the last version, with tombstones. The portions are the same as were [added](Self::add), if any version was.
+    ///
+    /// # Errors
+    /// Those of `portions` and `out`.
+    pub fn write(&self, portions: impl Iterator<Item = io::Result<ServedEvent>>, out: impl Write) -> io::Result<()> {
+        let mut document = DocumentWriter::new(out)?;
+        // Each list is written once, in this order; its tombstones come first.
+        let mut unwritten = CONTENT.iter().enumerate().peekable();
+        for portion in portions {
+            let mut portion = portion?;
+            remove_tags(&mut portion.fields, &self.event_tags);
+            for (position, list) in CONTENT.into_iter().enumerate() {
+                let elements = portion.fields.get_mut(list).and_then(Value::as_array_mut).map(std::mem::take);
+                for mut element in elements.into_iter().flatten() {
+                    while let Some((_, list)) = unwritten.next_if(|(next, _)| *next <= position) {
+                        self.write_tombstones(list, &mut document)?;
+                    }
+                    element.as_object_mut().into_iter().for_each(|element| self.update(element));
+                    document.add_member(list, &element)?;
+                }
+            }
+            document.add(portion)?;
+        }
+        unwritten.try_for_each(|(_, list)| self.write_tombstones(list, &mut document))?;
+        document.finish(&Fields::new())
+    }
+
+    fn add_element(&mut self, list: &'static str, parent: Option<ObjectUuid>, fields: &Fields, was_fetched: bool) {
+        let Some(uuid) = uuid_of(fields) else { return };
+        let mut hasher = DefaultHasher::new();
+        fields.hash(&mut hasher);
+        let (content, stated) = (Some(hasher.finish()), timestamp_of(fields));
+        let element = self.elements.entry(uuid).or_insert_with(|| Element {
+            list,
+            parent,
+            timestamp: stated,
+            content,
+            seen_in: 0,
+            was_deleted: false,
+            tags: Vec::new(),
+            template: None,
+        });
+        if element.content != content {
+            element.timestamp = stated.max(element.timestamp.saturating_add(1));
+        }
+        (element.content, element.seen_in) = (content, self.versions);
+        element.was_deleted |= is_true(fields.get("deleted"));
+        if was_fetched && list == "Attribute" {
+            remember_tags(fields, &mut element.tags, &mut self.names);
+        }
+        if list == "Object" {
+            // The description is free text.
+            let keys = TEMPLATE.into_iter().filter(|key| *key != "description");
+            let template = keys.filter_map(|key| Some((key.to_owned(), fields.get(key)?.clone())));
+            element.template = Some(Box::new(template.collect()));
+            for list in IN_OBJECT {
+                members(fields, list).for_each(|inner| self.add_element(list, Some(uuid), inner, was_fetched));
+            }
+        }
+    }
+
+    /// Completes an element of the last version.
+    fn update(&self, fields: &mut Fields) {
+        let Some((uuid, element)) = uuid_of(fields).and_then(|uuid| self.elements.get_key_value(&uuid)) else { return };
+        if element.timestamp > timestamp_of(fields) {
+            fields.insert("timestamp".into(), element.timestamp.to_string().into());
+        }
+        self.add_removals(uuid, element, fields);
+    }
+
+    fn add_removals(&self, uuid: &ObjectUuid, element: &Element, fields: &mut Fields) {
+        remove_tags(fields, &element.tags);
+        if element.list != "Object" {
+            return;
+        }
+        for list in IN_OBJECT {
+            members_mut(fields, list).for_each(|inner| self.update(inner));
+            self.tombstones(list, Some(*uuid)).for_each(|tombstone| append(fields, list, tombstone));
+        }
+        // Also when the object is back: its attributes bear the time at which the server deleted it.
+        if element.was_deleted {
+            unstamp_attributes(fields);
+        }
+    }
+
+    fn write_tombstones(&self, list: &'static str, document: &mut DocumentWriter<impl Write>) -> io::Result<()> {
+        self.tombstones(list, None).try_for_each(|tombstone| document.add_member(list, &tombstone))
+    }
+
+    fn tombstones(&self, list: &'static str, parent: Option<ObjectUuid>) -> impl Iterator<Item = Value> {
+        let removed = self.removed.get(&parent).into_iter().flatten();
+        let removed = removed.filter_map(|uuid| self.elements.get_key_value(uuid));
+        removed.filter(move |(_, element)| element.list == list).map(|(uuid, element)| self.tombstone(uuid, element))
+    }
+
+    fn tombstone(&self, uuid: &ObjectUuid, element: &Element) -> Value {
+        let mut fields = nothing_said(element.list);
+        fields.extend(element.template.iter().flat_map(|template| template.as_ref().clone()));
+        fields.insert("uuid".into(), uuid.hyphenated().into());
+        fields.insert("timestamp".into(), element.timestamp.to_string().into());
+        fields.insert("distribution".into(), OWN_ORGANISATION.into());
+        self.add_removals(uuid, element, &mut fields);
+        fields.into()
+    }
+}
+
+fn timestamp_of(element: &Fields) -> u64 {
+    element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok())).unwrap_or_default()
+}
+
+fn tag_names(element: &Fields) -> impl Iterator<Item = String> {
+    members(element, "Tag").filter_map(|tag| Some(tag.get("name")?.as_str()?.to_lowercase()))
+}
+
+fn remember_tags(element: &Fields, tags: &mut Tags, names: &mut HashSet<Arc<str>>) {
+    for name in tag_names(element) {
+        let shared = names.get(name.as_str()).cloned().unwrap_or_else(|| name.into());
+        names.insert(shared.clone());
+        tags.push(shared);
+    }
+    tags.sort_unstable();
+    tags.dedup();
+}
+
+/// Marks those of the `fetched` tags as deleted that the element no longer has.
+fn remove_tags(element: &mut Fields, fetched: &Tags) {
+    if fetched.is_empty() {
+        return;
+    }
+    let current: HashSet<String> = tag_names(element).collect();
+    for name in fetched.iter().filter(|name| !current.contains(name.as_ref())) {
+        append(element, "Tag", json!({ "name": name.as_ref(), "deleted": true, "local": false }));
+    }
+}
+
+fn append(element: &mut Fields, list: &str, member: Value) {
+    match element.entry(list).or_insert(Value::Null) {
+        Value::Array(members) => members.push(member),
+        other => *other = Value::Array(vec![member]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::serve;
+    use super::*;
+
+    fn uuid(number: u8) -> String {
+        format!("0b1c2d3e-0000-4000-8000-0000000000{number:02}")
+    }
+
+    fn attribute(number: u8) -> Value {
+        json!({ "uuid": uuid(number), "timestamp": "5", "type": "domain", "value": format!("secret{number}.example") })
+    }
+
+    fn object(number: u8, attributes: &[u8]) -> Value {
+        let attributes: Vec<Value> = attributes.iter().copied().map(attribute).collect();
+        json!({ "uuid": uuid(number), "timestamp": "5", "name": "file", "comment": "secret", "Attribute": attributes })
+    }
+
+    /// Serves the last of these versions, which are saved at 10, 20 and so on.
+    fn served(was_fetched: bool, versions: &[Value]) -> Value {
+        let (mut history, mut last) = (History::default(), None);
+        for (time, fields) in (10..).step_by(10).zip(versions) {
+            let mut event = json!({ "uuid": uuid(1), "timestamp": time.to_string(), "info": "x", "Tag": [{ "name": "tlp:green" }] });
+            event.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            let event = serve(json!({ "Event": event }));
+            history.add(ObjectVersion(time), was_fetched, [event.clone()].into_iter());
+            last = Some(event);
+        }
+        let mut text = Vec::new();
+        history.write(last.into_iter().map(Ok), &mut text).unwrap();
+        // The strict parser refuses a list that is written twice.
+        crate::json::parse(&text).unwrap();
+        serde_json::from_slice::<Value>(&text).unwrap()["Event"].take()
+    }
+
+    #[test]
+    fn removed_elements_become_tombstones_without_content() {
+        let report = json!({ "uuid": uuid(9), "timestamp": "5", "name": "secret", "content": "secret" });
+        let first = json!({ "Attribute": [attribute(2)], "Object": [object(3, &[4]), object(5, &[6])], "EventReport": [report] });
+        let event =
+            served(false, &[first, json!({ "Object": [{ "uuid": uuid(5), "timestamp": "5", "name": "file" }] })]);
+        assert!(!event.to_string().contains("secret"), "{event}");
+        let [gone, kept] = [0, 1].map(|position| &event["Object"][position]);
+        for tombstone in [&event["Attribute"][0], &event["EventReport"][0], gone, &kept["Attribute"][0]] {
+            assert_eq!((&tombstone["deleted"], &tombstone["timestamp"]), (&json!(true), &json!("20")), "{tombstone}");
+        }
+        // MISP looks into an object only if it is newer, and into a deleted one only where there is no timestamp.
+        assert_eq!((&kept["deleted"], &kept["timestamp"]), (&json!(false), &json!("6")));
+        assert_eq!((&gone["Attribute"][0]["uuid"], gone["Attribute"][0].get("timestamp")), (&json!(uuid(4)), None));
+    }
+
+    #[test]
+    fn what_comes_back_is_newer_than_its_tombstone() {
+        let with = json!({ "Attribute": [attribute(2), attribute(3)] });
+        let event = served(false, &[with.clone(), json!({ "Attribute": [attribute(3)] }), with]);
+        let times = [0, 1].map(|position| event["Attribute"][position]["timestamp"].as_str().unwrap());
+        assert_eq!((times, event["Attribute"].as_array().unwrap().len()), (["21", "5"], 2));
+    }
+
+    #[test]
+    fn tags_are_removed_only_for_a_reader_that_fetched_them() {
+        let versions = [json!({}), json!({ "Tag": [{ "name": "tlp:amber" }] })];
+        assert_eq!(served(true, &versions)["Tag"][1], json!({ "name": "tlp:green", "deleted": true, "local": false }));
+        assert_eq!(served(false, &versions)["Tag"].as_array().unwrap().len(), 1);
+    }
+}

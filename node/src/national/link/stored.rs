@@ -1,0 +1,76 @@
+//! Reads back what a server was given. MISP answers 200 also when it drops elements that fail its validation, and tags that the hub's user may
+//! not create.
+
+use std::collections::HashMap;
+
+use cresset_interop::misp::server::DELETABLE;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::held::Held;
+use super::server::quote;
+
+/// What a server was given and does not have.
+#[derive(Debug, Default)]
+pub(super) struct Missing {
+    /// Elements that are absent or still in an older state.
+    elements: usize,
+    first_element: Option<ObjectUuid>,
+    /// A TLP or PAP label if one is missing, else any tag.
+    tag: Option<String>,
+}
+
+impl Missing {
+    /// Compares an event as it was given with the server's copy.
+    pub(super) fn of(given: &Held, held: &Held) -> Self {
+        let mut missing = Self::default();
+        if held.saved < given.saved {
+            missing.add_element(given);
+        }
+        missing.compare(given, held, true);
+        missing
+    }
+
+    /// What the operator should know; `None` if nothing is missing.
+    pub(super) fn detail(&self) -> Option<String> {
+        let tag = self.tag.as_ref().map(|tag| {
+            format!("the server dropped the tag `{}`: give the hub's user the role `Sync user`", quote(tag))
+        });
+        let elements = self.first_element.map(|first| {
+            format!(
+                "the server did not store {} element(s), first {}: see its audit log",
+                self.elements,
+                first.hyphenated()
+            )
+        });
+        [tag, elements].into_iter().flatten().reduce(|tag, elements| format!("{tag}; {elements}"))
+    }
+
+    fn compare(&mut self, given: &Held, held: &Held, has_tags: bool) {
+        for tag in given.tags.iter().filter(|tag| has_tags && !held.has_tag(tag)) {
+            if self.tag.as_ref().is_none_or(|known| !is_label(known) && is_label(tag)) {
+                self.tag = Some(tag.clone());
+            }
+        }
+        for list in DELETABLE {
+            let stored: HashMap<_, _> = held.list(list).iter().map(|element| (element.uuid, element)).collect();
+            for element in given.list(list).iter().filter(|element| !element.is_deleted) {
+                match stored.get(&element.uuid) {
+                    // Somebody there has deleted it.
+                    Some(stored) if stored.is_deleted && !stored.is_emptied => {}
+                    // MISP has tags on events and attributes only.
+                    Some(stored) if stored.saved >= element.saved => self.compare(element, stored, list == "Attribute"),
+                    _ => self.add_element(element),
+                }
+            }
+        }
+    }
+
+    fn add_element(&mut self, element: &Held) {
+        self.elements += 1;
+        self.first_element = self.first_element.or(element.uuid);
+    }
+}
+
+fn is_label(tag: &str) -> bool {
+    tag.split_once(':').is_some_and(|(scheme, _)| ["tlp", "pap"].iter().any(|own| scheme.eq_ignore_ascii_case(own)))
+}

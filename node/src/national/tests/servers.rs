@@ -1,0 +1,222 @@
+//! MISP servers that push to the hub, pull from it and read its feed, with MISP's own rules for what they store.
+
+use std::collections::BTreeMap;
+
+use cresset_test_support::misp::{self, Role};
+
+use super::*;
+
+const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000e1";
+const PULL: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
+                    includeWarninglistHits:0/excludeLocalTags:1";
+const FIRST: u64 = 1_790_000_000;
+
+fn attribute(number: usize) -> Value {
+    json!({
+        "uuid": uuid(number), "timestamp": FIRST.to_string(), "type": "domain", "category": "Network activity",
+        "value": value(number), "distribution": "5",
+    })
+}
+
+/// An event for connected communities, with attributes 0 and 1, and an object with 2 and 3.
+fn authored() -> Value {
+    let mut event = event(EVENT, "Loader", "tlp:green");
+    event["distribution"] = json!("2");
+    event["Orgc"] = json!({ "name": "Author", "uuid": uuid(90) });
+    event["Attribute"] = json!([attribute(0), attribute(1)]);
+    event["Object"] = json!([{
+        "uuid": uuid(10), "timestamp": FIRST.to_string(), "name": "domain-ip", "distribution": "2",
+        "Attribute": [attribute(2), attribute(3)],
+    }]);
+    event
+}
+
+/// A MISP server with an account at the hub.
+struct Peer {
+    key: String,
+    reads_feed: bool,
+    events: BTreeMap<String, Value>,
+}
+
+impl Peer {
+    fn new(bench: &Bench, kind: AccountKind, reads_feed: bool) -> Self {
+        Self { key: bench.account(kind, &[]), reads_feed, events: BTreeMap::new() }
+    }
+
+    async fn get(&self, bench: &Bench, method: &str, target: &str, body: Value) -> Value {
+        let (parts, text) = bench.ask(&self.key, method, target, &body).await;
+        assert_eq!(parts.status, StatusCode::OK, "{target}: {text}");
+        serde_json::from_str(&text).unwrap()
+    }
+
+    /// Fetches what is newer at the hub, and returns the one event that the server has then.
+    async fn sync(&mut self, bench: &Bench) -> Value {
+        let listed: Vec<(String, u64)> = if self.reads_feed {
+            let manifest = self.get(bench, "GET", "/feed/manifest.json", Value::Null).await;
+            manifest.as_object().unwrap().iter().map(|(uuid, line)| (uuid.clone(), misp::saved(line))).collect()
+        } else {
+            let index = self.get(bench, "POST", "/events/index", json!({ "minimal": 1, "published": 1 })).await;
+            let line = |line: &Value| (line["uuid"].as_str().unwrap().to_owned(), misp::saved(line));
+            index.as_array().unwrap().iter().map(line).collect()
+        };
+        for (uuid, saved) in listed {
+            if self.events.get(&uuid).is_some_and(|held| misp::saved(held) >= saved) {
+                continue;
+            }
+            let target =
+                if self.reads_feed { format!("/feed/{uuid}.json") } else { format!("/events/view/{uuid}/{PULL}") };
+            let event = self.get(bench, "GET", &target, Value::Null).await["Event"].take();
+            let event = if self.reads_feed { event } else { misp::pulled(event).expect("an empty event is skipped") };
+            assert_eq!(event["uuid"], uuid);
+            match self.events.get_mut(&uuid) {
+                Some(held) => assert!(misp::edit(held, &event, Role::Sync)),
+                None => drop(self.events.insert(uuid, misp::add(event, Role::Sync).unwrap())),
+            }
+        }
+        assert!(self.events.len() <= 1);
+        self.events.values().next().cloned().unwrap_or_default()
+    }
+}
+
+impl Bench {
+    /// Pushes a version as MISP does, `seconds` after the first.
+    async fn push_version(&self, key: &str, event: &Value, seconds: u64) {
+        let mut event = misp::pushed(event.clone()).unwrap();
+        event["timestamp"] = json!((FIRST + seconds).to_string());
+        let target = if seconds == 0 { "/events/add".to_owned() } else { format!("/events/edit/{EVENT}") };
+        let (parts, text) = self.ask(key, "POST", &format!("{target}/metadata:1"), &json!({ "Event": event })).await;
+        assert_eq!(parts.status, StatusCode::OK, "{text}");
+    }
+}
+
+/// The numbers of the attributes whose values a server has, in any state.
+fn values_in(event: &Value) -> Vec<usize> {
+    (0..4).filter(|number| event.to_string().contains(&value(*number))).collect()
+}
+
+fn tags_of(element: &Value) -> Vec<&str> {
+    element["Tag"].as_array().into_iter().flatten().map(|tag| tag["name"].as_str().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connected_communities_is_lowered_once() {
+    let bench = Bench::open().await;
+    let key = bench.account(AccountKind::Organisation, &["publishes"]);
+    bench.push_version(&key, &authored(), 0).await;
+    let held = Peer::new(&bench, AccountKind::Constituent, false).sync(&bench).await;
+    assert_eq!((values_in(&held), &held["distribution"]), (vec![0, 1, 2, 3], &json!("1")));
+
+    // A script that submits level 1 means it.
+    let mut own = event(SECRET, SECRET_TITLE, "tlp:green");
+    (own["distribution"], own["locked"]) = (json!("1"), json!(true));
+    bench.ask(&key, "POST", "/events/add/metadata:1", &json!({ "Event": own })).await;
+    let constituent = bench.account(AccountKind::Constituent, &[]);
+    let (parts, _) = bench.ask(&constituent, "GET", &format!("/events/view/{SECRET}"), &Value::Null).await;
+    assert_eq!(parts.status, StatusCode::NOT_FOUND);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_is_told_that_it_may_push_reports() {
+    let bench = Bench::open().await;
+    let answer =
+        Peer::new(&bench, AccountKind::Organisation, false).get(&bench, "GET", "/eventReports/add", Value::Null).await;
+    assert!(!answer["description"].as_str().unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_restricted_deleted_or_omitted_later_leaves_a_server_that_pulls_or_reads_the_feed() {
+    let bench = Bench::open().await;
+    let key = bench.account(AccountKind::Organisation, &["publishes"]);
+    let mut peers = [false, true].map(|reads_feed| Peer::new(&bench, AccountKind::Organisation, reads_feed));
+    let mut event = authored();
+    event["Attribute"][0]["Tag"] = json!([{ "name": "PAP:RED" }]);
+    type Change = fn(&mut Value);
+    let versions: [(Change, &[usize]); 6] = [
+        (|_| (), &[0, 1, 2, 3]),
+        (|event| event["Attribute"][1]["Tag"] = json!([{ "name": "tlp:red" }]), &[0, 2, 3]),
+        (|event| event["Object"][0]["Attribute"] = json!([attribute(2)]), &[0, 2]),
+        // MISP leaves the object out of its push.
+        (|event| event["Object"][0]["distribution"] = json!("0"), &[0]),
+        (|event| event["Object"][0]["distribution"] = json!("5"), &[0, 2]),
+        (|event| event["Attribute"][0] = attribute(0), &[0, 2]),
+    ];
+    for (seconds, (change, expected)) in (0..).step_by(10).zip(versions) {
+        change(&mut event);
+        bench.push_version(&key, &event, seconds).await;
+        for peer in &mut peers {
+            let held = peer.sync(&bench).await;
+            assert_eq!(values_in(&held), expected, "after {seconds} s, feed: {}: {held}", peer.reads_feed);
+        }
+    }
+    let mut newcomer = Peer::new(&bench, AccountKind::Constituent, false);
+    for held in [peers[0].sync(&bench).await, newcomer.sync(&bench).await] {
+        assert!(!held.to_string().to_lowercase().contains("pap:red") && tags_of(&held) == ["tlp:green"], "{held}");
+        assert_eq!(values_in(&held), [0, 2]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_the_reader_may_not_see_any_more_is_emptied_and_can_come_back() {
+    let bench = Bench::open().await;
+    let mut peers = [false, true].map(|reads_feed| Peer::new(&bench, AccountKind::Organisation, reads_feed));
+    let mut event = authored();
+    event["Object"][0]["distribution"] = json!("5");
+    for (seconds, tag, is_served) in [(0, "tlp:green", true), (10, "tlp:red", false), (20, "tlp:amber", true)] {
+        (event["timestamp"], event["Tag"]) = (json!((FIRST + seconds).to_string()), json!([{ "name": tag }]));
+        bench.publish(event.clone()).await;
+        for peer in &mut peers {
+            let held = peer.sync(&bench).await;
+            let expected = if is_served { (4, "Loader", vec![tag]) } else { (0, "deleted", Vec::new()) };
+            assert_eq!((values_in(&held).len(), held["info"].as_str().unwrap(), tags_of(&held)), expected, "{held}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_tombstone_tells_of_what_the_reader_could_never_see() {
+    let bench = Bench::open().await;
+    let mut hidden = event(SECRET, SECRET_TITLE, "tlp:amber+strict");
+    let mut visible = layered();
+    for seconds in [0, 10] {
+        for event in [&mut hidden, &mut visible] {
+            event["timestamp"] = json!((FIRST + seconds).to_string());
+            bench.publish(event.clone()).await;
+        }
+        visible["Attribute"].as_array_mut().unwrap().truncate(2);
+    }
+    for reads_feed in [false, true] {
+        let mut peer = Peer::new(&bench, AccountKind::Constituent, reads_feed);
+        let held = peer.sync(&bench).await;
+        assert_eq!((&held["uuid"], held["Attribute"].as_array().unwrap().len()), (&json!(LAYERED), 1), "{held}");
+        for target in [format!("/events/view/{SECRET}/{PULL}"), format!("/feed/{SECRET}.json")] {
+            assert_eq!(bench.ask(&peer.key, "GET", &target, &Value::Null).await.0.status, StatusCode::NOT_FOUND);
+        }
+    }
+}
+
+/// Hubs of the first release made UUIDs of version 8.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_protected_event_without_creator_and_with_uuids_that_misp_rejects_is_stored() {
+    let bench = Bench::open().await;
+    let mut event = authored();
+    event["protected"] = json!(true);
+    event.as_object_mut().unwrap().remove("Orgc");
+    bench.publish(serde_json::from_str(&event.to_string().replace("-4a3d-", "-8a3d-")).unwrap()).await;
+    for reads_feed in [true, false] {
+        let mut peer = Peer::new(&bench, AccountKind::Organisation, reads_feed);
+        let held = peer.sync(&bench).await;
+        assert_eq!(values_in(&held), [0, 1, 2, 3]);
+        // Offered back under its mapped UUID, it is no new event.
+        let (key, offer) = (bench.account(AccountKind::Organisation, &["publishes"]), json!([{ "Event": held }]));
+        assert_eq!(bench.ask(&key, "POST", "/events/filterEventIdsForPush", &offer).await.1, "[]");
+
+        let attribute = &held["Attribute"][0]["uuid"];
+        let seen = json!([{ "uuid": uuid(80), "attribute_uuid": attribute, "date_sighting": "1790000005" }]);
+        peer.get(&bench, "POST", &format!("/sightings/bulkSaveSightings/{}", held["uuid"].as_str().unwrap()), seen)
+            .await;
+        let asked = json!({ "returnFormat": "json", "last": 0, "includeUuid": true, "uuid": [held["uuid"]] });
+        let seen = &peer.get(&bench, "POST", "/sightings/restSearch/event", asked).await["response"][0]["Sighting"];
+        assert_eq!((&seen["event_uuid"], &seen["attribute_uuid"]), (&held["uuid"], attribute));
+        assert!(misp::is_valid_uuid(&peer.get(&bench, "GET", "/servers/getVersion", Value::Null).await["uuid"]));
+    }
+}

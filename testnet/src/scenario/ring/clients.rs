@@ -1,0 +1,66 @@
+//! MISP servers as the hubs' clients: one pushes an event to a hub, and another pulls it from the next hub.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::{ARRIVAL_DEADLINE, merge};
+use crate::eventually::eventually;
+use crate::fixture::{self, uuid_of};
+use crate::hub::Hub;
+use crate::misp::Servers;
+use crate::misp::client::Client;
+
+/// What the event says, element by element.
+const TEXTS: [&str; 4] = ["turns-red.example.org", "in-object.example.org", "Words of a report", "stays.example.org"];
+
+/// A change at the first server, and how many of [`TEXTS`] are gone from the second after it.
+type Version = (fn(&mut Value), usize);
+
+const VERSIONS: [Version; 5] = [
+    (|_| (), 0),
+    (|event| event["Attribute"][0]["Tag"] = json!([{ "name": "tlp:red" }]), 1),
+    // MISP omits what is for its own organisation.
+    (|event| event["Object"][0]["distribution"] = json!("0"), 2),
+    (|event| event["EventReport"] = json!([]), 3),
+    (|event| event["Tag"] = json!([{ "name": "tlp:red" }]), 4),
+];
+
+pub(super) fn push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
+    let servers = Servers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
+    let (author, reader) = (&servers.all[0], &servers.all[1]);
+    let (first, second) = (Client::of(first)?, Client::of(second)?);
+    let (uuid, mut event) = authored();
+    for (time, (change, gone)) in (1_790_001_000..).step_by(100).zip(VERSIONS) {
+        change(&mut event);
+        event["timestamp"] = json!(u64::to_string(&time));
+        author.publish(json!({ "Event": event }))?;
+        servers.push(author, &first)?;
+        let held = eventually(&format!("{gone} elements gone from the MISP that pulls"), ARRIVAL_DEADLINE, || {
+            servers.pull(reader, &second)?;
+            let is_as_expected = |held: &Value| {
+                TEXTS.iter().enumerate().all(|(position, text)| held.to_string().contains(text) == (position >= gone))
+            };
+            Ok(reader.event(&uuid).filter(is_as_expected))
+        })?;
+        ensure!(gone > 0 || held["distribution"] == "1", "connected communities became {}", held["distribution"]);
+    }
+    Ok(())
+}
+
+/// An event for connected communities.
+fn authored() -> (String, Value) {
+    let (uuid, mut document) = fixture::small("pushed and pulled");
+    let mut event = document["Event"].take();
+    let [red, in_object, report, stays] = TEXTS;
+    let template = event["Attribute"][0].take();
+    let attribute = |value: &str| merge(template.clone(), json!({ "uuid": uuid_of(value), "value": value }));
+    let element =
+        |name: &str| json!({ "uuid": uuid_of(name), "name": name, "timestamp": "1790000000", "distribution": "2" });
+    event["distribution"] = json!("2");
+    event["Attribute"] = json!([attribute(red), attribute(stays)]);
+    event["Object"] = json!([merge(element("domain-ip"), json!({ "Attribute": [attribute(in_object)] }))]);
+    event["EventReport"] = json!([merge(element("report"), json!({ "content": report }))]);
+    (uuid, event)
+}

@@ -1,0 +1,158 @@
+//! What MISP 2.5.1 does with an event from another server, for the MISP doubles in tests and scenarios.
+//!
+//! The rules follow `Event::_add`, `Event::_edit`, `MispObject::editObject` and `Server::pull` in MISP's source. Events are the value of the
+//! `Event` key.
+
+use serde_json::{Value, json};
+
+/// Lists whose members keep their identity from version to version.
+const ELEMENTS: [&str; 4] = ["Attribute", "Object", "EventReport", "ObjectReference"];
+/// Stands for the server's clock, which is ahead of every timestamp that it is sent.
+const NOW: &str = "9000000000";
+
+/// The role of the user that saves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// The stock role `Sync user`.
+    #[default]
+    Sync,
+    /// Without `perm_tag_editor`, on a server that has no tags yet.
+    WithoutTagEditor,
+}
+
+/// Whether MISP's validation accepts a UUID.
+pub fn is_valid_uuid(uuid: &Value) -> bool {
+    let digit =
+        |position: usize| uuid.as_str().filter(|text| text.len() == 36).and_then(|text| text.chars().nth(position));
+    digit(14).is_some_and(|version| "012345".contains(version))
+        && digit(19).is_some_and(|variant| "089ab".contains(variant))
+}
+
+/// When an event or element was saved last.
+pub fn saved(element: &Value) -> u64 {
+    let timestamp = &element["timestamp"];
+    timestamp.as_u64().or_else(|| timestamp.as_str()?.parse().ok()).unwrap_or_default()
+}
+
+/// Stores a new event. Invalid elements are dropped without an error, and tags are attached even if they are marked as deleted.
+///
+/// # Errors
+/// MISP's reason for storing nothing.
+pub fn add(mut event: Value, role: Role) -> Result<Value, &'static str> {
+    if !is_valid_uuid(&event["uuid"]) || !is_valid_uuid(&event["Orgc"]["uuid"]) {
+        return Err("Please provide a valid RFC 4122 UUID");
+    }
+    if is_set(&event["protected"]) {
+        return Err("Protected event failed signature validation.");
+    }
+    capture(&mut event, role);
+    Ok(event)
+}
+
+/// Stores the next version of an event or element. What it omits stays, and so does each element whose timestamp has not advanced.
+/// Returns whether it was newer.
+pub fn edit(held: &mut Value, given: &Value, role: Role) -> bool {
+    if given.get("timestamp").is_some() && saved(given) <= saved(held) {
+        return false;
+    }
+    held["timestamp"] = json!(NOW);
+    if is_set(&given["deleted"]) {
+        for attribute in members_mut(held, "Attribute").filter(|attribute| !is_set(&attribute["deleted"])) {
+            (attribute["deleted"], attribute["timestamp"]) = (json!(true), json!(NOW));
+        }
+    }
+    for (key, value) in given.as_object().into_iter().flatten() {
+        let mut kept = held[key].as_array().cloned().unwrap_or_default();
+        held[key] = match value {
+            Value::Array(members) if ELEMENTS.contains(&key.as_str()) => {
+                members.iter().for_each(|member| edit_member(&mut kept, member, role));
+                kept.into()
+            }
+            Value::Array(tags) if key == "Tag" => {
+                for tag in tags.iter().filter(|_| role == Role::Sync) {
+                    kept.retain(|known| name_of(known) != name_of(tag));
+                    kept.extend((!is_set(&tag["deleted"])).then(|| tag.clone()));
+                }
+                kept.into()
+            }
+            value => value.clone(),
+        };
+    }
+    true
+}
+
+fn edit_member(kept: &mut Vec<Value>, member: &Value, role: Role) {
+    match kept.iter_mut().find(|known| known["uuid"] == member["uuid"]) {
+        Some(known) => _ = edit(known, member, role),
+        None if is_valid_uuid(&member["uuid"]) => {
+            let mut member = member.clone();
+            capture(&mut member, role);
+            kept.push(member);
+        }
+        None => {}
+    }
+}
+
+fn capture(element: &mut Value, role: Role) {
+    if let Some(tags) = element.get_mut("Tag").and_then(Value::as_array_mut) {
+        tags.retain(|_| role == Role::Sync);
+        tags.iter_mut().filter_map(Value::as_object_mut).for_each(|tag| _ = tag.remove("deleted"));
+    }
+    for list in ELEMENTS {
+        if let Some(members) = element.get_mut(list).and_then(Value::as_array_mut) {
+            members.retain(|member| is_valid_uuid(&member["uuid"]));
+            members.iter_mut().for_each(|member| capture(member, role));
+        }
+    }
+}
+
+/// Prepares a pulled event for storing: one community less. `None` for an event in which nothing lives, which MISP skips.
+pub fn pulled(mut event: Value) -> Option<Value> {
+    lower(&mut event, &|_| true);
+    has_live_content(&event).then_some(event)
+}
+
+/// Prepares an event for a push: one community less, and without what is for this community only. `None` if that is the whole event.
+pub fn pushed(mut event: Value) -> Option<Value> {
+    let leaves = |element: &Value| !["0", "1"].contains(&level(element).as_str());
+    leaves(&event).then(|| {
+        lower(&mut event, &leaves);
+        event["locked"] = json!(1);
+        event
+    })
+}
+
+fn lower(element: &mut Value, keeps: &dyn Fn(&Value) -> bool) {
+    match level(element).as_str() {
+        "2" => element["distribution"] = json!("1"),
+        "1" => element["distribution"] = json!("0"),
+        _ => {}
+    }
+    for list in ELEMENTS {
+        if let Some(members) = element.get_mut(list).and_then(Value::as_array_mut) {
+            members.retain(keeps);
+            members.iter_mut().for_each(|member| lower(member, keeps));
+        }
+    }
+}
+
+fn has_live_content(element: &Value) -> bool {
+    let live = |list: &str| element[list].as_array().into_iter().flatten().filter(|member| !is_set(&member["deleted"]));
+    live("Attribute").chain(live("EventReport")).next().is_some() || live("Object").any(has_live_content)
+}
+
+fn members_mut<'e>(element: &'e mut Value, list: &str) -> impl Iterator<Item = &'e mut Value> + use<'e> {
+    element.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+fn level(element: &Value) -> String {
+    element["distribution"].to_string().replace('"', "")
+}
+
+fn name_of(tag: &Value) -> String {
+    tag["name"].as_str().unwrap_or_default().to_lowercase()
+}
+
+fn is_set(flag: &Value) -> bool {
+    [json!(true), json!(1), json!("1")].contains(flag)
+}
