@@ -8,8 +8,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use crate::format::{ParseError, Warning};
 use crate::json::{self, Kind, Value};
 use crate::labels::{
-    Label, Letters, MarkedDocument, Part, Reading, Stated, Written, colour_loss, four_colours, losses, narrowest_tlp,
-    printable,
+    Label, MarkedDocument, Part, Reading, Stated, Written, colour_loss, four_colours, losses, narrowest_tlp, printable,
 };
 use crate::misp::tags_beside_tlp;
 
@@ -42,7 +41,7 @@ fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     let Some(distribution) = head.get("distribution") else { return reading.finish() };
     let label = distribution.get("tlp").map(|tlp| tlp.get("label").and_then(Value::text));
     match label {
-        Some(Some(label)) => reading.label(Label::of_colour(&label, Letters::Capital), &label),
+        Some(Some(label)) => reading.label(Label::of_colour(&label), &label),
         // The schema of 2.1 has CLEAR as a default. Nobody has said so here.
         Some(None) => reading.malformed("distribution.tlp"),
         None if !matches!(distribution.kind, Kind::Object(_)) => reading.malformed("distribution"),
@@ -148,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_of_both_versions_are_exact_in_capitals() {
+    fn labels_of_both_versions_are_read_in_any_case() {
         let check = |label: &str, expected| {
             assert_eq!(read(serde_json::json!({ "tlp": { "label": label } })), (expected, 0), "{label}");
         };
@@ -156,7 +155,8 @@ mod tests {
             check(capital(tlp), Marking::new(tlp));
         }
         check("WHITE", Marking::new(Tlp::Clear));
-        for odd in ["white", "Red", "TLP:GREEN", "", "GREEN "] {
+        check(" Green", Marking::new(Tlp::Green));
+        for odd in ["WH\u{406}TE", "PURPLE", "TLP:GREEN", ""] {
             let (marking, warnings) = read(serde_json::json!({ "tlp": { "label": odd } }));
             assert_eq!((marking.tlp, marking.held.is_some(), warnings), (Tlp::Red, true, 1), "{odd:?}");
         }

@@ -156,6 +156,54 @@ pub enum Warning {
         /// What should stand there.
         place: String,
     },
+    /// A colour of TLP inside a tag that is not a TLP label.
+    #[error("tag `{label}` of this {place} names a TLP colour: read as at least {floor}")]
+    ColourInTag {
+        /// The tag, control characters escaped.
+        label: String,
+        /// What carries it.
+        place: String,
+        /// The colour.
+        floor: Tlp,
+    },
+    /// A field that the format does not have, or not in this shape.
+    #[error("`{field}` in the {place} is not a field of a MISP event: it stays at this hub")]
+    UnknownField {
+        /// Its key, control characters escaped.
+        field: String,
+        /// What has it.
+        place: &'static str,
+    },
+    /// More unknown fields than are listed.
+    #[error("further unknown fields stay at this hub")]
+    MoreUnknownFields,
+    /// Elements that were merged in from other events.
+    #[error(
+        "elements of other events stay at this hub, because their marking is unknown; export each event by itself, not as an extended view"
+    )]
+    OfOtherEvent,
+    /// Attributes outside their object, or proposals outside their attribute.
+    #[error(
+        "attributes listed outside their object (`object_id`) and proposals outside their attribute (`old_id`) stay at this hub, because their marking is unknown; export the event without flattening"
+    )]
+    Detached,
+    /// A unit that repeats a value of a more restricted one.
+    #[error(
+        "unit #{unit} ({type_name}) repeats a value of unit #{source_unit} ({restriction}) and is restricted with it"
+    )]
+    Repeats {
+        /// Its position.
+        unit: u32,
+        /// Its type.
+        type_name: String,
+        /// The position of the unit that has the value.
+        source_unit: u32,
+        /// How that one is restricted.
+        restriction: String,
+    },
+    /// More such units than are listed.
+    #[error("{0} further units repeat a restricted value and are restricted with it")]
+    MoreRepeats(usize),
     /// No usable version.
     #[error("event has no usable `timestamp`: version 0")]
     NoVersion,

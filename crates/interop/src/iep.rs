@@ -7,9 +7,7 @@ use cresset_protocol::object::marking::{HeldReason, Marking, Pap, Tlp};
 
 use crate::format::ParseError;
 use crate::json::{self, Kind, Value};
-use crate::labels::{
-    Label, Letters, MarkedDocument, Part, Reading, Written, colour_loss, four_colours, losses, narrowest_tlp,
-};
+use crate::labels::{Label, MarkedDocument, Part, Reading, Written, colour_loss, four_colours, losses, narrowest_tlp};
 
 /// Reads a policy.
 ///
@@ -61,7 +59,7 @@ const LIMITS: [&str; 7] = [
 /// Takes in one term.
 pub(crate) fn read_term(reading: &mut Reading<'_>, field: &str, value: &str) {
     let label = match (field, value) {
-        ("tlp", colour) => Label::of_colour(colour, Letters::Small),
+        ("tlp", colour) => Label::of_colour(colour),
         ("permitted_actions", actions) => match pap_of(actions) {
             Some(pap) => Label::Pap(pap),
             None => Label::Held(HeldReason::UnknownLabel),
@@ -169,7 +167,7 @@ mod tests {
     #[test]
     fn a_term_that_nobody_knows_is_held() {
         for unclear in [
-            serde_json::json!({ "tlp": "GREEN" }),
+            serde_json::json!({ "tlp": "purple" }),
             serde_json::json!({ "tlp": ["green"] }),
             serde_json::json!({ "tlp": "green", "permitted_actions": "anything" }),
             serde_json::json!({ "tlp": "green", "attribution": "MUST NOT" }),

@@ -6,8 +6,7 @@ use cresset_protocol::object::marking::Marking;
 use crate::format::{ParseError, Warning};
 use crate::json::{self, JsonError, JsonFault, Kind, Value};
 use crate::labels::{
-    Label, Letters, MarkedDocument, MarkedElement, Part, Reading, Written, colour_loss, four_colours, losses,
-    narrowest_tlp,
+    Label, MarkedDocument, MarkedElement, Part, Reading, Written, colour_loss, four_colours, losses, narrowest_tlp,
 };
 
 /// Reads the labels of one event, of a list of events, or of events in lines (ND-JSON).
@@ -96,7 +95,7 @@ fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking,
     match event.get("tlp").filter(|tlp| tlp.raw != "null") {
         None => {}
         Some(tlp) => match tlp.text() {
-            Some(colour) => reading.label(Label::of_colour(&colour, Letters::Capital), &colour),
+            Some(colour) => reading.label(Label::of_colour(&colour), &colour),
             None => reading.malformed("tlp"),
         },
     }
@@ -123,7 +122,7 @@ mod tests {
     #[test]
     fn an_event_a_list_and_lines_are_read_alike() {
         let event = |tlp: &str| format!(r#"{{"source.ip":"192.0.2.1","tlp":{tlp}}}"#);
-        let (green, odd) = (event(r#""GREEN""#), event(r#""green""#));
+        let (green, odd) = (event(r#""GREEN""#), event(r#""gr\u0435en""#));
         let one = read_labels(green.as_bytes()).unwrap();
         assert_eq!((one.marking, one.elements.len()), (Some(Marking::new(Tlp::Green)), 0));
         for several in [format!("[{green},{odd}]"), format!("{green}\n\n{odd}\n")] {

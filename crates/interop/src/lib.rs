@@ -4,7 +4,7 @@
 //! effective marking per unit, and rebuilds a native document from a verified view. MISP is such a format; of STIX, CSAF,
 //! IntelMQ and IEP the [`labels`] are read and written so far.
 //!
-//! Invariants: limits before allocation; numbers and strings keep their exact tokens; unknown fields survive; whatever a
+//! Invariants: limits before allocation; numbers and strings keep their exact tokens; unknown fields survive, for the own organisation only; whatever a
 //! format cannot carry is listed as a [`Loss`]; a marking never gets weaker than a label in the document; a label that
 //! cannot be trusted holds its unit for review.
 //!

@@ -41,7 +41,7 @@ const CORPUS: [Row; 68] = [
     ("misp/pymisp-tests/reportlab_testfiles/sighting_2.json", "AMBER+STRICT", "AMBER+STRICT own", "for its community alone"),
     ("misp/pymisp-tests/reportlab_testfiles/to_delete1.json", "CLEAR", "CLEAR", "white is clear"),
     ("misp/pymisp-tests/reportlab_testfiles/to_delete2.json", "CLEAR", "CLEAR", "white is clear"),
-    ("misp/pymisp-tests/search_index_result.json", "held", "held own", "capitals in tag"),
+    ("misp/pymisp-tests/search_index_result.json", "GREEN", "GREEN own", "capitals in tag"),
     ("stix/cti-documentation/examples/example_json/defining-campaigns-threat-actors-intrusion-sets.json", "none", "default", "nobody labelled it"),
     ("stix/cti-documentation/examples/example_json/indicator-for-malicious-url.json", "none", "default", "nobody labelled it"),
     ("stix/cti-documentation/examples/example_json/sighting-of-observed-data.json", "none", "default", "nobody labelled it"),
@@ -90,7 +90,7 @@ const OWN: [Row; 5] = [
     ("misp-cyrillic-letter.json", "held", "held", "letter is Cyrillic"),
     ("misp-two-colours.json", "AMBER", "AMBER", "strictest of two"),
     ("stix-red-called-white.json", "none", "RED", "id says red"),
-    ("csaf-small-letters.json", "held", "held", "capitals are exact"),
+    ("csaf-small-letters.json", "GREEN", "GREEN", "case never matters"),
     ("intelmq-two-events.ndjson", "none", "AMBER", "second is stricter"),
 ];
 

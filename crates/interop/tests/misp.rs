@@ -84,6 +84,11 @@ fn every_file_of_the_misp_corpus_rebuilds_equal_or_is_refused_precisely() {
                 for (parsed, original) in parsed.iter().zip(&originals) {
                     assert_eq!(&rebuilt(&parsed.object, &|_| true), original, "{name}");
                     assert!(MispFormat.losses(&receive(&parsed.object, &|_| true)).is_empty());
+                    // Real events have no field that stays at home for being unknown.
+                    let is_kept_back = |warning: &&Warning| {
+                        matches!(warning, Warning::UnknownField { .. } | Warning::OfOtherEvent | Warning::Detached)
+                    };
+                    assert_eq!(parsed.warnings.iter().find(is_kept_back), None, "{name}");
                     events += 1;
                     units += parsed.object.units.len();
                 }

@@ -10,6 +10,8 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
+use super::label::without_case_and_spaces;
+
 const NAMESPACE: &str = "cresset";
 /// Plain tags that analysts use without a namespace, and the machine tag that each stands for.
 const ALIASES: [(&str, &str, &str); 2] =
@@ -36,7 +38,7 @@ impl Condition {
         else {
             return Self::None;
         };
-        if IdentifierRole::of_tag(tag).is_some() {
+        if IdentifierRole::of_tag(&without_case_and_spaces(tag)).is_some() {
             return Self::None;
         }
         let (predicate, value) = rest.split_once('=').unwrap_or((rest, ""));

@@ -1,14 +1,16 @@
 //! What one label says. Every language asks here, so that a look-alike in one is a look-alike in all.
 
-use std::borrow::Cow;
-
 use cresset_protocol::object::marking::{HeldReason, Pap, Tlp};
 
 /// One label, read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Label<'t> {
-    /// A colour of TLP, exactly as its language writes it.
+    /// A colour of TLP.
     Tlp(Tlp),
+    /// A colour of TLP inside other text: it restricts, and never counts as the element's label.
+    AtLeast(Tlp),
+    /// `misp:should-not-sync`.
+    NoSync,
     /// `tlp:ex:chr`.
     ChathamHouse,
     /// A colour of PAP.
@@ -32,33 +34,22 @@ pub(crate) enum Label<'t> {
     Other,
 }
 
-/// How a language writes the colours of TLP in a field that holds nothing else.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Letters {
-    /// `AMBER+STRICT`: CSAF, IntelMQ.
-    Capital,
-    /// `amber+strict`: STIX, IEP.
-    Small,
-}
-
 impl<'t> Label<'t> {
-    /// A tag as MISP's taxonomies write it: `tlp:red`, `PAP:RED`, `iep2-policy:tlp="red"`.
+    /// A tag of MISP's taxonomies, in any letter case and with any spaces: `tlp:red`, `PAP:RED`, `iep2-policy:tlp="red"`.
     pub(crate) fn of_tag(name: &'t str) -> Self {
-        let exact = match name.split_once(':') {
+        let known = match without_case_and_spaces(name).split_once(':') {
             Some(("tlp", "ex:chr")) => Some(Self::ChathamHouse),
-            Some(("tlp", colour)) => tlp(colour, Letters::Small).map(Self::Tlp),
-            Some(("PAP", colour)) => pap(colour).map(Self::Pap),
-            Some(("iep2-policy", term)) => iep_term(term),
+            Some(("tlp", colour)) => tlp(colour).map(Self::Tlp),
+            Some(("pap", colour)) => pap(colour).map(Self::Pap),
+            Some(("misp", "should-not-sync")) => Some(Self::NoSync),
+            Some(("iep2-policy", _)) => name.strip_prefix("iep2-policy:").and_then(iep_term),
             _ => None,
         };
-        exact.unwrap_or_else(|| Self::of_odd_name(name))
+        known.unwrap_or_else(|| Self::of_odd_name(name))
     }
 
-    /// Free text: a label if it is nothing else, also as FIRST writes it (`TLP:RED`). Prose that names a colour is held.
+    /// Free text: a label if it is nothing else. Prose that names a colour is held.
     pub(crate) fn of_text(text: &'t str) -> Self {
-        if let Some(colour) = text.strip_prefix("TLP:").and_then(|colour| tlp(colour, Letters::Capital)) {
-            return Self::Tlp(colour);
-        }
         match Self::of_tag(text) {
             Self::Other if names_a_colour(&skeleton(text)) => Self::Held(HeldReason::UnknownLabel),
             label => label,
@@ -66,18 +57,52 @@ impl<'t> Label<'t> {
     }
 
     /// The value of a field that holds a colour of TLP and nothing else.
-    pub(crate) fn of_colour(value: &'t str, letters: Letters) -> Self {
-        match tlp(value, letters) {
+    pub(crate) fn of_colour(value: &str) -> Self {
+        match tlp(&without_case_and_spaces(value)) {
             Some(tlp) => Self::Tlp(tlp),
-            None if is_plain(value, letters) => Self::Held(HeldReason::UnknownLabel),
+            None if is_plain(value) => Self::Held(HeldReason::UnknownLabel),
             None => Self::Held(HeldReason::LookAlikeLabel),
         }
+    }
+
+    /// The restrictions that a tag names anywhere in its text, in any vocabulary: `Threat tlp:Red`, `ais-marking:TLPMarking="AMBER"`.
+    pub(crate) fn mentioned_in(text: &str) -> Vec<Self> {
+        let words: Vec<String> = text.split(|c: char| !c.is_alphanumeric()).map(skeleton).collect();
+        let joined = words.concat();
+        let has_word = |word: &str| words.iter().any(|known| known == word);
+        let is_about_tlp = words.iter().any(|word| word.starts_with("tlp") || word.ends_with("tlp"))
+            || joined.contains("trafficlight");
+        let names = |colour: &str| {
+            joined.split("tlp").skip(1).any(|rest| rest.starts_with(colour)) || is_about_tlp && has_word(colour)
+        };
+        let mut labels = Vec::new();
+        if joined.contains("tlpexchr") {
+            labels.push(Self::ChathamHouse);
+        }
+        match COLOURS.into_iter().find(|colour| names(colour)) {
+            _ if is_about_tlp && joined.contains("amberstrict") && !names("red") => {
+                labels.push(Self::AtLeast(Tlp::AmberStrict));
+            }
+            Some(colour) => labels.extend(tlp(colour).map(Self::AtLeast)),
+            None if labels.is_empty()
+                && has_word("tlp")
+                && ["tlp:", "tlp="].iter().any(|it| skeleton(text).contains(it)) =>
+            {
+                labels.push(Self::Held(HeldReason::UnknownLabel));
+            }
+            None => {}
+        }
+        // The other colours of PAP are wider than its default.
+        let colours = [("papred", Pap::Red), ("papamber", Pap::Amber)];
+        let stated = colours.into_iter().find(|(name, _)| has_word(name) || has_word("pap") && joined.contains(name));
+        labels.extend(stated.map(|(_, pap)| Self::Pap(pap)));
+        labels
     }
 
     fn of_odd_name(name: &str) -> Self {
         let skeleton = skeleton(name);
         if claims(&skeleton, "tlp") || names_a_colour_at_once(name) {
-            let plain = name.starts_with("tlp:") && skeleton == name && name.is_ascii();
+            let plain = skeleton.starts_with("tlp:") && is_plain(name);
             return Self::Held(if plain { HeldReason::UnknownLabel } else { HeldReason::LookAlikeLabel });
         }
         if claims(&skeleton, "pap") {
@@ -99,28 +124,28 @@ impl<'t> Label<'t> {
 /// Namespaces of national and EU classification marks.
 const CLASSIFIED: [&str; 5] = ["de-vs", "fr-classif", "eu-classified", "nato-classified", "nato"];
 
-fn tlp(colour: &str, letters: Letters) -> Option<Tlp> {
-    let capital = match letters {
-        Letters::Capital => Cow::Borrowed(colour),
-        Letters::Small if colour.bytes().any(|byte| byte.is_ascii_uppercase()) => return None,
-        Letters::Small => Cow::Owned(colour.to_ascii_uppercase()),
-    };
-    match capital.as_ref() {
-        "RED" => Some(Tlp::Red),
-        "AMBER+STRICT" => Some(Tlp::AmberStrict),
-        "AMBER" => Some(Tlp::Amber),
-        "GREEN" => Some(Tlp::Green),
-        "CLEAR" | "WHITE" => Some(Tlp::Clear),
+/// A label as it is compared: letter case and white space never matter.
+pub(crate) fn without_case_and_spaces(label: &str) -> String {
+    label.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_ascii_lowercase()).collect()
+}
+
+fn tlp(colour: &str) -> Option<Tlp> {
+    match colour {
+        "red" => Some(Tlp::Red),
+        "amber+strict" => Some(Tlp::AmberStrict),
+        "amber" => Some(Tlp::Amber),
+        "green" => Some(Tlp::Green),
+        "clear" | "white" => Some(Tlp::Clear),
         _ => None,
     }
 }
 
 fn pap(colour: &str) -> Option<Pap> {
     match colour {
-        "RED" => Some(Pap::Red),
-        "AMBER" => Some(Pap::Amber),
-        "GREEN" => Some(Pap::Green),
-        "CLEAR" | "WHITE" => Some(Pap::Clear),
+        "red" => Some(Pap::Red),
+        "amber" => Some(Pap::Amber),
+        "green" => Some(Pap::Green),
+        "clear" | "white" => Some(Pap::Clear),
         _ => None,
     }
 }
@@ -154,17 +179,13 @@ fn begins_with_colour(rest: &str) -> bool {
     COLOURS.iter().any(|colour| rest.starts_with(colour))
 }
 
-/// The last one is `WHITE` with its `I` taken for an `l`.
+/// Strictest first. The last one is `WHITE` with its `I` taken for an `l`.
 const COLOURS: [&str; 6] = ["red", "amber", "green", "clear", "white", "whlte"];
 
-/// Whether a value is what it looks like: nothing folded, letters of the right size.
-fn is_plain(value: &str, letters: Letters) -> bool {
-    let skeleton = skeleton(value);
-    value.is_ascii()
-        && match letters {
-            Letters::Capital => skeleton.to_uppercase() == value,
-            Letters::Small => skeleton == value,
-        }
+/// Whether a value is what it looks like: no look-alike or invisible characters.
+fn is_plain(value: &str) -> bool {
+    let value = without_case_and_spaces(value);
+    value.is_ascii() && skeleton(&value) == value
 }
 
 /// What a reader takes a name for: white space and invisible characters gone, look-alikes folded, lower case.
@@ -210,20 +231,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_colour_alone_is_read_in_the_letters_of_its_language() {
-        let check = |value, letters, expected| assert_eq!(Label::of_colour(value, letters), expected, "{value:?}");
-        let (unknown, alike) = (Label::Held(HeldReason::UnknownLabel), Label::Held(HeldReason::LookAlikeLabel));
-        check("AMBER+STRICT", Letters::Capital, Label::Tlp(Tlp::AmberStrict));
-        check("WHITE", Letters::Capital, Label::Tlp(Tlp::Clear));
-        check("amber+strict", Letters::Small, Label::Tlp(Tlp::AmberStrict));
-        for odd in ["green", "Green", " GREEN", "GR\u{200b}EEN", "\u{ff27}REEN", "GR\u{415}EN"] {
-            check(odd, Letters::Capital, alike);
+    fn a_colour_alone_is_read_in_any_case() {
+        let check = |value, expected| assert_eq!(Label::of_colour(value), expected, "{value:?}");
+        check("AMBER+STRICT", Label::Tlp(Tlp::AmberStrict));
+        check("WHITE", Label::Tlp(Tlp::Clear));
+        for green in ["green", "Green", " GREEN"] {
+            check(green, Label::Tlp(Tlp::Green));
         }
-        check("GREEN", Letters::Small, alike);
-        for none in ["PURPLE", "AMBER-STRICT", "TLP:GREEN", ""] {
-            check(none, Letters::Capital, unknown);
+        for odd in ["GR\u{200b}EEN", "\u{ff27}REEN", "GR\u{415}EN"] {
+            check(odd, Label::Held(HeldReason::LookAlikeLabel));
         }
-        check("purple", Letters::Small, unknown);
+        for none in ["PURPLE", "purple", "AMBER-STRICT", "TLP:GREEN", ""] {
+            check(none, Label::Held(HeldReason::UnknownLabel));
+        }
     }
 
     #[test]
@@ -232,7 +252,7 @@ mod tests {
         check("TLP:AMBER", Label::Tlp(Tlp::Amber));
         check("tlp:amber", Label::Tlp(Tlp::Amber));
         check("PAP:GREEN", Label::Pap(Pap::Green));
-        check("Tlp:amber", Label::Held(HeldReason::LookAlikeLabel));
+        check("Tlp: amber", Label::Tlp(Tlp::Amber));
         check("TLP R\u{415}D", Label::Held(HeldReason::LookAlikeLabel));
         check("tIp:red", Label::Held(HeldReason::LookAlikeLabel));
         check("TIP: contact your vendor", Label::Other);

@@ -13,7 +13,7 @@ mod written;
 use cresset_protocol::object::marking::Marking;
 
 pub use document::read_labels;
-pub(crate) use label::{Label, Letters};
+pub(crate) use label::{Label, without_case_and_spaces};
 pub(crate) use stated::{Reading, Stated, printable};
 pub use written::{Part, Written};
 pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};

@@ -17,7 +17,7 @@ use crate::labels::label::Label;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stated {
     pub(crate) tlp: Option<Tlp>,
-    /// No label, and still no wider than this: MISP's distribution.
+    /// No label, and still no wider than this: MISP's distribution, or a colour inside other text.
     pub(crate) floor: Option<Tlp>,
     pub(crate) pap: Option<Pap>,
     pub(crate) groups: Option<BTreeSet<GroupId>>,
@@ -85,12 +85,12 @@ impl Stated {
     /// # Errors
     /// More than a marking can hold.
     pub(crate) fn marking(&self) -> Result<Marking, MarkingError> {
-        let base = match (self.held, self.tlp) {
-            (Some(reason), _) => Handling::held(reason),
-            (None, Some(tlp)) => Handling::new(tlp.max(self.floor.unwrap_or(tlp))),
-            // A default that somebody agrees for the source must not lift what the distribution limits.
-            (None, None) if self.floor == Some(Tlp::AmberStrict) => Handling::new(Tlp::AmberStrict),
-            (None, None) => Handling::unlabelled(),
+        let base = match (self.held, self.tlp, self.floor) {
+            (Some(reason), ..) => Handling::held(reason),
+            (None, Some(tlp), floor) => Handling::new(tlp.max(floor.unwrap_or(tlp))),
+            // A default that somebody agrees for the source must not lift the floor.
+            (None, None, Some(floor)) if floor >= Tlp::Amber => Handling::new(floor.max(Tlp::AmberStrict)),
+            (None, None, _) => Handling::unlabelled(),
         };
         let marking = Marking::stated(Handling {
             pap: self.pap.unwrap_or(base.pap),
@@ -141,6 +141,13 @@ impl<'r> Reading<'r> {
     pub(crate) fn label(&mut self, label: Label<'_>, written: &str) {
         match label {
             Label::Tlp(tlp) => self.add(&Stated { tlp: Some(tlp), ..Stated::default() }),
+            Label::AtLeast(floor) => {
+                self.stated.floor = self.stated.floor.max(Some(floor));
+                if floor >= Tlp::Amber {
+                    self.warn(Warning::ColourInTag { label: printable(written), place: self.place.to_owned(), floor });
+                }
+            }
+            Label::NoSync => self.add(&Stated::default().own_organisation_only()),
             Label::Pap(pap) => self.add(&Stated { pap: Some(pap), ..Stated::default() }),
             Label::UnknownPap => {
                 self.add(&Stated { pap: Some(Pap::Red), ..Stated::default() });
@@ -169,6 +176,24 @@ impl<'r> Reading<'r> {
             Condition::Stated(marking) => self.add(&Stated { conditions: Some(marking), ..Stated::default() }),
             Condition::Invalid => self.label(Label::Held(HeldReason::UnknownLabel), tag),
         }
+    }
+
+    /// Takes in a tag: the label that it is, and any restriction that it names beside that.
+    pub(crate) fn tag(&mut self, name: &str) {
+        let label = Label::of_tag(name);
+        self.label(label, name);
+        let is_fully_read = matches!(
+            label,
+            Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Held(_) | Label::Iep { field: "tlp", .. }
+        );
+        if !is_fully_read {
+            self.mentions(name);
+        }
+    }
+
+    /// Takes in the restrictions that a text names. Nothing in it widens the marking.
+    pub(crate) fn mentions(&mut self, text: &str) {
+        Label::mentioned_in(text).into_iter().for_each(|label| self.label(label, text));
     }
 
     /// Takes in a text that is a label or, if not, terms of use.

@@ -9,9 +9,10 @@ use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
 use thiserror::Error;
 
 use super::WRAPPER;
-use super::labels::TAG_KEYS;
+use super::labels::{TAG_KEYS, uuid_at};
+use super::schema::Model;
 use crate::json::{self, JsonError, Kind, Value};
-use crate::labels::{Label, Reading, Stated, printable};
+use crate::labels::{Reading, Stated, printable, without_case_and_spaces};
 
 /// What somebody found out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub enum Correction {
     Label(Tlp),
     /// Whose identifiers these elements hold, as far as nothing else says.
     Role {
-        /// Attributes, and the event for its own texts.
+        /// Attributes, objects, reports and other elements, and the event for its own texts.
         elements: BTreeSet<ObjectUuid>,
         /// Whose.
         role: IdentifierRole,
@@ -89,18 +90,26 @@ impl Edits<'_> {
         role: IdentifierRole,
     ) -> Result<String, CorrectError> {
         let tag = role.tag().ok_or(CorrectError::NoRole)?;
-        let mut found = Vec::new();
+        // Only members of lists: a reference holds a copy of its target, with the same UUID.
+        let mut found = vec![(Model::Event, event)];
         each_element(event, &mut |element| {
-            let uuid = element.get("uuid").and_then(Value::text);
-            let uuid = uuid.and_then(|text| ObjectUuid::parse_hyphenated(&text).ok());
-            let has_tags = std::ptr::eq(element, event) || element.get("type").is_some();
-            if has_tags && uuid.is_some_and(|uuid| elements.contains(&uuid)) {
-                found.push(element);
+            let Kind::Object(fields) = &element.kind else { return };
+            for (key, field) in fields {
+                if let (Kind::Array(members), Some(model)) = (&field.kind, Model::of_list(key)) {
+                    found.extend(members.iter().map(|member| (model, member)));
+                }
             }
         });
-        if found.len() != elements.len() {
+        found.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| elements.contains(&uuid)));
+        // A proposal to change an attribute has that attribute's UUID. Any other twin would be answered for unseen.
+        let mut distinct = BTreeSet::new();
+        let is_distinct =
+            found.iter().all(|(model, element)| distinct.insert((*model == Model::Proposal, uuid_at(element, "uuid"))));
+        if !is_distinct || distinct.iter().map(|(_, uuid)| uuid).collect::<BTreeSet<_>>().len() != elements.len() {
             return Err(CorrectError::NoElement);
         }
+        let attributes = found.iter().filter(|(model, _)| *model == Model::Attribute).count();
+        let found: Vec<_> = found.into_iter().map(|(_, element)| element).collect();
         for element in &found {
             self.add_tag(element, tag)?;
             // Servers take a changed tag of an attribute only with a newer attribute. The event's turn comes last.
@@ -109,8 +118,12 @@ impl Edits<'_> {
             }
         }
         let on_event = found.iter().any(|element| std::ptr::eq(*element, event));
-        let attributes = found.len() - usize::from(on_event);
-        let whereto = [(on_event, "the event".to_owned()), (attributes > 0, format!("{attributes} attributes"))];
+        let others = found.len().saturating_sub(attributes + usize::from(on_event));
+        let whereto = [
+            (on_event, "the event".to_owned()),
+            (attributes > 0, format!("{attributes} attributes")),
+            (others > 0, format!("{others} other elements")),
+        ];
         let whereto: Vec<String> = whereto.into_iter().filter(|(any, _)| *any).map(|(_, words)| words).collect();
         Ok(format!("add the tag `{tag}` to {}", whereto.join(" and ")))
     }
@@ -179,8 +192,11 @@ fn tag_names<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = &'d Value<'
 fn is_unclear(name: &Value<'_>) -> bool {
     match stated(name).held {
         Some(HeldReason::LookAlikeLabel) => true,
-        // An IEP policy is held as well, and a colour does not say what it limits.
-        Some(HeldReason::UnknownLabel) => name.text().is_some_and(|name| name.starts_with("tlp:")),
+        // An IEP policy or a mistyped condition is held as well, and a colour does not say what it limits.
+        Some(HeldReason::UnknownLabel) => name.text().is_some_and(|name| {
+            let name = without_case_and_spaces(&name);
+            name.contains("tlp") && !name.starts_with("iep")
+        }),
         _ => false,
     }
 }
@@ -194,7 +210,7 @@ fn stated(name: &Value<'_>) -> Stated {
     let mut warnings = Vec::new();
     let mut reading = Reading::new("tag", &mut warnings);
     if let Some(name) = name.text() {
-        reading.label(Label::of_tag(&name), &name);
+        reading.tag(&name);
     }
     reading.finish()
 }

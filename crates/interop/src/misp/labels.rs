@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use cresset_protocol::ids::{GroupId, ObjectUuid};
-use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
-use crate::labels::{Label, Part, Reading, Stated, Written, losses, narrowest_tlp};
+use crate::labels::{Part, Reading, Stated, Written, losses, narrowest_tlp};
 use crate::misp::distribution::Distribution;
 
 /// What an element states that stands inside `outer`, together with it.
@@ -21,10 +21,11 @@ pub(super) fn of(
     for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(tags_of) {
         match tag.as_deref().and_then(tag_name) {
             Some(name) if name.len() > LABEL_BYTES_MAX => return Err(ParseError::LabelTooLong(name.len())),
-            Some(name) => reading.label(Label::of_tag(&name), &name),
+            Some(name) => reading.tag(&name),
             None => reading.malformed("Tag"),
         }
     }
+    read_stray_labels(element, &|key| !TAG_KEYS.contains(&key), &mut reading);
     let stated = reading.finish();
     let limits = distribution(element, place, warnings);
     let all = stated.and(outer).and(&limits);
@@ -37,6 +38,28 @@ pub(super) fn of(
         }
     }
     Ok(all)
+}
+
+/// The restrictions of labels that stand beside `Event` in its document.
+pub(super) fn beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
+    let mut reading = Reading::new("document", warnings);
+    read_stray_labels(document, &|_| true, &mut reading);
+    reading.finish()
+}
+
+/// Reads labels under keys where MISP has none, as scripts write them: `"tags": ["tlp:red"]`, `"tlp": "red"`. They only restrict.
+fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut Reading<'_>) {
+    const KEYS: [&str; 7] = ["tag", "tags", "eventtag", "attributetag", "labels", "marking", "tlp"];
+    let Kind::Object(fields) = &element.kind else { return };
+    for (key, field) in fields {
+        if !KEYS.iter().any(|known| key.eq_ignore_ascii_case(known)) || !is_stray(key) || is_nothing(field) {
+            continue;
+        }
+        let single = matches!(field.kind, Kind::Scalar | Kind::Object(_)).then_some(Cow::Borrowed(field));
+        for name in single.into_iter().chain(field.members()).filter_map(|label| tag_name(&label)) {
+            reading.mentions(&format!("{key}: {name}"));
+        }
+    }
 }
 
 /// What labels anywhere inside a field say that the format does not know; `None` if there are none.
@@ -69,6 +92,16 @@ pub(super) fn is_nothing(value: &Value<'_>) -> bool {
         Kind::Long(_) => false,
         Kind::Scalar => matches!(value.raw, "null" | "\"\"" | "false"),
     }
+}
+
+/// Whether a flag is set.
+pub(super) fn is_true(value: Option<&Value<'_>>) -> bool {
+    value.is_some_and(|value| matches!(value.raw, "true" | "1" | "\"1\"" | "\"true\""))
+}
+
+/// The UUID in a field.
+pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(&element.get(field)?.text()?).ok()
 }
 
 /// Longest label that is read; MISP's own column holds 255 characters.
@@ -164,6 +197,8 @@ pub fn write_labels(marking: &Marking, receiver: Receiver) -> Written<MispLabels
     tags.extend(tags_beside_tlp(marking));
     let group = marking.groups.as_ref().filter(|groups| groups.len() == 1).and_then(|groups| groups.first());
     let distribution = match (tlp, group, receiver) {
+        // A colour says nothing about personal data, and MISP passes on whatever the distribution allows.
+        _ if marking.identifier_role > Some(IdentifierRole::Attacker) => Distribution::Organisation,
         (Tlp::Clear | Tlp::Green | Tlp::Amber, Some(group), _) => Distribution::SharingGroup(*group),
         (Tlp::Clear, None, _) => Distribution::All,
         (Tlp::Green, None, Receiver::Pulls) => Distribution::ConnectedCommunities,
@@ -214,6 +249,44 @@ mod tests {
     }
 
     #[test]
+    fn case_and_spaces_never_matter() {
+        let check = |name, tlp| assert_eq!(read(&[name]), (Marking::new(tlp), vec![]), "{name}");
+        for green in ["TLP:GREEN", "Tlp:green", "tlp: green", " tlp:green ", "tlp : green", "TLP:\u{a0}Green\r\n"] {
+            check(green, Tlp::Green);
+        }
+        check("TLP:AMBER + STRICT", Tlp::AmberStrict);
+        check("TLP:RED", Tlp::Red);
+        assert!(read(&["TLP:EX:CHR"]).0.strip_attribution);
+    }
+
+    #[test]
+    fn a_colour_inside_a_tag_restricts_and_never_widens() {
+        for (tag, tlp) in [
+            ("Threat tlp:Red ", Tlp::Red),
+            ("marking:TLP_RED", Tlp::Red),
+            ("case/TLPRED", Tlp::Red),
+            ("RED (TLP)", Tlp::Red),
+            ("Traffic Light Protocol: red", Tlp::Red),
+            ("see tl\u{440}:r\u{435}d", Tlp::Red),
+            ("PAP:GREEN TLP:RED", Tlp::Red),
+            ("exercise:tlp=\"red\"", Tlp::Red),
+            ("was tlp:green, now tlp:red", Tlp::Red),
+            ("vendor:TLPMarking=\"AMBER\"", Tlp::Amber),
+            ("vendor:tlp=\"amber+strict\"", Tlp::AmberStrict),
+            ("vendor:tlp=\"green\"", Tlp::Green),
+            ("nis2:impact-severity=\"red\"", Tlp::Clear),
+        ] {
+            assert_eq!(read(&["tlp:clear", tag]).0.tlp, tlp, "{tag}");
+        }
+        assert_eq!(read(&["vendor:tlp=\"clear\"", "x tlp:green"]).0, Marking::unlabelled());
+        assert_eq!(read(&["x tlp:amber"]).0, Marking::new(Tlp::AmberStrict));
+        assert_eq!(read(&["x tlp:red"]).0, Marking::new(Tlp::Red));
+        assert_eq!(read(&["tlp:clear", "vendor:tlp=\"rouge\""]).0.held, Some(HeldReason::UnknownLabel));
+        assert_eq!(read(&["tlp:clear", "PAP:CLEAR", "source PAP:RED"]).0.pap, Pap::Red);
+        assert!(read(&["tlp:clear", "source tlp:ex:chr"]).0.strip_attribution);
+    }
+
+    #[test]
     fn a_label_that_is_not_exactly_one_is_held_as_red() {
         let check = |name: &str, reason| {
             let (marking, warnings) = read(&["tlp:clear", name]);
@@ -224,12 +297,6 @@ mod tests {
             check(unknown, if unknown == "tlp" { HeldReason::LookAlikeLabel } else { HeldReason::UnknownLabel });
         }
         for odd in [
-            "TLP:RED",
-            "Tlp:green",
-            "tlp: green",
-            " tlp:green",
-            "tlp:green ",
-            "tlp : green",
             "tlp-green",
             "tlp=green",
             "TLP GREEN!",
@@ -286,7 +353,7 @@ mod tests {
     fn pap_defaults_to_amber_and_an_unknown_one_is_red() {
         assert_eq!(read(&["tlp:clear"]).0.pap, Pap::Amber);
         assert_eq!(read(&["tlp:clear", "PAP:CLEAR"]).0.pap, Pap::Clear);
-        assert_eq!(read(&["tlp:clear", "pap:green"]).0.pap, Pap::Red);
+        assert_eq!(read(&["tlp:clear", "pap: green"]).0.pap, Pap::Green);
         assert_eq!(read(&["tlp:clear", "PAP:BLUE"]).0.pap, Pap::Red);
     }
 
@@ -391,6 +458,15 @@ mod tests {
         check(&limited(Tlp::Amber, groups(&[1])), Receiver::Stores, Distribution::SharingGroup(GroupId([1; 16])));
         check(&limited(Tlp::Amber, groups(&[1, 2])), Receiver::Stores, Distribution::Organisation);
         check(&limited(Tlp::AmberStrict, groups(&[1])), Receiver::Stores, Distribution::Organisation);
+    }
+
+    #[test]
+    fn personal_data_is_for_the_own_organisation_whatever_its_colour() {
+        for role in [IdentifierRole::Unknown, IdentifierRole::Bystander, IdentifierRole::Victim] {
+            let marking = Marking::stated(Handling { identifier_role: Some(role), ..Handling::new(Tlp::Clear) });
+            let written = write_labels(&marking.unwrap(), Receiver::Pulls);
+            assert_eq!(written.labels.distribution, Distribution::Organisation, "{role:?}");
+        }
     }
 
     #[test]

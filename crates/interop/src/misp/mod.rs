@@ -5,12 +5,16 @@
 
 mod correct;
 mod distribution;
+mod element_labels;
+mod foreign;
 mod generalised;
 mod labels;
 mod portions;
 mod references;
 mod roles;
+mod schema;
 pub mod server;
+mod steps;
 mod units;
 mod victims;
 pub mod warninglist;
@@ -167,8 +171,9 @@ fn parse_event(document: &Value<'_>) -> Result<Parsed, ParseError> {
     let event = document.get(WRAPPER).unwrap_or(document);
     let uuid = event.get("uuid").and_then(Value::text);
     let uuid = uuid.and_then(|text| ObjectUuid::parse_hyphenated(&text).ok()).ok_or(ParseError::NoUuid("event"))?;
+    let identity = foreign::EventIdentity::of(event, server::number_of(&uuid).to_string());
     let mut walk = units::Walk::new();
-    let marking = walk.document(document, event, uuid)?;
+    let marking = walk.document(document, event, uuid, identity)?;
     let (units, mut warnings) = walk.finish();
     let version = event.get("timestamp").and_then(Value::text_or_number).and_then(|text| text.parse().ok());
     if version.is_none() {

@@ -8,8 +8,9 @@ use cresset_protocol::ids::ObjectUuid;
 use crate::format::ParseError;
 use crate::json::{Kind, Value};
 use crate::labels::Stated;
-use crate::misp::units::{Around, labels_of, member_kind};
-use crate::misp::victims::Attacked;
+use crate::misp::element_labels::{Around, labels_of};
+pub(super) use crate::misp::labels::uuid_at;
+use crate::misp::schema::Model;
 
 /// What those elements of an event state that something in it refers to, by UUID.
 #[derive(Default)]
@@ -25,11 +26,11 @@ const COPIED: [&str; 2] = ["referenced_uuid", "related_object_uuid"];
 pub(super) const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
 
 impl Referenced {
-    pub(super) fn in_event(event: &Value<'_>, labels: &Stated, attacked: &Attacked) -> Result<Self, ParseError> {
+    pub(super) fn in_event(event: &Around<'_>) -> Result<Self, ParseError> {
         let mut referenced = Self::default();
-        add_named(event, &mut referenced.named);
+        add_named(event.element, &mut referenced.named);
         if !referenced.named.is_empty() {
-            referenced.add_members(&Around { element: event, labels, attacked })?;
+            referenced.add_members(event)?;
         }
         Ok(referenced)
     }
@@ -37,12 +38,12 @@ impl Referenced {
     fn add_members(&mut self, around: &Around<'_>) -> Result<(), ParseError> {
         let Kind::Object(fields) = &around.element.kind else { return Ok(()) };
         for (key, field) in fields {
-            let Some(kind) = member_kind(key) else { continue };
+            let Some(model) = Model::of_list(key) else { continue };
             for member in field.members() {
                 let member = &*member;
                 // The walk itself warns.
-                let labels = labels_of(member, key, kind, "", around, &mut Vec::new())?;
-                self.add_members(&Around { element: member, labels: &labels, attacked: around.attacked })?;
+                let labels = labels_of(member, model, "", around, &mut Vec::new())?;
+                self.add_members(&Around { element: member, labels: &labels, attacked: around.attacked, event: None })?;
                 if let Some(uuid) = uuid_at(member, "uuid").filter(|uuid| self.named.contains(uuid)) {
                     let known = self.labels.entry(uuid).or_default();
                     *known = known.and(&labels);
@@ -76,8 +77,4 @@ fn add_named(value: &Value<'_>, named: &mut BTreeSet<ObjectUuid>) {
 /// The elements that may stand as copies in this one.
 pub(super) fn copied_in(element: &Value<'_>) -> impl Iterator<Item = ObjectUuid> {
     COPIED.iter().filter_map(|name| uuid_at(element, name))
-}
-
-pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(&element.get(field)?.text()?).ok()
 }

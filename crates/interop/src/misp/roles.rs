@@ -8,7 +8,7 @@ pub(super) fn role_of(category: &str, type_name: &str) -> IdentifierRole {
     if category == "Targeting data" || type_name.starts_with("target-") {
         return IdentifierRole::Victim;
     }
-    if !could_be_personal(type_name) {
+    if !could_be_personal(type_name) || WALLETS.contains(&type_name) {
         // Whatever type somebody chose there, it describes a person.
         return if category == "Person" { IdentifierRole::Unknown } else { IdentifierRole::Attacker };
     }
@@ -17,6 +17,14 @@ pub(super) fn role_of(category: &str, type_name: &str) -> IdentifierRole {
     }
     IdentifierRole::Unknown
 }
+
+/// Whether an attribute is an account on a public service that its author flagged for detection (`to_ids`), and so calls malicious.
+pub(super) fn is_flagged_account(category: &str, type_name: &str, to_ids: bool) -> bool {
+    to_ids && category == "Social network" && matches!(type_name, "github-username" | "twitter-id" | "jabber-id")
+}
+
+/// An event lists a wallet because it receives the ransom, unless its place in the event says otherwise.
+const WALLETS: [&str; 2] = ["btc", "xmr"];
 
 /// What counts of category and type on one side and a tag on the other: an answer where these leave it open, else the stricter.
 pub(super) fn with_stated(role: IdentifierRole, stated: Option<IdentifierRole>) -> IdentifierRole {
@@ -130,6 +138,8 @@ mod tests {
         check("Person", "text", IdentifierRole::Unknown);
         check("Social network", "email-src", IdentifierRole::Unknown);
         check("Financial fraud", "iban", IdentifierRole::Unknown);
+        check("Financial fraud", "btc", IdentifierRole::Attacker);
+        check("Targeting data", "btc", IdentifierRole::Victim);
         check("", "ip-src", IdentifierRole::Unknown);
     }
 }

@@ -1,26 +1,31 @@
 //! Walks a MISP event and cuts it into units.
 //!
-//! A unit opens at a known key directly inside the element of another unit; everything else stays with its element. So
+//! A unit opens at a known key directly inside the element of another unit. So
 //! the members of one array are either all units or all of one unit, and their order is the order of units.
+//!
+//! A field stays with its element only if [`Model::field`] knows it. Any other becomes a unit for the own organisation alone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use cresset_protocol::codec::encode;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::{OBJECT_PATHS_BYTES_MAX, UNIT_ATTRIBUTES_MAX};
 use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
-use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
-use sha2::{Digest, Sha256};
 
 use crate::format::{ParseError, Warning};
 use crate::json::{Kind, Value};
-use crate::labels::Stated;
-use crate::misp::labels::{self, is_nothing, sharing_group, tag_name, tag_names};
+use crate::labels::{Stated, printable};
+use crate::misp::element_labels::{Around, labels_of, unit_kind};
+use crate::misp::foreign::{EventIdentity, Foreign};
+use crate::misp::labels::{self, is_nothing, sharing_group};
 use crate::misp::not_misp;
 use crate::misp::references::Referenced;
-use crate::misp::roles::{role_of, with_stated};
+use crate::misp::schema::{CREATOR_EMAIL, Field, Model};
+use crate::misp::steps::Steps;
 use crate::misp::victims::Attacked;
+
+pub(super) use crate::misp::labels::is_true;
 
 /// Units and warnings gathered so far.
 pub(super) struct Walk {
@@ -30,6 +35,11 @@ pub(super) struct Walk {
     warnings: Vec<Warning>,
     referenced: Referenced,
     attacked: Attacked,
+    identity: EventIdentity,
+    /// Unknown fields that were reported, by place and key.
+    unknown: BTreeSet<(&'static str, String)>,
+    /// Reasons for foreign elements that were reported.
+    foreign: BTreeSet<Foreign>,
     /// Members of lists of elements that are none.
     misfits: usize,
     /// Octets of all paths, and of those before the member under way.
@@ -44,12 +54,19 @@ pub(super) const ELEMENT_UNITS_MAX: usize = 1 << 15;
 /// Octets of their paths.
 const ELEMENT_PATHS_BYTES_MAX: u64 = 128 << 20;
 
+/// Unknown fields that get a warning of their own.
+const UNKNOWN_FIELDS_NAMED_MAX: usize = 20;
+
 /// The container's place among open units.
 const CONTAINER: usize = 0;
 
 /// An element under way: the unit that takes its fields and what its containers state.
+#[derive(Clone, Copy)]
 struct Element<'e> {
     value: &'e Value<'e>,
+    model: Model,
+    /// It is part of another element, such as an organisation or the copy in a reference.
+    is_part: bool,
     unit: usize,
     labels: &'e Stated,
     marking: &'e Marking,
@@ -63,6 +80,9 @@ impl Walk {
             warnings: Vec::new(),
             referenced: Referenced::default(),
             attacked: Attacked::default(),
+            identity: EventIdentity::default(),
+            unknown: BTreeSet::new(),
+            foreign: BTreeSet::new(),
             misfits: 0,
             paths: 0,
             paths_done: 0,
@@ -88,65 +108,81 @@ impl Walk {
         document: &Value<'_>,
         event: &Value<'_>,
         uuid: ObjectUuid,
+        identity: EventIdentity,
     ) -> Result<Marking, ParseError> {
-        let labels = labels::of(event, "event", &Stated::default(), &mut self.warnings)?;
-        self.attacked = Attacked::in_event(event);
-        self.referenced = Referenced::in_event(event, &labels, &self.attacked)?;
+        let is_wrapped = !std::ptr::eq(document, event);
+        let beside = if is_wrapped { labels::beside_event(document, &mut self.warnings) } else { Stated::default() };
+        let labels = labels::of(event, "event", &beside, &mut self.warnings)?;
+        (self.attacked, self.identity) = (Attacked::in_event(event), identity);
+        let around = Around { element: event, labels: &labels, attacked: &self.attacked, event: Some(&self.identity) };
+        self.referenced = Referenced::in_event(&around)?;
         let marking = labels.marking()?;
         let unit = self.open(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
-        let element = Element { value: event, unit, labels: &labels, marking: &marking };
+        let element =
+            Element { value: event, model: Model::Event, is_part: false, unit, labels: &labels, marking: &marking };
         let mut path = Path::new();
-        if std::ptr::eq(document, event) {
-            self.fields(&element, &mut path)?;
-        } else if let Kind::Object(members) = &document.kind {
-            for (key, value) in members {
-                path.push(PathStep::Key(key.as_ref().into()));
-                if std::ptr::eq(value, event) {
-                    self.fields(&element, &mut path)?
-                } else {
-                    self.field(value, key, &element, &mut path)?
+        match &document.kind {
+            Kind::Object(members) if is_wrapped => {
+                for (key, value) in members {
+                    path.push(PathStep::Key(key.as_ref().into()));
+                    if std::ptr::eq(value, event) {
+                        self.fields(&element, &mut path)?
+                    } else {
+                        self.unknown(value, key, "document", &element, &mut path)?
+                    }
+                    path.pop();
                 }
-                path.pop();
             }
+            _ => self.fields(&element, &mut path)?,
         }
         Ok(marking)
     }
 
     /// The fields of an element: units of their own where the key says so, else the element's.
     fn fields(&mut self, element: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
-        let Kind::Object(members) = &element.value.kind else {
-            self.keep(element.value, element.unit, path)?;
-            return Ok(());
+        let members = match &element.value.kind {
+            Kind::Object(members) if !members.is_empty() => members,
+            _ => return self.keep(element.value, element.unit, path),
         };
-        if members.is_empty() {
-            self.keep(element.value, element.unit, path)?;
-        }
         for (key, member) in members {
             path.push(PathStep::Key(key.as_ref().into()));
-            match (&member.kind, member_kind(key)) {
-                (Kind::Array(_) | Kind::Long(_), Some(kind)) if !is_nothing(member) => {
-                    self.list(member, key, kind, element, path)?
-                }
-                _ if key == "SharingGroup" && matches!(member.kind, Kind::Object(_)) => {
-                    self.group(element.value, member, element, path)?
-                }
-                _ if key == CREATOR_EMAIL || is_of_this_server(key) && !is_nothing(member) => {
-                    self.local(member, key, element, path)?
-                }
-                (_, Some(kind)) if kind != UnitKind::Tag && self.has_lists(element) && !is_nothing(member) => {
-                    self.misshapen(member, key, element, path)?
-                }
-                _ => self.field(member, key, element, path)?,
-            }
+            self.field(member, key, element, path)?;
             path.pop();
         }
         Ok(())
     }
 
-    /// Whether lists of other elements stand in this one; in a reference, for one, an `Attribute` is a copy.
-    fn has_lists(&self, element: &Element<'_>) -> bool {
-        let kind = self.open.get(element.unit).map(|unit| unit.kind);
-        matches!(kind, Some(UnitKind::Container | UnitKind::Attribute | UnitKind::Object))
+    fn field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
+        let (field, list) = (outer.model.field(key), Model::of_list(key));
+        let is_group = key == "SharingGroup";
+        // MISP fills `authors` with the login of the user, which is as private as the creator's address.
+        if key == CREATOR_EMAIL || outer.model == Model::AnalystData && key == "authors" && member.raw.contains('@') {
+            return self.local(member, key, outer, path);
+        }
+        if is_nothing(member) && (field.is_some() || list.is_some() || is_group) {
+            return self.keep(member, outer.unit, path);
+        }
+        match (&member.kind, field, list) {
+            (Kind::Scalar, Some(Field::Scalar | Field::Record(_)), None) => self.keep(member, outer.unit, path),
+            (_, Some(Field::Open), _) => self.open_field(member, key, outer, path),
+            (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !outer.is_part || model == Model::Tag => {
+                self.list(member, key, model, outer, path)
+            }
+            (Kind::Object(_), Some(part @ (Field::Record(model) | Field::Copy(model))), _) => {
+                self.part(member, key, model, part == Field::Copy(model), outer, path)
+            }
+            (Kind::Array(_) | Kind::Long(_), Some(Field::Record(model)), None) => {
+                self.parts(member, key, model, outer, path)
+            }
+            (Kind::Object(_), ..) if is_group => self.group(member, outer, path),
+            (_, Some(Field::Local), _) => self.local(member, key, outer, path),
+            // The lists in a copy have the markings of another event.
+            (_, _, Some(_)) if outer.is_part => self.local(member, key, outer, path),
+            (_, _, Some(model)) if model != Model::Tag && has_lists(outer.model) => {
+                self.misshapen(member, key, outer, path)
+            }
+            _ => self.unknown(member, key, outer.model.name(), outer, path),
+        }
     }
 
     /// Something else where a list of elements belongs. Each might have labels, and nobody can say where.
@@ -163,8 +199,14 @@ impl Walk {
         self.keep(member, unit, path)
     }
 
-    /// A field that opens no unit, unless something in it has labels.
-    fn field(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
+    /// A field of open structure. It opens no unit, unless something in it has labels.
+    fn open_field(
+        &mut self,
+        member: &Value<'_>,
+        key: &str,
+        outer: &Element<'_>,
+        path: &mut Path,
+    ) -> Result<(), ParseError> {
         let unit = match labels::inside(member, "field", outer.labels, &mut self.warnings)? {
             Some(labels) => self.open(UnitKind::Other, short_name(key, "field"), None, &labels.marking()?),
             None => outer.unit,
@@ -172,25 +214,76 @@ impl Walk {
         self.keep(member, unit, path)
     }
 
+    /// An object that is part of its element. It opens no unit, unless it is more restricted.
+    fn part(
+        &mut self,
+        member: &Value<'_>,
+        key: &str,
+        model: Model,
+        is_copy: bool,
+        outer: &Element<'_>,
+        path: &mut Path,
+    ) -> Result<(), ParseError> {
+        let part = Element { value: member, model, is_part: true, ..*outer };
+        // The original of a copy has raised the same warnings.
+        let own = is_copy.then(|| labels::of(member, "copy", outer.labels, &mut Vec::new())).transpose()?;
+        let inside = labels::inside(member, "field", own.as_ref().unwrap_or(outer.labels), &mut self.warnings)?;
+        let Some(labels) = inside.or(own) else { return self.fields(&part, path) };
+        let marking = labels.marking()?;
+        if marking == *outer.marking && outer.unit != CONTAINER {
+            return self.fields(&part, path);
+        }
+        let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
+        self.fields(&Element { unit, labels: &labels, marking: &marking, ..part }, path)
+    }
+
+    /// A list of such objects.
+    fn parts(
+        &mut self,
+        list: &Value<'_>,
+        key: &str,
+        model: Model,
+        outer: &Element<'_>,
+        path: &mut Path,
+    ) -> Result<(), ParseError> {
+        let mut steps = Steps::default();
+        for member in list.members() {
+            path.push(steps.next(&member, outer.marking, None));
+            match member.kind {
+                Kind::Object(_) => self.part(&member, key, model, false, outer, path)?,
+                _ => self.unknown(&member, key, outer.model.name(), outer, path)?,
+            }
+            path.pop();
+        }
+        Ok(())
+    }
+
     /// An array in which every member is a unit.
     fn list(
         &mut self,
         list: &Value<'_>,
         key: &str,
-        kind: UnitKind,
+        model: Model,
         outer: &Element<'_>,
         path: &mut Path,
     ) -> Result<(), ParseError> {
-        let mut steps = Steps::default();
+        let (mut steps, kind) = (Steps::default(), unit_kind(model));
+        let place = if kind == UnitKind::Other { key.to_lowercase() } else { model.name().to_owned() };
         for member in list.members() {
             let member = &*member;
             self.misfits += usize::from(kind != UnitKind::Tag && !matches!(member.kind, Kind::Object(_)));
             if self.misfits > MISFITS_MAX {
                 return Err(not_misp("its lists hold something else than elements"));
             }
-            let place = if kind == UnitKind::Other { key.to_lowercase() } else { place_name(kind).to_owned() };
-            let around = Around { element: outer.value, labels: outer.labels, attacked: &self.attacked };
-            let labels = labels_of(member, key, kind, &place, &around, &mut self.warnings)?;
+            let event = (outer.unit == CONTAINER).then_some(&self.identity);
+            let around = Around { element: outer.value, labels: outer.labels, attacked: &self.attacked, event };
+            let labels = labels_of(member, model, &place, &around, &mut self.warnings)?;
+            if let Some(foreign) = around.foreign(member, model).filter(|foreign| self.foreign.insert(*foreign)) {
+                self.warnings.push(match foreign {
+                    Foreign::OtherEvent => Warning::OfOtherEvent,
+                    Foreign::Detached => Warning::Detached,
+                });
+            }
             let labels = if kind == UnitKind::Other { self.referenced.with_theirs(labels, member) } else { labels };
             let marking = labels.marking()?;
             let step = steps.next(member, &marking, Some(outer.marking));
@@ -198,7 +291,8 @@ impl Walk {
                 member.get("uuid").and_then(Value::text).and_then(|text| ObjectUuid::parse_hyphenated(&text).ok());
             let unit = self.open(kind, type_name(member, key, kind), uuid, &marking);
             path.push(step);
-            self.fields(&Element { value: member, unit, labels: &labels, marking: &marking }, path)?;
+            let element = Element { value: member, model, is_part: false, unit, labels: &labels, marking: &marking };
+            self.fields(&element, path)?;
             path.pop();
             if outer.unit == CONTAINER {
                 self.done.extend(self.open.drain(CONTAINER + 1..));
@@ -209,23 +303,40 @@ impl Walk {
     }
 
     /// A sharing group's description is for its members only, and for nobody when it cannot be named.
-    fn group(
-        &mut self,
-        owner: &Value<'_>,
-        member: &Value<'_>,
-        outer: &Element<'_>,
-        path: &mut Path,
-    ) -> Result<(), ParseError> {
-        let marking = outer.labels.clone().limited_to(sharing_group(owner).into_iter().collect()).marking()?;
+    fn group(&mut self, member: &Value<'_>, outer: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
+        let labels = outer.labels.clone().limited_to(sharing_group(outer.value).into_iter().collect());
+        let marking = labels.marking()?;
         let unit = self.open(UnitKind::Other, "sharing-group".to_owned(), None, &marking);
-        self.keep(member, unit, path)
+        let model = Model::SharingGroup;
+        self.fields(&Element { value: member, model, is_part: true, unit, labels: &labels, marking: &marking }, path)
     }
 
     /// A field that concerns the own organisation only.
     fn local(&mut self, member: &Value<'_>, key: &str, outer: &Element<'_>, path: &mut Path) -> Result<(), ParseError> {
         let marking = outer.labels.clone().own_organisation_only().marking()?;
-        let unit = self.open(UnitKind::Other, key.to_owned(), None, &marking);
+        let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
         self.keep(member, unit, path)
+    }
+
+    /// A field that the format does not have, or not in this shape. Labels inside it still apply within the own organisation.
+    fn unknown(
+        &mut self,
+        member: &Value<'_>,
+        key: &str,
+        place: &'static str,
+        outer: &Element<'_>,
+        path: &mut Path,
+    ) -> Result<(), ParseError> {
+        let named = self.unknown.len();
+        if named <= UNKNOWN_FIELDS_NAMED_MAX && !is_nothing(member) && self.unknown.insert((place, printable(key))) {
+            self.warnings.push(if named < UNKNOWN_FIELDS_NAMED_MAX {
+                Warning::UnknownField { field: printable(key), place }
+            } else {
+                Warning::MoreUnknownFields
+            });
+        }
+        let inside = labels::inside(member, "field", outer.labels, &mut self.warnings)?;
+        self.local(member, key, &Element { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer }, path)
     }
 
     fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: &Marking) -> usize {
@@ -272,144 +383,9 @@ impl Walk {
     }
 }
 
-/// What stands around the members of a list.
-pub(super) struct Around<'o> {
-    /// The element that has the list.
-    pub(super) element: &'o Value<'o>,
-    /// What it and everything around it state.
-    pub(super) labels: &'o Stated,
-    /// Whom the event says somebody attacked.
-    pub(super) attacked: &'o Attacked,
-}
-
-/// What a member of an array states, together with everything around it.
-pub(super) fn labels_of(
-    member: &Value<'_>,
-    key: &str,
-    kind: UnitKind,
-    place: &str,
-    around: &Around<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Result<Stated, ParseError> {
-    let mut labels = match (kind, &member.kind) {
-        (UnitKind::Tag, _) => around.labels.clone(),
-        (_, Kind::Object(_)) => labels::of(member, place, around.labels, warnings)?,
-        _ => {
-            warnings.push(Warning::NoElement { place: place.to_owned() });
-            around.labels.and(&Stated::held())
-        }
-    };
-    let text = |field: &str| member.get(field).and_then(Value::text).unwrap_or_default();
-    if kind == UnitKind::Object {
-        labels.role = labels.role.max(around.attacked.role_of_object(member));
-    }
-    if kind == UnitKind::Attribute || key == "ShadowAttribute" {
-        let stated = tag_names(member).filter_map(|tag| IdentifierRole::of_tag(&tag)).max();
-        let by_place = around.attacked.role_of_attribute(around.element, member);
-        let role = with_stated(role_of(&text("category"), &text("type")).max(by_place), stated);
-        labels.role = labels.role.max(Some(role));
-    }
-    let local_tag =
-        kind == UnitKind::Tag && is_true(member.get("Tag").unwrap_or(member).get("local").or(member.get("local")));
-    // What this server correlates, and who reported what to it, is nobody's published content.
-    if local_tag || is_of_this_server(key) {
-        labels = labels.own_organisation_only();
-    }
-    Ok(labels)
-}
-
-const CREATOR_EMAIL: &str = "event_creator_email";
-
-/// Fields that concern nobody but the people of the server that has them.
-pub(super) fn is_for_own_people(key: &str) -> bool {
-    key == CREATOR_EMAIL || is_of_this_server(key)
-}
-
-/// Fields that a server adds for its own people: events and attributes that share a value, with titles, which feeds and servers have it, and
-/// who saw it where. [`crate::sightings`] go another way.
-fn is_of_this_server(key: &str) -> bool {
-    matches!(key, "RelatedEvent" | "RelatedAttribute" | "Feed" | "Server" | "extensionEvents" | "Sighting")
-}
-
-/// Names the members of one array without showing gaps.
-#[derive(Default)]
-struct Steps {
-    used: BTreeSet<PathStep>,
-    plain: u32,
-    /// The next ordinal of each class that is not the container's, by its first.
-    of_class: BTreeMap<u32, u32>,
-}
-
-impl Steps {
-    /// By UUID or tag name where that is distinct, else by ordinal within the marking class.
-    fn next(&mut self, member: &Value<'_>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
-        let uuid = member.get("uuid").and_then(Value::text).and_then(|text| ObjectUuid::parse_hyphenated(&text).ok());
-        let is_tag = matches!(member.kind, Kind::Object(_)) && uuid.is_none() && member.get("value").is_none();
-        let named = match uuid {
-            Some(uuid) => Some(PathStep::Uuid(uuid.0)),
-            None if is_tag => tag_name(member).map(|name| PathStep::Tag(name.into())),
-            None => None,
-        };
-        let mut step = match named.filter(|step| !self.used.contains(step)) {
-            Some(step) => step,
-            None if outer.is_none_or(|outer| outer == marking) => {
-                self.plain += 1;
-                PathStep::Ordinal(self.plain - 1)
-            }
-            None => {
-                let first = class_base(marking);
-                let mut next = self.of_class.get(&first).copied().unwrap_or(first);
-                while self.used.contains(&PathStep::Ordinal(next)) {
-                    next = next.wrapping_add(1);
-                }
-                self.of_class.insert(first, next.wrapping_add(1));
-                PathStep::Ordinal(next)
-            }
-        };
-        while let (true, PathStep::Ordinal(ordinal)) = (self.used.contains(&step), &mut step) {
-            *ordinal = ordinal.wrapping_add(1);
-        }
-        self.used.insert(step.clone());
-        step
-    }
-}
-
-/// First ordinal of a class that is not its container's: far apart, so that one class says nothing about another's size.
-fn class_base(marking: &Marking) -> u32 {
-    let digest: [u8; 32] = Sha256::digest(encode(marking)).into();
-    let [a, b, c, d, ..] = digest;
-    u32::from_be_bytes([a, b, c, d]) >> 1 | 1 << 31
-}
-
-pub(super) fn member_kind(key: &str) -> Option<UnitKind> {
-    match key {
-        "Attribute" => Some(UnitKind::Attribute),
-        "Object" => Some(UnitKind::Object),
-        "Tag" | "EventTag" | "AttributeTag" => Some(UnitKind::Tag),
-        "Galaxy"
-        | "GalaxyCluster"
-        | "GalaxyClusterRelation"
-        | "EventReport"
-        | "ObjectReference"
-        | "ShadowAttribute"
-        | "Sighting"
-        | "RelatedEvent"
-        | "Note"
-        | "Opinion"
-        | "Relationship"
-        | "CryptographicKey" => Some(UnitKind::Other),
-        _ => None,
-    }
-}
-
-fn place_name(kind: UnitKind) -> &'static str {
-    match kind {
-        UnitKind::Container => "event",
-        UnitKind::Attribute => "attribute",
-        UnitKind::Object => "object",
-        UnitKind::Tag => "tag",
-        _ => "element",
-    }
+/// Whether lists of other elements are expected in an element.
+const fn has_lists(model: Model) -> bool {
+    matches!(model, Model::Event | Model::Attribute | Model::Object)
 }
 
 /// The format's own word for the type; never a value, and never longer than a type can be.
@@ -430,7 +406,3 @@ fn short_name(text: &str, otherwise: &str) -> String {
 
 /// Longest type name that MISP's own table has room for.
 const TYPE_BYTES_MAX: usize = 100;
-
-pub(super) fn is_true(value: Option<&Value<'_>>) -> bool {
-    value.is_some_and(|value| matches!(value.raw, "true" | "1" | "\"1\"" | "\"true\""))
-}

@@ -13,7 +13,7 @@ use crate::format::Warning;
 use crate::iep;
 use crate::json::{Kind, Value};
 use crate::labels::{
-    Label, Letters, Part, Reading, Stated, Written, colour_loss, four_colours, losses, narrowest_tlp, printable,
+    Label, Part, Reading, Stated, Written, colour_loss, four_colours, losses, narrowest_tlp, printable,
 };
 use crate::misp::tags_beside_tlp;
 
@@ -117,7 +117,7 @@ fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated
 fn read_content(definition: &Value<'_>, kind: &str, reading: &mut Reading<'_>) -> bool {
     let content = definition.get("definition").and_then(|content| content.get(kind)).and_then(Value::text);
     match (kind, content) {
-        ("tlp", Some(colour)) => reading.label(Label::of_colour(&colour, Letters::Small), &colour),
+        ("tlp", Some(colour)) => reading.label(Label::of_colour(&colour), &colour),
         ("pap", Some(colour)) => reading.label(Label::of_tag(&colour.to_ascii_uppercase()), &colour),
         ("statement", Some(text)) if text == OPENCTI_PLACEHOLDER && definition.get(OPENCTI_LABEL).is_some() => {}
         ("statement", Some(text)) => reading.text(&text),
@@ -129,7 +129,7 @@ fn read_content(definition: &Value<'_>, kind: &str, reading: &mut Reading<'_>) -
 /// Says whether it was understood.
 fn read_extension(key: &str, extension: &Value<'_>, reading: &mut Reading<'_>) -> bool {
     match (key, extension.get("tlp_2_0").and_then(Value::text)) {
-        (TLP_2_EXTENSION, Some(colour)) => reading.label(Label::of_colour(&colour, Letters::Small), &colour),
+        (TLP_2_EXTENSION, Some(colour)) => reading.label(Label::of_colour(&colour), &colour),
         (IEP_2_EXTENSION, _) => iep::read_policy(extension, reading),
         _ => return false,
     }

@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::{Marking, MarkingError};
 
 use crate::format::{ParseError, Warning};
 use crate::json::{self, Kind, Value};
-use crate::labels::{Label, MarkedDocument, MarkedElement, Reading, Stated, printable};
+use crate::labels::{MarkedDocument, MarkedElement, Reading, Stated, printable};
 use crate::stix::definition::Definitions;
 pub use crate::stix::definition::{SAYABLE, StixLabels, TlpVersion, write_labels};
 pub use crate::stix::event::{BUNDLE_BEGINNING, Converted, Shared, convert_attributes, convert_event, convert_objects};
@@ -124,7 +124,7 @@ impl ObjectMarkings {
         let mut reading = Reading::new(name, warnings);
         named.iter().flatten().for_each(|stated| reading.add(stated));
         match object.get("labels").map(texts) {
-            Some(Some(labels)) => labels.iter().for_each(|label| reading.label(Label::of_tag(label), label)),
+            Some(Some(labels)) => labels.iter().for_each(|label| reading.tag(label)),
             Some(None) => reading.malformed("labels"),
             None => {}
         }

@@ -133,7 +133,7 @@ fn labels_of_opencti_are_read() {
 fn a_definition_that_nobody_can_read_holds_what_refers_to_it() {
     for unclear in [
         json!({}),
-        json!({ "definition_type": "tlp", "definition": { "tlp": "GREEN" } }),
+        json!({ "definition_type": "tlp", "definition": { "tlp": "gr\u{435}en" } }),
         json!({ "definition_type": "tlp", "definition": {} }),
         json!({ "definition_type": "tlp" }),
         json!({ "definition_type": "house-rules", "definition": { "house-rules": "none" } }),

@@ -8,6 +8,7 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
 use super::element::uuid_of;
+use super::restricted_parts::restrict_by_parts;
 use super::{Fields, ServedEvent};
 use crate::misp::{Distribution, Receiver, write_labels};
 
@@ -81,19 +82,14 @@ impl Markings {
             // Elements of one UUID share what is stricter.
             merged.extend(unit.uuid.map(|uuid| (uuid, unit.marking.merge(merged.get(&uuid).unwrap_or(container)))));
         }
+        let event = restrict_by_parts(units, container, &mut elements, &mut others, &mut nameless);
         let mut places = BTreeMap::new();
         places.extend(elements.values().chain(others.values()).map(|marking| (marking, 0)));
         places.values_mut().zip(0..).for_each(|(place, number)| *place = number);
         let written = places.keys().map(|marking| ElementLabels::of(marking)).collect();
         let [by_uuid, others] = [&elements, &others]
             .map(|marked| marked.iter().filter_map(|(uuid, marking)| Some((*uuid, *places.get(marking)?))).collect());
-        Self {
-            container: ElementLabels::of(container),
-            nameless: ElementLabels::of(&nameless),
-            written,
-            by_uuid,
-            others,
-        }
+        Self { container: ElementLabels::of(&event), nameless: ElementLabels::of(&nameless), written, by_uuid, others }
     }
 
     pub(super) fn container(&self) -> &ElementLabels {

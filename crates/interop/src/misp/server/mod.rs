@@ -27,6 +27,7 @@ mod own_notes;
 mod portable;
 mod portions;
 mod pushed;
+mod restricted_parts;
 mod sighting;
 mod suricata;
 mod table;

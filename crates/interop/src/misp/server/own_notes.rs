@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Fields, ServedEvent, is_true};
-use crate::misp::units::is_for_own_people;
+use crate::misp::schema::is_for_own_people;
 
 /// Lists whose members say themselves whether they are local.
 const LABELS: [&str; 5] = ["Tag", "EventTag", "AttributeTag", "Galaxy", "GalaxyCluster"];

@@ -41,7 +41,7 @@ fn layered() -> ServedEvent {
     serve(json!({ "Event": {
         "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1795302750", "info": "Layers", "Tag": [{ "name": "tlp:green" }],
         "Attribute": [
-            { "uuid": "0b1c2d3e-0000-4000-8000-000000000002", "type": "ip-dst", "value": "192.0.2.1", "to_ids": true },
+            { "uuid": "0b1c2d3e-0000-4000-8000-000000000002", "type": "ip-dst", "category": "Network activity", "value": "192.0.2.1", "to_ids": true },
             tagged("nameless.example", "tlp:amber"),
             { "uuid": "0b1c2d3e-0000-4000-8000-000000000003", "type": "domain", "value": "gone.example", "deleted": "1" },
         ],

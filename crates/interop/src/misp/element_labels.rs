@@ -1,0 +1,105 @@
+//! The restrictions on one element: its labels, whose identifier it holds, and MISP's own flags that keep it from other servers.
+
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::IdentifierRole;
+
+use crate::format::{ParseError, Warning};
+use crate::json::{Kind, Value};
+use crate::labels::{Stated, without_case_and_spaces};
+use crate::misp::foreign::{EventIdentity, Foreign};
+use crate::misp::labels::{self, is_true, tag_names};
+use crate::misp::roles::{is_flagged_account, role_of, with_stated};
+use crate::misp::schema::Model;
+use crate::misp::victims::Attacked;
+
+/// What stands around the members of a list.
+pub(super) struct Around<'o> {
+    /// The element that has the list.
+    pub(super) element: &'o Value<'o>,
+    /// What it and everything around it state.
+    pub(super) labels: &'o Stated,
+    /// Whom the event says somebody attacked.
+    pub(super) attacked: &'o Attacked,
+    /// The event, if the list is one of its own.
+    pub(super) event: Option<&'o EventIdentity>,
+}
+
+impl Around<'_> {
+    /// Why a member does not have the marking of the event, if it does not.
+    pub(super) fn foreign(&self, member: &Value<'_>, model: Model) -> Option<Foreign> {
+        self.event?.check(member, model)
+    }
+}
+
+/// The kind of the units of a model.
+pub(super) const fn unit_kind(model: Model) -> UnitKind {
+    match model {
+        Model::Attribute => UnitKind::Attribute,
+        Model::Object => UnitKind::Object,
+        Model::Tag => UnitKind::Tag,
+        _ => UnitKind::Other,
+    }
+}
+
+/// What a member of an array states, together with everything around it.
+pub(super) fn labels_of(
+    member: &Value<'_>,
+    model: Model,
+    place: &str,
+    around: &Around<'_>,
+    warnings: &mut Vec<Warning>,
+) -> Result<Stated, ParseError> {
+    let mut labels = match (model, &member.kind) {
+        (Model::Tag, _) => around.labels.clone(),
+        (_, Kind::Object(_)) => labels::of(member, place, around.labels, warnings)?,
+        _ => {
+            warnings.push(Warning::NoElement { place: place.to_owned() });
+            around.labels.and(&Stated::held())
+        }
+    };
+    labels.role = labels.role.max(match model {
+        Model::Object => around.attacked.role_of_object(member),
+        Model::Attribute | Model::Proposal => Some(attribute_role(member, around)),
+        _ => None,
+    });
+    let stays = is_never_synchronised(member, model) || around.foreign(member, model).is_some();
+    Ok(if stays { labels.own_organisation_only() } else { labels })
+}
+
+fn attribute_role(attribute: &Value<'_>, around: &Around<'_>) -> IdentifierRole {
+    let text = |field: &str| attribute.get(field).and_then(Value::text).unwrap_or_default();
+    let (category, type_name) = (text("category"), text("type"));
+    let by_type = if is_flagged_account(&category, &type_name, is_true(attribute.get("to_ids"))) {
+        IdentifierRole::Attacker
+    } else {
+        role_of(&category, &type_name)
+    };
+    let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&without_case_and_spaces(&tag))).max();
+    with_stated(by_type.max(around.attacked.role_of_attribute(around.element, attribute)), stated)
+}
+
+/// Whether MISP itself keeps an element from other servers, whatever its distribution.
+fn is_never_synchronised(element: &Value<'_>, model: Model) -> bool {
+    let is_local = |element: &Value<'_>| is_true(element.get("local")) || is_true(element.get("local_only"));
+    match model {
+        Model::Local => true,
+        // The older form has the tag inside its link to the element, with flags on both.
+        Model::Tag => [Some(element), element.get("Tag")]
+            .into_iter()
+            .flatten()
+            .any(|tag| is_local(tag) || is_false(tag.get("exportable"))),
+        // Clusters that ship with MISP are never published, and are public all the same.
+        Model::Cluster => is_local(element) || is_false(element.get("default")) && is_false(element.get("published")),
+        Model::Galaxy => {
+            let mut clusters = element.get("GalaxyCluster").into_iter().flat_map(Value::members).peekable();
+            let stays = |cluster: &Value<'_>| is_never_synchronised(cluster, Model::Cluster);
+            is_local(element) || clusters.peek().is_some() && clusters.all(|cluster| stays(&cluster))
+        }
+        _ => false,
+    }
+}
+
+/// Whether a flag is present and not set.
+fn is_false(flag: Option<&Value<'_>>) -> bool {
+    flag.is_some_and(|flag| matches!(flag.raw, "false" | "0" | "\"0\"" | "\"false\""))
+}

@@ -1,0 +1,79 @@
+//! Elements that stand in an event while their marking is stated somewhere else.
+//!
+//! MISP's extended view merges the attributes, objects, reports, proposals, galaxies and tags of other events into one, without the
+//! distribution of those events (`Event::__mergeExtensions`). A flattened export lists the attributes of objects without the objects.
+
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::json::Value;
+use crate::labels::Label;
+use crate::misp::labels::{is_nothing, tag_name, uuid_at};
+use crate::misp::schema::Model;
+
+/// Why an element does not have the marking of the event around it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Foreign {
+    /// It belongs, or may belong, to another event.
+    OtherEvent,
+    /// It belongs to an object or attribute, and stands outside it.
+    Detached,
+}
+
+/// How the elements of one event refer to it.
+#[derive(Default)]
+pub(super) struct EventIdentity {
+    uuid: Option<ObjectUuid>,
+    /// Its number at the server that exported it.
+    id: Option<String>,
+    /// Its number at this hub, which clients send back with the elements that they add.
+    served_id: String,
+    is_extended_view: bool,
+}
+
+impl EventIdentity {
+    pub(super) fn of(event: &Value<'_>, served_id: String) -> Self {
+        Self {
+            uuid: uuid_at(event, "uuid"),
+            id: number_at(event, "id").filter(|id| *id != served_id),
+            served_id,
+            is_extended_view: event.get("extensionEvents").is_some_and(|events| !is_nothing(events)),
+        }
+    }
+
+    /// Checks a member of one of the event's own lists.
+    pub(super) fn check(&self, element: &Value<'_>, model: Model) -> Option<Foreign> {
+        let is_of_other_event = match model {
+            // Nothing says which of the merged events they came from. Labels stay, since they apply to the whole view.
+            Model::Galaxy => self.is_extended_view,
+            Model::Tag => {
+                self.is_extended_view && tag_name(element).is_none_or(|name| Label::of_tag(&name) == Label::Other)
+            }
+            Model::Proposal => self.has_other_id(element),
+            Model::Attribute | Model::Object | Model::Report => {
+                let nested = element.get("Event").and_then(|event| uuid_at(event, "uuid"));
+                let named = nested.or_else(|| uuid_at(element, "event_uuid"));
+                self.has_other_id(element) || named.is_some_and(|uuid| Some(uuid) != self.uuid)
+            }
+            _ => false,
+        };
+        let is_detached = match model {
+            Model::Attribute => number_at(element, "object_id").is_some(),
+            Model::Proposal => number_at(element, "old_id").is_some() && uuid_at(element, "old_uuid").is_none(),
+            _ => false,
+        };
+        is_of_other_event.then_some(Foreign::OtherEvent).or(is_detached.then_some(Foreign::Detached))
+    }
+
+    fn has_other_id(&self, element: &Value<'_>) -> bool {
+        match (number_at(element, "event_id"), &self.id) {
+            (Some(stated), _) if stated == self.served_id => false,
+            (Some(stated), Some(id)) => stated != *id,
+            _ => self.is_extended_view,
+        }
+    }
+}
+
+/// A database id; MISP writes 0 for none.
+fn number_at(element: &Value<'_>, field: &str) -> Option<String> {
+    element.get(field)?.text_or_number().filter(|number| !matches!(number.as_ref(), "" | "0")).map(Into::into)
+}

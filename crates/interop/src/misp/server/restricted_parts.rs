@@ -1,0 +1,89 @@
+//! Titles, comments and tags that are more restricted than their element.
+//!
+//! MISP has one distribution for an element and all its fields. A reader who may see such a part gets the whole element under the
+//! part's restriction: otherwise that reader's server would pass the part on.
+
+use std::collections::HashMap;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::units::Units;
+
+/// Tightens the markings of elements by those of their parts, and returns the event's.
+pub(super) fn restrict_by_parts(
+    units: &Units,
+    container: &Marking,
+    elements: &mut HashMap<ObjectUuid, Marking>,
+    others: &mut HashMap<ObjectUuid, Marking>,
+    nameless: &mut Marking,
+) -> Marking {
+    let mut event = container.clone();
+    for unit in units.of_kind(UnitKind::Other).chain(units.of_kind(UnitKind::Tag)) {
+        if unit.marking == *container || !is_part(&unit) {
+            continue;
+        }
+        let owner = match owner(&unit) {
+            None => Some(&mut event),
+            Some(PathStep::Uuid(uuid)) => {
+                let uuid = ObjectUuid(*uuid);
+                elements.get_mut(&uuid).or_else(|| others.get_mut(&uuid))
+            }
+            Some(_) => Some(&mut *nameless),
+        };
+        if let Some(owner) = owner.filter(|owner| **owner != unit.marking) {
+            *owner = owner.merge(&disclosure(&unit.marking));
+        }
+    }
+    event
+}
+
+/// Fields that the detectors move out of their unit.
+const TEXTS: [&str; 7] = ["info", "comment", "Orgc", "description", "content", "name", "note"];
+
+fn is_part(unit: &Unit) -> bool {
+    if unit.kind != UnitKind::Tag {
+        let is_of_event = |name: &str| matches!(name, "info" | "Orgc");
+        let name = unit.type_name.as_str();
+        return unit.uuid.is_none() && TEXTS.contains(&name) && is_of_event(name) == owner(unit).is_none();
+    }
+    // MISP keeps local and non-exportable tags to itself.
+    !unit.attributes.iter().any(|field| {
+        let is_set = matches!(field.value.trim_matches('"'), "true" | "1");
+        match field.path.last() {
+            Some(PathStep::Key(key)) if key == "local" || key == "local_only" => is_set,
+            Some(PathStep::Key(key)) => key == "exportable" && !is_set,
+            _ => false,
+        }
+    })
+}
+
+/// The step of the innermost element around a part that has a distribution; `None` for the event.
+fn owner(unit: &Unit) -> Option<&PathStep> {
+    const WITHOUT_DISTRIBUTION: [&str; 5] = ["Tag", "EventTag", "AttributeTag", "ObjectReference", "ShadowAttribute"];
+    unit.attributes.first()?.path.windows(2).rev().find_map(|steps| match steps {
+        [PathStep::Key(list), member @ (PathStep::Uuid(_) | PathStep::Ordinal(_))] => {
+            (!WITHOUT_DISTRIBUTION.contains(&list.as_str())).then_some(member)
+        }
+        _ => None,
+    })
+}
+
+/// Who may see something, without what may be done with it: a comment does not change the PAP of its indicator.
+fn disclosure(marking: &Marking) -> Marking {
+    // Written as a label, "no group" would be TLP:RED.
+    let is_own = marking.groups.as_ref().is_some_and(|groups| groups.is_empty());
+    let handling = Handling {
+        pap: Pap::Clear,
+        groups: marking.groups.clone().filter(|_| !is_own),
+        releasable_to: marking.releasable_to.clone(),
+        not_releasable_to: marking.not_releasable_to.clone(),
+        releasable_to_hubs: marking.releasable_to_hubs.clone(),
+        not_releasable_to_hubs: marking.not_releasable_to_hubs.clone(),
+        not_before: marking.not_before,
+        identifier_role: marking.identifier_role,
+        tlp_is_default: marking.tlp_is_default,
+        ..Handling::new(if is_own { marking.tlp.max(Tlp::AmberStrict) } else { marking.tlp })
+    };
+    Marking::stated(handling).unwrap_or_else(|_| marking.clone())
+}
