@@ -3,7 +3,6 @@
 usage: misp_round_trip.py PLAN.json    the scenario `national` writes the plan: two hubs with keys of MISP servers there, the corpus
 """
 
-import ipaddress
 import json
 import sys
 import time
@@ -154,22 +153,13 @@ def why_not_the_same(key, value, got):
 
 
 def is_victims(member):
-    """What identifies a victim stays national: targets, and machines with an address inside somebody's network."""
-    if not isinstance(member, dict) or "category" not in member:
-        return False
-    return member["category"] == "Targeting data" or any(map(is_inside, str(member.get("value")).split("|")))
+    """What identifies a victim stays national."""
+    return isinstance(member, dict) and member.get("category") == "Targeting data"
 
 
 def is_uuid(text):
     try:
         return bool(uuid.UUID(text))
-    except ValueError:
-        return False
-
-
-def is_inside(text):
-    try:
-        return ipaddress.ip_address(text).is_private
     except ValueError:
         return False
 

@@ -40,8 +40,28 @@ pub enum Obligation {
     Pseudonymise,
 }
 
-/// Keys of native documents that name the source (MISP: creating and owning organisation, creator's address).
-const ATTRIBUTION_KEYS: [&str; 6] = ["Orgc", "Org", "orgc_id", "org_id", "event_creator_email", "extends_uuid"];
+/// Keys of native documents that name the source. In MISP: the creating and owning organisation of events, notes, proposals, clusters
+/// and sharing groups, their authors and users, and the keys that sign for them.
+const ATTRIBUTION_KEYS: [&str; 18] = [
+    "Orgc",
+    "Org",
+    "Organisation",
+    "orgc",
+    "org",
+    "orgc_id",
+    "org_id",
+    "orgc_uuid",
+    "org_uuid",
+    "organisation_uuid",
+    "event_org_id",
+    "event_creator_email",
+    "authors",
+    "source",
+    "user_id",
+    "SharingGroupServer",
+    "CryptographicKey",
+    "extends_uuid",
+];
 /// Keys that hold somebody's own words.
 const FREE_TEXT_KEYS: [&str; 6] = ["comment", "info", "description", "content", "note", "explanation"];
 /// Types of units that are nothing else.
@@ -146,7 +166,7 @@ impl Obligation {
         };
         match self {
             Self::SecondPerson => false,
-            Self::StripAttribution => has_key(&ATTRIBUTION_KEYS),
+            Self::StripAttribution => is_attribution(attribute),
             Self::DropFreeText => has_key(&FREE_TEXT_KEYS) || FREE_TEXT_TYPES.contains(&unit.type_name.as_str()),
             Self::DropTimes => has_key(&TIME_KEYS),
             Self::GeneraliseToNetwork
@@ -163,6 +183,11 @@ impl Obligation {
             _ => false,
         }
     }
+}
+
+/// Whether a field says whom an object comes from.
+pub(crate) fn is_attribution(attribute: &Attribute) -> bool {
+    attribute.path.iter().any(|step| matches!(step, PathStep::Key(key) if ATTRIBUTION_KEYS.contains(&key.as_str())))
 }
 
 impl Serialize for Obligation {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
-use cresset_protocol::object::cti::{Attribute, CtiObject, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, MarkingError, Tlp};
 use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
@@ -109,6 +109,22 @@ impl PlannedView {
         let mut duties = self.obligations.get(&number).into_iter().flatten();
         self.units.binary_search(&number).is_ok()
             && attribute.is_none_or(|attribute| !duties.any(|duty| duty.drops(unit, attribute)))
+    }
+
+    /// What the payload of the view holds: what it [discloses](Self::discloses), without a count that tells of attributes which are not
+    /// in it.
+    pub fn payload_filter(&self, object: &CtiObject) -> impl Fn(usize, &Unit, Option<&Attribute>) -> bool {
+        let is_count =
+            |field: &Attribute| matches!(field.path.last(), Some(PathStep::Key(key)) if key == "attribute_count");
+        let count =
+            object.units.first().and_then(|event| event.attributes.iter().find(|field| is_count(field)).cloned());
+        let tells_of_more = count.is_some_and(|count| {
+            let shown = object.units.numbered(&self.units).filter(|(_, unit)| unit.kind == UnitKind::Attribute).count();
+            count.value.trim_matches('"').parse::<usize>().is_ok_and(|stated| stated > shown)
+        });
+        move |number, unit, field| {
+            !(tells_of_more && number == 0 && field.is_some_and(is_count)) && self.discloses(number, unit, field)
+        }
     }
 }
 

@@ -62,7 +62,7 @@ fn object(units: Vec<Unit>) -> CtiObject {
 
 fn detectors() -> Detectors {
     Detectors {
-        internal: Internal::new(&["193.0.2.0/24".into()], &["ministry.example".into()]).unwrap(),
+        internal: Internal::new(&["193.0.2.0/24".into(), "fd00::/64".into()], &["ministry.example".into()]).unwrap(),
         networks: NetworkTable::parse("192.0.2.0/24,AS64500,AT").unwrap(),
         ..Detectors::default()
     }
@@ -113,7 +113,7 @@ fn the_role_decides_and_not_that_something_looks_personal() {
     assert_eq!(comment("sent to joe@firm.example", "boss@evil.example"), Some(IdentifierRole::Unknown));
     assert_eq!(comment("paid to AT61 1904 3002 3457 3201", "boss@evil.example"), Some(IdentifierRole::Unknown));
     assert_eq!(comment("seen on mail.ministry.example", "boss@evil.example"), Some(VICTIM));
-    assert_eq!(comment("seen on 10.1.2.3", "boss@evil.example"), Some(VICTIM));
+    assert_eq!(comment("seen on 10.1.2.3", "boss@evil.example"), Some(IdentifierRole::Unknown));
     assert_eq!(comment("seen on 193.0.2.9", "boss@evil.example"), Some(VICTIM));
     assert_eq!(comment("resolves to 198.51.100.9", "boss@evil.example"), None);
 }
@@ -140,8 +140,9 @@ fn a_person_says_whose_the_identifiers_in_a_text_are() {
         answered("cresset:identifier=\"bystander\"", "sent to joe@firm.example"),
         Some(IdentifierRole::Bystander)
     );
-    // It answers what is open and overrules nothing.
-    assert_eq!(answered("cresset:identifier=\"attacker\"", "seen on 10.1.2.3"), Some(VICTIM));
+    assert_eq!(answered("cresset:identifier=\"attacker\"", "seen on 10.1.2.3"), None);
+    // It answers what is open, and does not overrule the operator's configuration.
+    assert_eq!(answered("cresset:identifier=\"attacker\"", "seen on 193.0.2.9"), Some(VICTIM));
 }
 
 /// Ways of writing an identifier that a search for its letters misses.
@@ -163,7 +164,7 @@ fn no_spelling_gets_past() {
         "add:fd00::7",
         "seen at MINISTRY\u{ff0e}example",
         "http%3A%2F%2Fministry%2Eexample",
-        "10.1.2.3:443",
+        "193.0.2.9:443",
     ] {
         check(jane, inside);
     }
@@ -209,7 +210,7 @@ fn an_element_inside_another_does_not_end_it() {
     };
     let mut outer = indicator(1, ATTACKER, "text", "sent to joe@firm.example", "");
     outer.attributes.truncate(2);
-    let proposal = inside(UnitKind::Other, "proposal", "seen on 10.1.2.3");
+    let proposal = inside(UnitKind::Other, "proposal", "seen on 193.0.2.9");
     let units = examined(vec![event("x y z"), outer, proposal, inside(UnitKind::Tag, "tag", "a tag"), event("other")]);
     let unknown = IdentifierRole::Unknown;
     let expected =
@@ -301,7 +302,7 @@ fn a_member_of_an_array_takes_the_whole_array_along() {
         path: [path(&["Event", "notes"]), vec![PathStep::Ordinal(ordinal)]].concat(),
         value: serde_json::Value::from(text).to_string(),
     };
-    container.attributes.extend([member(0, "first"), member(1, "at 10.1.2.3"), member(2, "last")]);
+    container.attributes.extend([member(0, "first"), member(1, "at 193.0.2.9"), member(2, "last")]);
     let units = examined(vec![container]);
     assert_eq!(roles(&units), [("event", ATTACKER), ("notes", VICTIM)]);
     assert_eq!((units[0].attributes.len(), units[1].attributes.len()), (2, 3));

@@ -310,7 +310,7 @@ fn own_advice(id: u64, own: &OwnCase, object: &CtiObject) -> Vec<String> {
 
 /// The value that an analyst recognises a unit by, and every text that an answer about the unit speaks for as well.
 pub(super) fn value(unit: &Unit) -> String {
-    const SHOWN: [&str; 6] = ["value", "name", "comment", "info", "description", "content"];
+    const SHOWN: [&str; 7] = ["value", "name", "comment", "info", "description", "content", "note"];
     let is_shown = |step: Option<&PathStep>| matches!(step, Some(PathStep::Key(key)) if SHOWN.contains(&key.as_str()));
     let is_alone = unit.attributes.len() == 1;
     let shown = unit.attributes.iter().filter(|attribute| is_alone || is_shown(attribute.path.last()));

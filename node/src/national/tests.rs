@@ -1,5 +1,6 @@
 //! Every endpoint as every kind of caller, with a whole node behind it: nobody learns of more than policy serves.
 
+mod canary;
 mod described;
 mod feed;
 mod find;

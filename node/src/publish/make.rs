@@ -85,7 +85,7 @@ pub(super) fn make(
     let mut granted = Vec::new();
     let mut views = Vec::new();
     for (number, view) in planned.plan.views.iter().enumerate() {
-        let payload = tree.view_attributes(&|number, unit, attribute| view.discloses(number, unit, attribute))?;
+        let payload = tree.view_attributes(&view.payload_filter(object))?;
         if payload.bytes() > OBJECT_BYTES_MAX {
             return Err(PublishError::TooLarge(payload.bytes()));
         }

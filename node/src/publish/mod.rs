@@ -10,7 +10,8 @@ mod rounds;
 mod under_way;
 
 use cresset_interop::misp::MispFormat;
-use cresset_interop::{Format, ParseError, Parsed};
+use cresset_interop::{Format, ParseError, Parsed, Warning};
+use cresset_policy::detectors::Repeat;
 use cresset_policy::plan::Origin;
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Addressing, Engine, Lane, Recipient, ReleasePlan, plan_release};
@@ -115,7 +116,11 @@ fn read(parts: &Parts, engine: &Engine, native: &[u8]) -> Result<Vec<Parsed>, Pu
     let mut objects = MispFormat.parse_all(native).map_err(PublishError::Parse)?;
     for parsed in &mut objects {
         engine.label(&mut parsed.object);
-        parts.detectors.examine(&mut parsed.object)?;
+        let repeats = parts.detectors.examine_with_report(&mut parsed.object)?;
+        parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
+            Warning::Repeats { unit, type_name, source_unit: source, restriction }
+        }));
+        parsed.warnings.extend((repeats.further > 0).then_some(Warning::MoreRepeats(repeats.further)));
     }
     Ok(objects)
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use cresset_interop::misp::{CorrectError, Corrected, Correction, correct as correct_event};
+use cresset_policy::detectors::answering_element;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use thiserror::Error;
 
@@ -50,37 +51,16 @@ fn elements(object: &CtiObject, units: &BTreeSet<u32>) -> Result<BTreeSet<Object
     if let Some(beyond) = units.iter().find(|position| **position as usize >= object.units.len()) {
         return Err(AnswerError::NoUnit(*beyond));
     }
-    let elements = Elements::of(object);
-    object.units.numbered(units).map(|(at, unit)| elements.around(&unit).ok_or(AnswerError::NoElement(at))).collect()
+    let units = object.units.numbered(units);
+    units.map(|(at, unit)| element_of(object, &unit).ok_or(AnswerError::NoElement(at))).collect()
 }
 
-/// What in an object takes a tag that says whose identifiers a unit holds.
-pub(super) struct Elements {
-    event: ObjectUuid,
-    attributes: BTreeSet<ObjectUuid>,
-}
-
-impl Elements {
-    pub(super) fn of(object: &CtiObject) -> Self {
-        let attributes = object.units.of_kind(UnitKind::Attribute).filter_map(|unit| unit.uuid).collect();
-        Self { event: object.uuid, attributes }
-    }
-
-    /// An attribute answers for itself and for its texts, the event for its own texts.
-    pub(super) fn around(&self, unit: &Unit) -> Option<ObjectUuid> {
-        match unit.kind {
-            UnitKind::Container => Some(self.event),
-            UnitKind::Attribute => unit.uuid,
-            // A text that detectors cut out of its element.
-            UnitKind::Other if unit.uuid.is_none() => {
-                match unit.attributes.first()?.path.iter().rfind(|step| !matches!(step, PathStep::Key(_))) {
-                    None => Some(self.event),
-                    Some(PathStep::Uuid(uuid)) => self.attributes.get(&ObjectUuid(*uuid)).copied(),
-                    Some(_) => None,
-                }
-            }
-            _ => None,
-        }
+/// What takes the tag that says whose identifiers a unit holds: each element answers for itself and its texts, the event for its own.
+pub(super) fn element_of(object: &CtiObject, unit: &Unit) -> Option<ObjectUuid> {
+    match answering_element(unit).last() {
+        None => Some(object.uuid),
+        Some(PathStep::Uuid(uuid)) => Some(ObjectUuid(*uuid)),
+        Some(_) => None,
     }
 }
 

@@ -11,7 +11,7 @@ use cresset_provenance::desk::{Desk, NewEntry};
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 
-use super::answer::Elements;
+use super::answer::element_of;
 use super::{CASES_MAX, Case, PublishOrder};
 use crate::observables;
 use crate::parts::Parts;
@@ -67,9 +67,9 @@ impl OwnCase {
 
     /// The units that wait to hear whose they are, and can be told. What stands inside an attribute follows it.
     pub(crate) fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
-        let (asked, elements) = (self.units(), Elements::of(object));
+        let asked = self.units();
         let open = object.units.numbered(&asked).filter(|(_, unit)| {
-            unit.marking.identifier_role == Some(IdentifierRole::Unknown) && elements.around(unit).is_some()
+            unit.marking.identifier_role == Some(IdentifierRole::Unknown) && element_of(object, unit).is_some()
         });
         open.map(|(position, _)| position).collect()
     }

@@ -16,7 +16,8 @@ impl Answers {
         let mut answers: BTreeMap<Vec<PathStep>, IdentifierRole> = BTreeMap::new();
         for unit in units.of_kind(UnitKind::Tag) {
             for tag in unit.attributes.iter().filter(|attribute| name(attribute) == "name") {
-                let role = text(tag).and_then(|tag| IdentifierRole::of_tag(&tag));
+                let role = text(tag)
+                    .and_then(|tag| IdentifierRole::of_tag(&tag.replace(char::is_whitespace, "").to_ascii_lowercase()));
                 if let (Some(role), Some(element)) = (role, owner(&tag.path)) {
                     let said = answers.entry(element.to_vec()).or_default();
                     *said = role.max(*said);
@@ -31,8 +32,19 @@ impl Answers {
         if self.0.is_empty() {
             return None;
         }
-        self.0.get(unit.attributes.first()?.path.get(..common_steps(&unit.attributes))?).copied()
+        let element = answering_element(unit);
+        // The path of a wrapped event is its one key.
+        let wrapper = unit.attributes.first()?.path.get(..1).filter(|_| element.is_empty());
+        self.0.get(element).or_else(|| self.0.get(wrapper?)).copied()
     }
+}
+
+/// The path of the element whose tags answer for a unit: the innermost member of a list that is not a tag. Empty for the object itself.
+pub fn answering_element(unit: &Unit) -> &[PathStep] {
+    let shared = unit.attributes.first().and_then(|first| first.path.get(..common_steps(&unit.attributes)));
+    let shared = shared.unwrap_or_default();
+    let member = shared.iter().rposition(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)));
+    member.and_then(|member| shared.get(..=member)).unwrap_or_default()
 }
 
 /// What a role comes to with an answer: the answer where it is open, and itself otherwise.

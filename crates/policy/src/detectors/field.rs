@@ -21,6 +21,20 @@ pub(super) fn text(attribute: &Attribute) -> Option<Cow<'_, str>> {
     plain.map(Cow::Borrowed).or_else(|| serde_json::from_str(&attribute.value).ok().map(Cow::Owned))
 }
 
+/// The text of a string, or the token of a number or boolean: formats mix them freely.
+pub(super) fn scalar_text(attribute: &Attribute) -> Option<Cow<'_, str>> {
+    match attribute.value.as_bytes().first()? {
+        b'"' => text(attribute),
+        b'n' | b'[' | b'{' => None,
+        _ => Some(Cow::Borrowed(&attribute.value)),
+    }
+}
+
+/// The text of the first field of a unit with this key.
+pub(super) fn field_text<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
+    unit.attributes.iter().find(|attribute| name(attribute) == key).and_then(scalar_text)
+}
+
 /// The last key of a path.
 pub(super) fn name(attribute: &Attribute) -> &str {
     let mut keys = attribute.path.iter().rev().filter_map(|step| match step {
@@ -30,14 +44,13 @@ pub(super) fn name(attribute: &Attribute) -> &str {
     keys.next().unwrap_or_default()
 }
 
-/// Cuts a unit into fields: one attribute each, or a whole array, because the order of its members is the order of units.
+/// Cuts a unit into fields: all that stands under one key of its element.
 pub(super) fn fields(unit: &Unit) -> Vec<Range<usize>> {
     let element = common_steps(&unit.attributes);
     let mut fields: Vec<Range<usize>> = Vec::new();
     let mut before: &[PathStep] = &[];
     for (at, attribute) in unit.attributes.iter().enumerate() {
-        let keys = attribute.path.iter().skip(element).take_while(|step| matches!(step, PathStep::Key(_))).count();
-        let path = attribute.path.get(..element + keys).unwrap_or_default();
+        let path = attribute.path.get(..=element).unwrap_or_default();
         match fields.last_mut() {
             Some(field) if path == before => field.end = at + 1,
             _ => fields.push(at..at + 1),

@@ -45,7 +45,7 @@ fn add_classes(text: &str, classes: &mut BTreeSet<PersonalData>) {
             Found::Mailbox(_) => PersonalData::EmailAddress,
             Found::Phone(_) => PersonalData::Telephone,
             Found::BankAccount(_) | Found::PaymentCard(_) => PersonalData::Payment,
-            Found::Address(_) => PersonalData::IpAddress,
+            Found::Address(..) => PersonalData::IpAddress,
         });
         false
     });

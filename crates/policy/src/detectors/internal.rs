@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::names::{dns_form, host_names};
 
-/// Networks and domains of the hub's own side, configured, and those that are internal everywhere.
+/// Networks and domains of the hub's own side, as configured.
 #[derive(Clone, Debug, Default)]
 pub struct Internal {
     networks: Vec<IpNet>,
@@ -39,14 +39,9 @@ impl Internal {
         })
     }
 
-    /// Whether an address is inside: configured, private (RFC 1918), or unique local (RFC 4193).
+    /// Whether an address is in a configured network.
     pub(super) fn holds(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        let everywhere = match address {
-            IpAddr::V4(v4) => v4.is_private(),
-            IpAddr::V6(v6) => v6.is_unique_local(),
-        };
-        everywhere || self.networks.iter().any(|network| network.contains(&address))
+        self.networks.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
     /// Whether a text names a host or mailbox of an internal domain. `ministry.example.evil.example` is none.
@@ -57,6 +52,22 @@ impl Internal {
     fn covers(&self, name: &str) -> bool {
         let parents = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
         std::iter::once(name).chain(parents).any(|domain| self.domains.contains(domain))
+    }
+}
+
+/// Whether an address may be a machine inside somebody's network: private (RFC 1918) or unique local (RFC 4193).
+pub(super) fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => v4.is_private(),
+        IpAddr::V6(v6) => v6.is_unique_local(),
+    }
+}
+
+/// Whether a private address begins or ends a large range, as `10.0.0.0/8` does in the filter of a detection rule.
+pub(super) fn is_range_bound(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => matches!(v4.octets(), [.., 0, 0] | [.., 255, 255]),
+        IpAddr::V6(v6) => matches!(v6.segments(), [_, 0, 0, 0, 0, 0, 0, 0]),
     }
 }
 
@@ -81,23 +92,25 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_inside_by_configuration_or_everywhere() {
+    fn addresses_are_inside_by_configuration() {
         let internal = own(&["193.0.2.0/24", "2001:db8::/32", "198.51.100.7"], &[]).unwrap();
         let check = |address: &str, inside| assert_eq!(internal.holds(address.parse().unwrap()), inside, "{address}");
-        for inside in [
-            "193.0.2.5",
-            "::ffff:193.0.2.5",
-            "2001:db8:5::1",
-            "198.51.100.7",
-            "10.1.2.3",
-            "172.31.0.1",
-            "192.168.0.1",
-            "fd00::5",
-        ] {
+        for inside in ["193.0.2.5", "::ffff:193.0.2.5", "2001:db8:5::1", "198.51.100.7"] {
             check(inside, true);
         }
-        for outside in ["193.0.3.5", "198.51.100.8", "172.32.0.1", "8.8.8.8", "2001:db9::1", "fe80::1"] {
+        for outside in ["193.0.3.5", "198.51.100.8", "10.1.2.3", "2001:db9::1"] {
             check(outside, false);
+        }
+    }
+
+    #[test]
+    fn private_hosts_are_told_from_the_bounds_of_their_ranges() {
+        let is_private_host = |address| is_private(address) && !is_range_bound(address);
+        for host in ["10.1.2.3", "172.31.0.1", "192.168.0.1", "10.20.30.0", "::ffff:10.1.2.3", "fd00::5"] {
+            assert!(is_private_host(host.parse().unwrap()), "{host}");
+        }
+        for none in ["10.0.0.0", "172.16.0.0", "192.168.255.255", "fc00::", "172.32.0.1", "8.8.8.8", "fe80::1"] {
+            assert!(!is_private_host(none.parse().unwrap()), "{none}");
         }
     }
 

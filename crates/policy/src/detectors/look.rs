@@ -3,9 +3,9 @@
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 
-use super::field::text;
+use super::field::{field_text, text};
 use super::findings::class_of_type;
-use super::internal::Internal;
+use super::internal::{Internal, is_private, is_range_bound};
 use super::known::Known;
 use super::text::{Found, any_identifier, readings};
 
@@ -24,24 +24,33 @@ impl Look<'_> {
         let Some(text) = text(attribute).filter(|text| text.len() >= TEXT_BYTES_MIN) else {
             return IdentifierRole::Attacker;
         };
+        let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
+        let is_version = is_subject && is_version_number(unit, &text);
         // Of the subject itself the type says whose it is; in what only describes it nobody does.
-        let judged_by_type =
-            subject.is_some_and(|subject| std::ptr::eq(subject, attribute)) && class_of_type(unit).is_some();
-        readings(&text).iter().map(|text| self.in_text(text, judged_by_type)).max().unwrap_or_default()
+        let judged_by_type = is_subject && class_of_type(unit).is_some();
+        readings(&text).iter().map(|text| self.in_text(text, judged_by_type, is_version)).max().unwrap_or_default()
     }
 
-    fn in_text(&self, text: &str, judged_by_type: bool) -> IdentifierRole {
+    /// Only what the operator configured or the document states makes a victim. Any guess is [`IdentifierRole::Unknown`], which a
+    /// person can answer in review.
+    fn in_text(&self, text: &str, judged_by_type: bool, is_version: bool) -> IdentifierRole {
         // First of all: an attacker who used the own side's names did not make them his.
         if self.internal.is_named_in(text) {
             return IdentifierRole::Victim;
         }
-        let mut role = self.known.mentioned_in(text).unwrap_or_default();
+        let mut role = IdentifierRole::Attacker;
         any_identifier(text, &mut |found| {
             role = role.max(match found {
-                Found::Address(address) if self.internal.holds(address) => IdentifierRole::Victim,
-                Found::Address(_) => IdentifierRole::Attacker,
+                Found::Address(address, follows_version)
+                    if is_private(address) && (is_version || follows_version || is_range_bound(address)) =>
+                {
+                    IdentifierRole::Attacker
+                }
+                Found::Address(address, _) if self.internal.holds(address) => IdentifierRole::Victim,
+                Found::Address(address, _) if is_private(address) => IdentifierRole::Unknown,
+                Found::Address(..) => IdentifierRole::Attacker,
                 _ if judged_by_type => IdentifierRole::Attacker,
-                Found::Mailbox(mailbox) if is_desk(mailbox) => IdentifierRole::Attacker,
+                Found::Mailbox(mailbox) if is_desk(mailbox) || is_placeholder(mailbox) => IdentifierRole::Attacker,
                 Found::Mailbox(text) | Found::Phone(text) | Found::BankAccount(text) | Found::PaymentCard(text) => {
                     self.known.role_of(text).unwrap_or(IdentifierRole::Unknown)
                 }
@@ -50,6 +59,15 @@ impl Look<'_> {
         });
         role
     }
+}
+
+/// Whether a text attribute is a dotted number that its relation or comment calls a version.
+fn is_version_number(unit: &Unit, value: &str) -> bool {
+    let says_so = |key| field_text(unit, key).is_some_and(|text| text.to_ascii_lowercase().contains("version"));
+    matches!(unit.type_name.as_str(), "text" | "comment" | "other")
+        && value.trim().bytes().all(|c| c.is_ascii_digit() || c == b'.')
+        && value.contains('.')
+        && (says_so("object_relation") || says_so("comment"))
 }
 
 /// Shorter texts identify nobody.
@@ -67,4 +85,13 @@ fn is_desk(mailbox: &str) -> bool {
         ["abuse", "cert", "csirt", "hostmaster", "info", "noc", "noreply", "postmaster", "security", "soc"];
     let name = mailbox.split('@').next().unwrap_or_default().to_ascii_lowercase();
     DESKS.contains(&name.as_str())
+}
+
+/// Mailboxes of examples and templates: at the domains that RFC 2606 reserves or that manuals use, or with a name to be filled in.
+fn is_placeholder(mailbox: &str) -> bool {
+    const DOMAINS: [&str; 6] =
+        ["example.com", "example.net", "example.org", "domain.com", "domain.tld", "yourdomain.com"];
+    const NAMES: [&str; 7] = ["email", "firstname.lastname", "name", "redacted", "user", "username", "yourname"];
+    let mailbox = mailbox.to_ascii_lowercase();
+    mailbox.rsplit_once('@').is_some_and(|(name, domain)| DOMAINS.contains(&domain) || NAMES.contains(&name))
 }

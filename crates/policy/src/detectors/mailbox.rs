@@ -1,5 +1,7 @@
 //! Mailboxes in text, in letters of any script. One look around each `@`, so that the work grows with the text alone.
 
+use super::names::is_file_name;
+
 /// Longest name of a mailbox (RFC 5321, section 4.5.3.1.1), and longest domain.
 const NAME_CHARS_MAX: usize = 64;
 const DOMAIN_CHARS_MAX: usize = 253;
@@ -10,7 +12,7 @@ pub(super) fn mailboxes(text: &str) -> impl Iterator<Item = &str> {
         let name = end_while(text.get(..at)?, NAME_CHARS_MAX, |c| c.is_alphanumeric() || "._%+'-".contains(c));
         let domain =
             start_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
-        let domain = domain_in(domain)?;
+        let domain = domain_in(domain).filter(|domain| !is_file_name(domain))?;
         let start = at - name.len();
         (!name.is_empty() && !is_login(text.get(..start)?)).then(|| text.get(start..=at + domain.len())).flatten()
     })

@@ -5,11 +5,15 @@
 //! event. What decides is the role: an attacker's identifier may stand anywhere, a victim's nowhere that travels, and one
 //! whose role nobody stated waits for a person.
 //!
+//! A unit that repeats a value of a more restricted unit takes that unit's restrictions in the same way. Rules then decide on markings
+//! as always, so that the recipients of the repetition are never more than those of the value.
+//!
 //! Pure and bounded: the work grows with the size of the object alone, whatever it says.
 
 mod answers;
 mod classified;
 mod coarser;
+mod cut;
 mod field;
 mod findings;
 mod information;
@@ -20,18 +24,22 @@ mod look;
 mod mailbox;
 mod names;
 mod networks;
+mod phrases;
 mod pseudonym;
+mod repeats;
+mod restriction;
 mod text;
+mod values;
 mod victims;
 
 use std::mem::take;
-use std::ops::Range;
 
-use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::units::Units;
 use thiserror::Error;
 
+pub use answers::answering_element;
 pub use classified::Authority;
 pub use findings::findings;
 pub use information::{NationalSources, stated_kind};
@@ -40,13 +48,15 @@ pub use networks::{NetworkTable, NetworkTableError};
 pub use pseudonym::PseudonymKey;
 pub use victims::Victims;
 
-use answers::{Answers, settled};
-use field::{common_steps, fields, identifier, name};
+use answers::Answers;
+use cut::{Cutter, Marked};
+use field::name;
 use known::Known;
 use look::Look;
+use repeats::{Restricted, VALUES_MAX};
 
 /// Name and version of the detectors, as recorded with each release. What they found is claimed: only who has the values can repeat it.
-pub const DETECTORS_VERSION: &str = "cresset-detectors/1";
+pub const DETECTORS_VERSION: &str = "cresset-detectors/2";
 
 /// The detectors of one hub.
 #[derive(Clone, Debug, Default)]
@@ -68,102 +78,73 @@ impl Detectors {
     /// # Errors
     /// A classification mark anywhere in the object; more identifiers than one search can hold.
     pub fn examine(&self, object: &mut CtiObject) -> Result<(), DetectorError> {
+        self.examine_with_report(object).map(drop)
+    }
+
+    /// As [`Detectors::examine`], and reports the units that were restricted because they repeat a value.
+    ///
+    /// # Errors
+    /// As [`Detectors::examine`].
+    pub fn examine_with_report(&self, object: &mut CtiObject) -> Result<Repeats, DetectorError> {
         refuse_classified(&object.units)?;
         object.kind = information::kind_of(object, &self.sources);
-        let known = Known::of(&object.units).map_err(|_| DetectorError::TooManyIdentifiers)?;
-        let look = Look { internal: &self.internal, known: &known };
+        let known = Known::of(&object.units);
+        let restricted = Restricted::of(object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
         let answers = Answers::of(&object.units);
-        let mut examined = Examined::default();
+        let mut cutter = Cutter::new(Look { internal: &self.internal, known: &known }, &restricted, &answers);
+        let (mut report, mut positions) = (Repeats::default(), Vec::with_capacity(object.units.len()));
         for unit in take(&mut object.units) {
-            for mut unit in examined.cut(unit, &look, &answers) {
+            positions.push(object.units.len() as u32);
+            for Marked { mut unit, repeats } in cutter.cut(unit) {
+                match repeats {
+                    Some((source, restriction)) if report.listed.len() < REPEATS_LISTED_MAX => {
+                        let (position, type_name) = (object.units.len() as u32, unit.type_name.clone());
+                        report.listed.push(Repeat {
+                            unit: position,
+                            type_name,
+                            source,
+                            restriction: restriction.describe(),
+                        });
+                    }
+                    repeats => report.further += usize::from(repeats.is_some()),
+                }
                 if unit.marking.identifier_role > Some(IdentifierRole::Attacker) {
                     coarser::add(&mut unit, &object.uuid, self);
                 }
                 object.units.push(unit);
             }
         }
-        Ok(())
+        for repeat in &mut report.listed {
+            repeat.source = positions.get(repeat.source as usize).copied().unwrap_or_default();
+        }
+        Ok(report)
     }
 }
 
-#[derive(Default)]
-struct Examined {
-    /// Elements around the last unit that turned out to be somebody's, outermost first, and whose: units inside them are too.
-    around: Vec<(Vec<PathStep>, IdentifierRole)>,
+/// Repetitions that a report lists one by one.
+const REPEATS_LISTED_MAX: usize = 20;
+
+/// The units of an object that repeat a restricted value. Holds no values.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Repeats {
+    /// The first ones, in document order.
+    pub listed: Vec<Repeat>,
+    /// How many more there are.
+    pub further: usize,
 }
 
-impl Examined {
-    /// The next unit as it has to be marked, and behind it the fields that left it.
-    fn cut(&mut self, mut unit: Unit, look: &Look<'_>, answers: &Answers) -> impl Iterator<Item = Unit> + use<> {
-        if let Some(first) = unit.attributes.first() {
-            // An element ends where something outside it begins: the units inside follow each other.
-            while self.around.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
-        }
-        if let Some((_, role)) = self.around.last() {
-            unit.marking = unit.marking.merge(&told_of(*role));
-        }
-        let stated = unit.marking.identifier_role.unwrap_or_default();
-        let subject = identifier(&unit);
-        let fields = fields(&unit);
-        let answer = answers.on(&unit);
-        let (mut own, mut apart) = (stated, Vec::new());
-        for field in &fields {
-            let attributes = unit.attributes.get(field.clone()).unwrap_or_default();
-            let role = attributes.iter().map(|attribute| look.at(&unit, attribute, subject)).max().unwrap_or_default();
-            let role = settled(role, answer);
-            let holds_subject = subject.is_some_and(|s| attributes.iter().any(|attribute| std::ptr::eq(attribute, s)));
-            if holds_subject || fields.len() == 1 || unit.kind == UnitKind::Tag {
-                own = own.max(role);
-            } else if role > stated {
-                apart.push((field.clone(), role));
-            }
-        }
-        if own > stated {
-            let element = unit.attributes.first().and_then(|first| first.path.get(..common_steps(&unit.attributes)));
-            // Only members of lists have others inside; a single field stands in its element beside them.
-            let member = element.filter(|element| !matches!(element.last(), None | Some(PathStep::Key(_))));
-            self.around.extend(member.map(|element| (element.to_vec(), own)));
-            unit.marking = unit.marking.merge(&told_of(own));
-        }
-        apart.retain(|(_, role)| *role > own);
-        let moved = take_fields(&mut unit, apart);
-        std::iter::once(unit).chain(moved)
-    }
+/// A unit that took the restrictions of another one, whose value it repeats.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Repeat {
+    /// Its position in the examined object.
+    pub unit: u32,
+    /// Its type.
+    pub type_name: String,
+    /// The position of the unit that has the value.
+    pub source: u32,
+    /// The restrictions, in a few words.
+    pub restriction: String,
 }
-
-/// A marking that says nothing else, to be merged.
-fn told_of(role: IdentifierRole) -> Marking {
-    let handling = Handling { pap: Pap::Clear, identifier_role: Some(role), ..Handling::new(Tlp::Clear) };
-    Marking::stated(handling).expect("it has no list or text that could be too long")
-}
-
-/// Moves fields, in ascending order, into units of their own.
-fn take_fields(unit: &mut Unit, fields: Vec<(Range<usize>, IdentifierRole)>) -> Vec<Unit> {
-    if fields.is_empty() {
-        return Vec::new();
-    }
-    let mut attributes = take(&mut unit.attributes).into_iter();
-    let mut taken = 0;
-    let mut moved = Vec::with_capacity(fields.len());
-    for (field, role) in fields {
-        unit.attributes.extend(attributes.by_ref().take(field.start - taken));
-        let of_field: Vec<Attribute> = attributes.by_ref().take(field.len()).collect();
-        taken = field.end;
-        let name = of_field.first().map(name).filter(|name| name.len() <= FIELD_BYTES_MAX && name.is_ascii());
-        moved.push(Unit {
-            kind: UnitKind::Other,
-            type_name: name.unwrap_or("text").to_owned(),
-            uuid: None,
-            marking: unit.marking.merge(&told_of(role)),
-            attributes: of_field,
-        });
-    }
-    unit.attributes.extend(attributes);
-    moved
-}
-
-/// Longest key that becomes the type of a unit.
-const FIELD_BYTES_MAX: usize = 64;
 
 /// Looks for classification marks. Whoever gets an error keeps no copy of the object: not in store, queues or logs.
 ///
@@ -202,7 +183,7 @@ pub enum DetectorError {
         place: String,
     },
     /// More identifiers than can be looked for at once.
-    #[error("more identifiers of victims than can be looked for; hint: publish the object in parts")]
+    #[error("more than {VALUES_MAX} restricted values to look for; hint: publish the object in parts")]
     TooManyIdentifiers,
 }
 

@@ -12,6 +12,18 @@ pub(super) fn host_names(text: &str) -> impl Iterator<Item = String> {
     names.filter(|name| name.contains('.')).map(|name| dns_form(end_of(name, NAME_BYTES_MAX)))
 }
 
+/// Whether a dotted name ends in a file extension that is not also a top-level domain: `banner@2x.png` is no mailbox.
+pub(super) fn is_file_name(name: &str) -> bool {
+    #[rustfmt::skip] // A table.
+    const EXTENSIONS: [&str; 58] = [
+        "apk", "asp", "aspx", "avif", "bat", "bin", "bmp", "cfg", "cmd", "conf", "css", "csv", "dat", "dll", "doc", "docm", "docx",
+        "elf", "exe", "gif", "gz", "hta", "htm", "html", "ico", "img", "ini", "iso", "jar", "jpeg", "jpg", "js", "json", "jsp", "lnk",
+        "log", "msi", "pdb", "pdf", "php", "png", "rar", "rtf", "scr", "svg", "sys", "tar", "tif", "tiff", "tmp", "txt", "vbs", "webp",
+        "xls", "xlsm", "xlsx", "xml", "yml",
+    ];
+    name.rsplit_once('.').is_some_and(|(_, last)| EXTENSIONS.iter().any(|known| last.eq_ignore_ascii_case(known)))
+}
+
 fn is_no_part_of_name(c: char) -> bool {
     !c.is_alphanumeric() && !matches!(c, '-' | '.')
 }

@@ -21,8 +21,8 @@ pub(super) enum Found<'t> {
     BankAccount(&'t str),
     /// A card number of a known issuer with the right check digit.
     PaymentCard(&'t str),
-    /// An address of the Internet protocol.
-    Address(IpAddr),
+    /// An IP address, and whether the text before it calls it a version.
+    Address(IpAddr, bool),
 }
 
 /// Calls `found` for every identifier, until it answers true.
@@ -31,7 +31,7 @@ pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(Found<'_>) -> boo
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
     let has = |sign: char| text.contains(sign);
     (has('@') && mailboxes(text).any(|mailbox| found(Found::Mailbox(mailbox))))
-        || ((has('.') || has(':')) && addresses(text).any(|address| found(Found::Address(address))))
+        || ((has('.') || has(':')) && addresses(text).any(&mut *found))
         || (digits >= PHONE_DIGITS_MIN
             && has('+')
             && matches(&PHONE, text).filter(|phone| is_phone(phone)).any(|phone| found(Found::Phone(phone))))
@@ -154,7 +154,7 @@ fn matches<'t>(pattern: &'static Regex, text: &'t str) -> impl Iterator<Item = &
     pattern.find_iter(text).filter(stands_alone).map(|found| found.as_str())
 }
 
-fn addresses(text: &str) -> impl Iterator<Item = IpAddr> {
+fn addresses(text: &str) -> impl Iterator<Item = Found<'_>> {
     let v4 = IPV4.find_iter(text).filter(move |found| {
         let joins = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '.');
         let after = text.get(found.end()..).unwrap_or_default();
@@ -162,7 +162,24 @@ fn addresses(text: &str) -> impl Iterator<Item = IpAddr> {
             || (after.starts_with('.') && after.chars().nth(1).is_some_and(char::is_alphanumeric));
         !joins(text.get(..found.start()).and_then(|before| before.chars().next_back())) && !goes_on
     });
-    v4.filter_map(|found| found.as_str().parse().ok()).chain(ipv6::addresses(text).map(IpAddr::V6))
+    let v4 = v4.filter_map(move |found| {
+        Some(Found::Address(found.as_str().parse().ok()?, announces_version(text.get(..found.start())?)))
+    });
+    v4.chain(ipv6::addresses(text).map(|address| Found::Address(address.into(), false)))
+}
+
+/// Whether a text ends with `version`, `FileVersion="`, `build ` or the name of a product as in `Agent/`.
+fn announces_version(before: &str) -> bool {
+    const CONTEXT_BYTES: usize = 40;
+    let before =
+        before.get(before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES))..).unwrap_or_default();
+    if let Some(product) = before.strip_suffix('/') {
+        let product = product.rsplit([' ', '(', '"', '\'']).next().unwrap_or_default();
+        return product.starts_with(char::is_uppercase) && !product.contains(['/', '.', ':']);
+    }
+    let mut words = before.rsplit(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+    let word = words.next().unwrap_or_default().to_ascii_lowercase();
+    word.ends_with("version") || matches!(word.as_str(), "versions" | "ver" | "v" | "build" | "release" | "firmware")
 }
 
 /// E.164: 8 to 15 digits.
@@ -236,11 +253,14 @@ mod tests {
         check("https://evil.example/?u=jane%2540ministry%252eexample", "Mailbox(\"jane@ministry.example\")");
         check("jane&#64;ministry(dot)example", "Mailbox(\"jane@ministry.example\")");
         check("jane\u{ff20}ministry\u{3002}example", "Mailbox(\"jane@ministry.example\")");
-        check("from 192.0.2.1.", "Address(192.0.2.1)");
-        check("src:10.1.2.3:443", "Address(10.1.2.3)");
-        check("http%3A%2F%2F10.1.2.3%2Fx", "Address(10.1.2.3)");
-        check("at fd00::1 inside", "Address(fd00::1)");
-        check("at fd00:0:0:0:0:0:0:1 inside", "Address(fd00::1)");
+        check("from 192.0.2.1.", "Address(192.0.2.1, false)");
+        check("Mozilla/5.0 Agent/10.2.0.1", "Address(10.2.0.1, true)");
+        check("FileVersion=\"10.2.0.1\"", "Address(10.2.0.1, true)");
+        check("https://evil.example/Bot/10.2.0.1", "Address(10.2.0.1, false)");
+        check("src:10.1.2.3:443", "Address(10.1.2.3, false)");
+        check("http%3A%2F%2F10.1.2.3%2Fx", "Address(10.1.2.3, false)");
+        check("at fd00::1 inside", "Address(fd00::1, false)");
+        check("at fd00:0:0:0:0:0:0:1 inside", "Address(fd00::1, false)");
     }
 
     #[test]
@@ -248,6 +268,7 @@ mod tests {
         for text in [
             "https://user:secret@evil.example/",
             "left-pad@1.3.0",
+            "img/banner@2x.png",
             "https://medium.example/@author/post.html",
             "q=1+43123456789",
             "2026-09-21T10:11:12+02:00",

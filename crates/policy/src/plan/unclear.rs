@@ -8,6 +8,8 @@ use crate::decision::{EVALUATION_FAILED, Rule};
 
 /// Rule that holds what nobody labelled.
 const UNLABELLED: &str = "unlabelled-not-addressed";
+/// Rule that holds TLP:RED.
+const RED: &str = "red-not-named";
 
 /// Units that a rule holds until a person has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,10 +32,13 @@ impl ReleasePlan {
         }
         let mut unclear: BTreeMap<(u32, &str), Unclear> = BTreeMap::new();
         for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
-            if !held.rules.iter().all(|rule| asks(rule)) || !settle(held.unit) {
+            // A label that cannot be read counts as TLP:RED only until somebody has answered.
+            let is_unread = self.units.get(held.unit as usize).is_some_and(|unit| unit.marking.held.is_some());
+            let rules = held.rules.iter().filter(|rule| !(is_unread && rule.id == RED));
+            if !rules.clone().all(|rule| asks(rule)) || !settle(held.unit) {
                 continue;
             }
-            for rule in held.rules.iter() {
+            for rule in rules {
                 let entry = unclear.entry((rule.rank, &rule.id));
                 entry.or_insert_with(|| Unclear { rule: rule.clone(), units: Vec::new() }).units.push(held.unit);
             }
@@ -58,6 +63,6 @@ mod tests {
     fn the_baseline_has_the_rule_for_what_nobody_labelled() {
         let engine = Engine::baseline().unwrap();
         assert!(engine.rule(UNLABELLED).is_some_and(|rule| asks(rule)));
-        assert!(engine.rule("red-not-named").is_some_and(|rule| !asks(rule)));
+        assert!(engine.rule(RED).is_some_and(|rule| !asks(rule)));
     }
 }

@@ -1,0 +1,128 @@
+//! Marks each unit by what its fields hold, and moves titles and comments that need a stricter marking into units of their own.
+
+use std::mem::take;
+use std::ops::Range;
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+
+use super::answers::{Answers, settled};
+use super::field::{common_steps, fields, identifier};
+use super::look::Look;
+use super::repeats::Restricted;
+use super::restriction::Restriction;
+
+/// Longest key that becomes the type of a unit.
+const FIELD_BYTES_MAX: usize = 64;
+
+/// A unit as it has to be marked.
+pub(super) struct Marked {
+    pub(super) unit: Unit,
+    /// The unit whose value it repeats, by its position before the cut, and the restriction that it took from there.
+    pub(super) repeats: Option<(u32, Restriction)>,
+}
+
+/// What was found in one field or more.
+#[derive(Default)]
+struct Finding {
+    restriction: Restriction,
+    repeats: Option<(u32, Restriction)>,
+}
+
+/// Goes through the units of an object in order.
+pub(super) struct Cutter<'a> {
+    look: Look<'a>,
+    restricted: &'a Restricted,
+    answers: &'a Answers,
+    /// Restricted elements around the last unit, outermost first: the units inside them are restricted alike.
+    around: Vec<(Vec<PathStep>, Restriction)>,
+}
+
+impl<'a> Cutter<'a> {
+    pub(super) const fn new(look: Look<'a>, restricted: &'a Restricted, answers: &'a Answers) -> Self {
+        Self { look, restricted, answers, around: Vec::new() }
+    }
+
+    /// The next unit, and behind it the fields that left it.
+    pub(super) fn cut(&mut self, mut unit: Unit) -> impl Iterator<Item = Marked> + use<> {
+        if let Some(first) = unit.attributes.first() {
+            // An element ends where something outside it begins: the units inside follow each other.
+            while self.around.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
+        }
+        let inherited = self.around.last().map(|(_, restriction)| restriction.clone()).unwrap_or_default();
+        unit.marking = inherited.applied_to(&unit.marking);
+        let depth = common_steps(&unit.attributes);
+        let (own, mut apart) = self.examine(&unit, depth);
+        if !own.restriction.is_none() {
+            let element = unit.attributes.first().and_then(|first| first.path.get(..depth));
+            // Only members of lists have others inside; a single field stands in its element beside them.
+            let member = element.filter(|element| !matches!(element.last(), None | Some(PathStep::Key(_))));
+            self.around.extend(member.map(|element| (element.to_vec(), inherited.and(&own.restriction))));
+            unit.marking = own.restriction.applied_to(&unit.marking);
+        }
+        apart.retain(|(_, finding)| finding.restriction.tightens(&unit.marking));
+        let moved = take_fields(&mut unit, depth, apart);
+        std::iter::once(Marked { unit, repeats: own.repeats }).chain(moved)
+    }
+
+    /// What restricts the unit as a whole, and the fields that can leave it instead.
+    fn examine(&self, unit: &Unit, depth: usize) -> (Finding, Vec<(Range<usize>, Finding)>) {
+        let (subject, answer, fields) = (identifier(unit), self.answers.on(unit), fields(unit));
+        let (mut own, mut apart) = (Finding::default(), Vec::new());
+        for field in &fields {
+            let attributes = unit.attributes.get(field.clone()).unwrap_or_default();
+            let seen = attributes.iter().map(|attribute| self.look.at(unit, attribute, subject)).max();
+            let mut finding = Finding::default();
+            if let Some(source) = self.restricted.repeated_in(unit, attributes) {
+                let role = settled(source.restriction.role, answer);
+                finding.restriction = Restriction { limits: source.restriction.limits.clone(), role };
+                finding.repeats = (!finding.restriction.is_none()).then(|| (source.unit, finding.restriction.clone()));
+            }
+            finding.restriction.role = finding.restriction.role.max(settled(seen.unwrap_or_default(), answer));
+            if !finding.restriction.tightens(&unit.marking) {
+                continue;
+            }
+            // An element is useful without its comment, and an event without its title. A report is not without its content.
+            let is_comment = attributes.first().and_then(|first| key_at(first, depth)) == Some("comment");
+            if fields.len() > 1 && (unit.kind == UnitKind::Container || is_comment && unit.type_name != "Opinion") {
+                apart.push((field.clone(), finding));
+            } else {
+                own.restriction = own.restriction.and(&finding.restriction);
+                own.repeats = own.repeats.or(finding.repeats);
+            }
+        }
+        (own, apart)
+    }
+}
+
+fn key_at(attribute: &Attribute, depth: usize) -> Option<&str> {
+    match attribute.path.get(depth) {
+        Some(PathStep::Key(key)) => Some(key),
+        _ => None,
+    }
+}
+
+/// Moves fields, in ascending order, into units of their own.
+fn take_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, Finding)>) -> Vec<Marked> {
+    if fields.is_empty() {
+        return Vec::new();
+    }
+    let mut attributes = take(&mut unit.attributes).into_iter();
+    let mut taken = 0;
+    let mut moved = Vec::with_capacity(fields.len());
+    for (field, Finding { restriction, repeats }) in fields {
+        unit.attributes.extend(attributes.by_ref().take(field.start - taken));
+        let of_field: Vec<Attribute> = attributes.by_ref().take(field.len()).collect();
+        taken = field.end;
+        let key = of_field.first().and_then(|first| key_at(first, depth));
+        let unit = Unit {
+            kind: UnitKind::Other,
+            type_name: key.filter(|key| key.len() <= FIELD_BYTES_MAX && key.is_ascii()).unwrap_or("text").to_owned(),
+            uuid: None,
+            marking: restriction.applied_to(&unit.marking),
+            attributes: of_field,
+        };
+        moved.push(Marked { unit, repeats });
+    }
+    unit.attributes.extend(attributes);
+    moved
+}

@@ -1,0 +1,229 @@
+//! Search for many values at once, as sequences of words.
+//!
+//! Only letters and digits count, in any case, so that a value is found however it is defanged, escaped or wrapped, and never as part
+//! of a longer word. Phrases are kept as 64-bit hashes: an automaton for 200,000 values would take more memory than a hub has. A
+//! collision can only hold back too much. The hashes are the same in every run, since a version must always get the same markings.
+
+use std::collections::{HashMap, VecDeque};
+use std::net::Ipv6Addr;
+
+/// Words of a phrase that are compared. Each word of a text costs at most this many look-ups.
+pub(super) const WORDS_MAX: usize = 32;
+
+/// A value, reduced to what is compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Phrase {
+    /// The hash of its words.
+    pub(super) key: u64,
+    last_word: u64,
+    /// Its words, at most [`WORDS_MAX`].
+    pub(super) words: usize,
+    /// Its letters and digits.
+    pub(super) chars: usize,
+    /// Whether it has letters at all.
+    pub(super) has_letters: bool,
+    /// Whether the value has further words.
+    pub(super) is_cut: bool,
+}
+
+impl Phrase {
+    /// `None` for a text without words.
+    pub(super) fn of(text: &str) -> Option<Self> {
+        if let Ok(address) = text.parse::<Ipv6Addr>() {
+            return Some(
+                address.to_ipv4_mapped().and_then(|v4| Self::of(&v4.to_string())).unwrap_or(Self::of_ipv6(address)),
+            );
+        }
+        let mut all: Vec<Word> = words(text.chars()).take(WORDS_MAX + 1).collect();
+        let is_cut = all.len() > WORDS_MAX;
+        all.truncate(WORDS_MAX);
+        Some(Self {
+            key: all.iter().rev().fold(FNV_OFFSET, |key, word| mix(key, word.hash)),
+            last_word: all.last()?.hash,
+            words: all.len(),
+            chars: all.iter().map(|word| word.chars).sum(),
+            has_letters: all.iter().any(|word| word.has_letters),
+            is_cut,
+        })
+    }
+
+    /// An IPv6 address has many spellings, and its groups alone do not tell it from its neighbours.
+    pub(super) fn of_ipv6(address: Ipv6Addr) -> Self {
+        let key = address.segments().into_iter().fold(!FNV_OFFSET, |key, group| mix(key, group.into()));
+        Self { key, last_word: key, words: 1, chars: 32, has_letters: true, is_cut: false }
+    }
+}
+
+/// Finds the places in a text where a known phrase may end.
+#[derive(Default)]
+pub(super) struct Endings {
+    /// By last word: bit `n` is set if a phrase of `n + 1` words ends with it.
+    lengths: HashMap<u64, u32>,
+}
+
+impl Endings {
+    pub(super) fn add(&mut self, phrase: &Phrase) {
+        *self.lengths.entry(phrase.last_word).or_default() |= 1 << (phrase.words - 1);
+    }
+
+    /// Calls `candidate` with the key of every run of words, of at least `chars_min` letters and digits, that may be a known phrase.
+    pub(super) fn scan(&self, text: impl Iterator<Item = char>, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
+        let mut recent: VecDeque<Word> = VecDeque::new();
+        for word in words(text) {
+            recent.truncate(WORDS_MAX - 1);
+            recent.push_front(word);
+            let Some(mut lengths) = self.lengths.get(&word.hash).copied() else { continue };
+            let (mut key, mut chars) = (FNV_OFFSET, 0);
+            for word in &recent {
+                (key, chars) = (mix(key, word.hash), chars + word.chars);
+                if lengths & 1 == 1 && chars >= chars_min {
+                    candidate(key);
+                }
+                lengths >>= 1;
+                if lengths == 0 {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Word {
+    hash: u64,
+    chars: usize,
+    has_letters: bool,
+}
+
+impl Word {
+    const EMPTY: Self = Self { hash: FNV_OFFSET, chars: 0, has_letters: false };
+
+    const fn with(self, c: char) -> Self {
+        Self {
+            hash: (self.hash ^ c as u64).wrapping_mul(FNV_PRIME),
+            chars: self.chars + 1,
+            has_letters: self.has_letters || !c.is_ascii_digit(),
+        }
+    }
+}
+
+const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
+
+const fn mix(key: u64, word: u64) -> u64 {
+    (key.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+/// Separators that are spelled out: `jane (at) agency dot example`.
+const SPELLED_OUT: [u64; 2] = [Word::EMPTY.with('a').with('t').hash, Word::EMPTY.with('d').with('o').with('t').hash];
+
+/// The words of a text, in lower case and without accents.
+fn words(text: impl Iterator<Item = char>) -> impl Iterator<Item = Word> {
+    let mut text = text.filter(|c| !is_invisible(*c)).peekable();
+    std::iter::from_fn(move || {
+        loop {
+            let mut before = None;
+            while let Some(separator) = text.next_if(|c| !c.is_alphanumeric()) {
+                before = Some(separator);
+            }
+            let first = text.next()?;
+            if is_ideograph(first) {
+                // These scripts put no space between words. Each sign says as much as two letters.
+                return Some(Word { chars: 2, ..Word::EMPTY.with(first) });
+            }
+            let mut word = with_folded(Word::EMPTY, first);
+            while let Some(c) = text.next_if(|c| c.is_alphanumeric() && !is_ideograph(*c)) {
+                word = with_folded(word, c);
+            }
+            // `.at` is also a top-level domain.
+            let stands_apart = matches!(before, Some(' ' | '[' | '(' | '{' | '<'))
+                && matches!(text.peek(), Some(' ' | ']' | ')' | '}' | '>'));
+            if !(stands_apart && SPELLED_OUT.contains(&word.hash)) {
+                return Some(word);
+            }
+        }
+    })
+}
+
+fn with_folded(word: Word, c: char) -> Word {
+    if c.is_ascii() {
+        return word.with(c.to_ascii_lowercase());
+    }
+    c.to_lowercase().filter(|c| !is_invisible(*c)).fold(word, |word, c| match c {
+        'à'..='å' | 'ā' | 'ă' | 'ą' => word.with('a'),
+        'ç' | 'ć' | 'č' => word.with('c'),
+        'è'..='ë' | 'ē' | 'ė' | 'ę' | 'ě' => word.with('e'),
+        'ì'..='ï' | 'ī' | 'į' | 'ı' => word.with('i'),
+        'ł' | 'ľ' | 'ļ' => word.with('l'),
+        'ñ' | 'ń' | 'ň' | 'ņ' => word.with('n'),
+        'ò'..='ö' | 'ø' | 'ő' => word.with('o'),
+        'ř' => word.with('r'),
+        'ś' | 'š' | 'ş' | 'ș' => word.with('s'),
+        'ß' => word.with('s').with('s'),
+        'ť' | 'ţ' | 'ț' => word.with('t'),
+        'ù'..='ü' | 'ū' | 'ů' | 'ű' | 'ų' => word.with('u'),
+        'ý' | 'ÿ' => word.with('y'),
+        'ź' | 'ż' | 'ž' => word.with('z'),
+        'ς' => word.with('σ'),
+        _ => word.with(c),
+    })
+}
+
+/// Combining accents, soft hyphens and characters of no width.
+const fn is_invisible(c: char) -> bool {
+    matches!(c, '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{200b}'..='\u{200f}' | '\u{2060}'..='\u{2064}' | '\u{feff}')
+}
+
+const fn is_ideograph(c: char) -> bool {
+    matches!(c, '\u{2e80}'..='\u{d7ff}' | '\u{20000}'..='\u{3ffff}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_found(value: &str, text: &str) -> bool {
+        let (phrase, mut endings, mut found) = (Phrase::of(value).unwrap(), Endings::default(), false);
+        endings.add(&phrase);
+        endings.scan(text.chars(), 0, &mut |key| found |= key == phrase.key);
+        found
+    }
+
+    #[test]
+    fn a_value_is_found_whatever_stands_between_its_words() {
+        for text in [
+            "https://WWW.Gate-7.example/x",
+            "gate-7[.]example",
+            "/gate\\-7\\.example$/",
+            "gate-7 dot example",
+            "gate-7 [DOT] example",
+            "_gate-7.exam\u{ad}ple_",
+            "访问gate-7.example的",
+        ] {
+            assert!(is_found("gate-7.example", text), "{text}");
+        }
+        assert!(is_found("jane@agency.example", "jane (at) agency.example"));
+        assert!(is_found("Klinik Süd", "KLINIK\nSU\u{308}D"));
+    }
+
+    #[test]
+    fn a_value_is_not_found_in_longer_words() {
+        for (value, text) in [
+            ("j.doe", "xj.doe"),
+            ("j.doe", "j.doesnt"),
+            ("192.0.2.1", "192.0.2.10"),
+            ("firma.at", "firma in Graz"),
+            ("a.example", "example.a"),
+        ] {
+            assert!(!is_found(value, text), "{value} in {text}");
+        }
+    }
+
+    #[test]
+    fn a_long_value_is_found_by_its_beginning() {
+        let value: String = (0..100).map(|number| format!("w{number} ")).collect();
+        assert!(Phrase::of(&value).unwrap().is_cut);
+        assert!(is_found(&value, &format!("quoted: {value}")));
+        assert!(!is_found(&value, &value[..50]));
+    }
+}

@@ -1,0 +1,219 @@
+//! Finds the values of restricted units in the other units of the same object.
+
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use data_encoding::BASE64_MIME;
+
+use super::field::{identifier, name, scalar_text};
+use super::ipv6;
+use super::known::Known;
+use super::phrases::{Endings, Phrase};
+use super::restriction::Restriction;
+use super::text::readings;
+use super::values::{Holding, each_creator_name, each_value};
+use crate::obligation::is_attribution;
+
+/// Restricted values of one object that are looked for. An event of 200,000 restricted attributes has about two for each.
+pub(super) const VALUES_MAX: usize = 1 << 20;
+
+/// Letters and digits from which a value counts in fields that describe the structure: `type` is `domain` whatever a secret text says.
+const STRUCTURAL_CHARS_MIN: usize = 12;
+
+/// An object with more than [`VALUES_MAX`] restricted values.
+pub(super) struct TooManyValues;
+
+/// A restricted value, or several.
+#[derive(Clone, Debug)]
+pub(super) struct Source {
+    pub(super) restriction: Rc<Restriction>,
+    /// The unit that has it, by its position before any unit is cut.
+    pub(super) unit: u32,
+}
+
+impl Source {
+    /// Adds another one. The unit that is named is the last to add a restriction.
+    fn add(&mut self, other: &Self) {
+        if self.restriction != other.restriction {
+            let both = self.restriction.and(&other.restriction);
+            if both == *other.restriction {
+                *self = other.clone();
+            } else if both != *self.restriction {
+                *self = Self { restriction: Rc::new(both), unit: other.unit };
+            }
+        }
+    }
+}
+
+/// The restricted values of an object.
+#[derive(Default)]
+pub(super) struct Restricted {
+    endings: Endings,
+    subjects: HashMap<u64, Source>,
+    mentions: HashMap<u64, Source>,
+    /// The names of a creator who must not be named.
+    creator: HashMap<u64, Source>,
+}
+
+impl Restricted {
+    /// Collects the values of all units that are more restricted than the object itself.
+    pub(super) fn of(object: &CtiObject, known: &Known) -> Result<Self, TooManyValues> {
+        let mut restricted = Self::default();
+        if let Some(container) = object.units.first()
+            && object.units.markings().any(|marking| marking.strip_attribution)
+        {
+            let source = Source { restriction: Rc::new(Restriction::own_organisation()), unit: 0 };
+            each_creator_name(&container, &mut |_, _, phrase| {
+                restricted.endings.add(&phrase);
+                restricted.creator.insert(phrase.key, source.clone());
+            });
+        }
+        let mut restrictions: BTreeMap<&Marking, Rc<Restriction>> = BTreeMap::new();
+        for marking in object.units.markings() {
+            let restriction = || Rc::new(Restriction::beyond(marking, &object.marking).unwrap_or_default());
+            restrictions.entry(marking).or_insert_with(restriction);
+        }
+        if restrictions.values().all(|restriction| restriction.is_none()) {
+            return Ok(restricted);
+        }
+        for (number, unit) in (0..).zip(object.units.iter()) {
+            if let Some(restriction) = restrictions.get(&unit.marking).filter(|restriction| !restriction.is_none()) {
+                restricted.add_unit(&unit, &Source { restriction: restriction.clone(), unit: number }, known)?;
+            }
+        }
+        if !restricted.mentions.is_empty() {
+            for (number, unit) in (0..).zip(object.units.iter()) {
+                if let Some(restriction) = restrictions.get(&unit.marking) {
+                    restricted.relabel_mentions(&unit, &Source { restriction: restriction.clone(), unit: number });
+                }
+            }
+        }
+        Ok(restricted)
+    }
+
+    fn add_unit(&mut self, unit: &Unit, source: &Source, known: &Known) -> Result<(), TooManyValues> {
+        let mut is_full = false;
+        each_value(unit, source.restriction.limits.is_some(), &mut |holding, value, phrase| {
+            is_full |= self.subjects.len() + self.mentions.len() >= VALUES_MAX;
+            // Another attribute has answered whose it is.
+            let is_answered = source.restriction.role == IdentifierRole::Unknown
+                && source.restriction.limits.is_none()
+                && known.role_of(value) == Some(IdentifierRole::Attacker);
+            if !is_full && !is_answered {
+                self.endings.add(&phrase);
+                let sources = if holding == Holding::Subject { &mut self.subjects } else { &mut self.mentions };
+                sources.entry(phrase.key).and_modify(|known| known.add(source)).or_insert_with(|| source.clone());
+            }
+        });
+        if is_full { Err(TooManyValues) } else { Ok(()) }
+    }
+
+    /// A TLP:AMBER report may well discuss a TLP:GREEN indicator: a mentioned value takes the label of an attribute that lists it.
+    fn relabel_mentions(&mut self, unit: &Unit, listing: &Source) {
+        let Some(value) = identifier(unit).filter(|_| is_indicator(unit)).and_then(scalar_text) else { return };
+        let (mut listing, mut keys) = (listing.clone(), Vec::new());
+        each_candidate(&self.endings, &value, 0, &mut |key| {
+            // The attribute may itself be held for repeating another one.
+            if let Some(subject) = self.subjects.get(&key) {
+                listing.add(subject);
+            }
+            keys.extend(self.mentions.contains_key(&key).then_some(key));
+        });
+        for key in keys {
+            if let Some(mention) = self.mentions.get_mut(&key)
+                && mention.restriction.and(&listing.restriction) != *listing.restriction
+            {
+                *mention = listing.clone();
+            }
+        }
+    }
+
+    /// The restricted values in a field of a unit, as far as they would tighten its marking.
+    pub(super) fn repeated_in(&self, unit: &Unit, field: &[Attribute]) -> Option<Source> {
+        if self.subjects.is_empty() && self.mentions.is_empty() && self.creator.is_empty() {
+            return None;
+        }
+        let mut found: Option<Source> = None;
+        for attribute in field {
+            // These fields are what `tlp:ex:chr` removes.
+            let creator = (!self.creator.is_empty() && !is_attribution(attribute)).then_some(&self.creator);
+            self.each_candidate_in(unit, attribute, &mut |key| {
+                let sources = [Some(&self.subjects), Some(&self.mentions), creator].into_iter().flatten();
+                for source in sources.filter_map(|sources| sources.get(&key)) {
+                    match &mut found {
+                        Some(found) if found.restriction == source.restriction => {}
+                        _ if !source.restriction.tightens(&unit.marking) => {}
+                        Some(found) => found.add(source),
+                        None => found = Some(source.clone()),
+                    }
+                }
+            });
+        }
+        found
+    }
+
+    fn each_candidate_in(&self, unit: &Unit, attribute: &Attribute, candidate: &mut dyn FnMut(u64)) {
+        let key = name(attribute);
+        let mut in_meta = attribute.path.iter().skip_while(|step| !matches!(step, PathStep::Key(key) if key == "meta"));
+        let is_meta = in_meta.next().is_some();
+        // The keys of a cluster's `meta` are free text, too.
+        for step in in_meta {
+            if let PathStep::Key(key) = step {
+                each_candidate(&self.endings, key, STRUCTURAL_CHARS_MIN, candidate);
+            }
+        }
+        let Some(text) = scalar_text(attribute) else { return };
+        let is_free_text = is_meta || FREE_TEXT.contains(&key) && unit.kind != UnitKind::Object || key == "comment";
+        let is_identity = key.ends_with("uuid") && text.len() == UUID_BYTES;
+        if key == "data"
+            && let Ok(bytes) = BASE64_MIME.decode(text.as_bytes())
+        {
+            let content = bytes.utf8_chunks().flat_map(|chunk| chunk.valid().chars().chain([' ']));
+            self.endings.scan(content, 0, candidate);
+        } else if is_free_text {
+            each_candidate(&self.endings, &text, 0, candidate);
+        } else if text.len() >= STRUCTURAL_CHARS_MIN && !is_identity {
+            each_candidate(&self.endings, &text, STRUCTURAL_CHARS_MIN, candidate);
+        }
+    }
+}
+
+/// The keys of all phrases that a text may hold, in any reading.
+fn each_candidate(endings: &Endings, text: &str, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
+    for reading in readings(text) {
+        endings.scan(reading.chars(), chars_min, candidate);
+        if reading.contains(':') {
+            ipv6::addresses(&reading).for_each(|address| candidate(Phrase::of_ipv6(address).key));
+        }
+    }
+}
+
+/// Whether a unit lists a value, rather than talking about it.
+fn is_indicator(unit: &Unit) -> bool {
+    let is_prose = || identifier(unit).is_some_and(|value| value.value.contains(' '));
+    unit.kind == UnitKind::Attribute && !(matches!(unit.type_name.as_str(), "comment" | "text" | "other") && is_prose())
+}
+
+const UUID_BYTES: usize = 36;
+
+/// Fields that people fill in. Of an object, `name` and `description` come from its template.
+const FREE_TEXT: [&str; 16] = [
+    "authors",
+    "content",
+    "data",
+    "description",
+    "info",
+    "malware_filename",
+    "name",
+    "note",
+    "org",
+    "orgc",
+    "releasability",
+    "source",
+    "tag_name",
+    "value",
+    "value1",
+    "value2",
+];

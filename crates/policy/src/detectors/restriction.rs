@@ -1,0 +1,112 @@
+//! What a unit takes over from another one whose value it repeats.
+
+use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+
+/// Limits on who may have something, and whose identifier it holds. Kept apart, because an answer in review settles only the role.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Restriction {
+    pub(super) limits: Option<Marking>,
+    pub(super) role: IdentifierRole,
+}
+
+impl Restriction {
+    /// What a unit's marking adds to that of its container; `None` if nothing.
+    pub(super) fn beyond(marking: &Marking, container: &Marking) -> Option<Self> {
+        let limits = Handling {
+            pap: if marking.pap > container.pap { marking.pap } else { Pap::Clear },
+            releasable_to: marking.releasable_to.clone(),
+            not_releasable_to: marking.not_releasable_to.clone(),
+            releasable_to_hubs: marking.releasable_to_hubs.clone(),
+            not_releasable_to_hubs: marking.not_releasable_to_hubs.clone(),
+            groups: marking.groups.clone(),
+            purposes: marking.purposes.clone(),
+            lawful_bases: marking.lawful_bases.clone(),
+            exercise: marking.exercise,
+            not_before: marking.not_before,
+            destroy_by: marking.destroy_by,
+            licences: marking.licences.clone(),
+            tlp_is_default: marking.tlp_is_default,
+            held: marking.held,
+            ..Handling::new(marking.tlp)
+        };
+        let limits = Marking::stated(limits).unwrap_or_else(|_| marking.clone());
+        let restriction = Self {
+            limits: (!container.at_least_as_strict_as(&limits)).then_some(limits),
+            role: marking.identifier_role.unwrap_or_default(),
+        };
+        (!restriction.is_none()).then_some(restriction)
+    }
+
+    /// Limited to the own organisation.
+    pub(super) fn own_organisation() -> Self {
+        Self {
+            limits: Some(only(Handling { groups: Some([].into()), ..Handling::new(Tlp::Clear) })),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_none(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Both together.
+    pub(super) fn and(&self, other: &Self) -> Self {
+        let limits = match (&self.limits, &other.limits) {
+            (Some(one), Some(other)) => Some(both(one, other)),
+            (one, other) => one.clone().or_else(|| other.clone()),
+        };
+        Self { limits, role: self.role.max(other.role) }
+    }
+
+    /// A marking under this restriction.
+    pub(super) fn applied_to(&self, marking: &Marking) -> Marking {
+        let limited = self.limits.as_ref().map_or_else(|| marking.clone(), |limits| both(marking, limits));
+        if self.role <= limited.identifier_role.unwrap_or_default() {
+            return limited;
+        }
+        limited.merge(&only(Handling { identifier_role: Some(self.role), ..Handling::new(Tlp::Clear) }))
+    }
+
+    /// Whether it would change a marking.
+    pub(super) fn tightens(&self, marking: &Marking) -> bool {
+        !self.is_none() && self.applied_to(marking) != *marking
+    }
+
+    /// In a few words, for the publisher.
+    pub(super) fn describe(&self) -> String {
+        let mut words = Vec::new();
+        if let Some(limits) = &self.limits {
+            words.extend((limits.tlp > Tlp::Clear).then(|| limits.tlp.label()));
+            words.extend((limits.pap > Pap::Clear).then(|| limits.pap.label()));
+            let groups = limits.groups.as_ref();
+            words
+                .extend(groups.map(|groups| if groups.is_empty() { "own organisation only" } else { "sharing group" }));
+            words.extend(limits.not_before.map(|_| "embargo"));
+            words.extend(limits.held.map(|_| "held for review"));
+        }
+        words.extend(match self.role {
+            IdentifierRole::Attacker => None,
+            IdentifierRole::Unknown => Some("role unknown"),
+            IdentifierRole::Bystander => Some("bystander"),
+            IdentifierRole::Victim => Some("victim"),
+        });
+        if words.is_empty() { "restricted".to_owned() } else { words.join(", ") }
+    }
+}
+
+/// A marking that goes to nobody who does not get both.
+fn both(one: &Marking, other: &Marking) -> Marking {
+    let merged = one.merge(other);
+    // A sharing group addresses its members for TLP:AMBER. The group of one must not address the TLP:AMBER of the other.
+    let is_unaddressed = |marking: &Marking| marking.tlp == Tlp::Amber && marking.groups.is_none();
+    let has_group = merged.groups.as_ref().is_some_and(|groups| !groups.is_empty());
+    if has_group && (is_unaddressed(one) || is_unaddressed(other)) {
+        return merged.merge(&only(Handling::new(Tlp::AmberStrict)));
+    }
+    merged
+}
+
+/// A marking to be merged, which leaves the PAP as it is.
+fn only(handling: Handling) -> Marking {
+    Marking::stated(Handling { pap: Pap::Clear, ..handling }).expect("it has no list or text that could be too long")
+}
