@@ -113,11 +113,12 @@ pub(crate) fn judge(
     let hubs = (0..table.recipients.len()).filter(|at| !table.released_classes(*at).is_empty()).count();
     let replayed = if decisions.is_some() { "every decision comes out as logged" } else { "NOT confirmed" };
     let words = format!(
-        "release of {} units in {} marking classes to {hubs} of {} hubs; {replayed}{}",
+        "release of {} units in {} marking classes to {hubs} of {} hubs; {replayed}{}{}",
         table.unit_count(),
         table.classes.len(),
         table.recipients.len(),
-        approved_by(&table)
+        approved_by(&table),
+        table.overrides.map(|overrides| format!("; {overrides}")).unwrap_or_default()
     );
     let roster = chain.and_then(|chain| chain.by_digest(&share.roster_digest));
     let is_left_out = |recipient: &&HubPrincipal| {

@@ -218,9 +218,15 @@ pub(crate) struct EnrolFinishArguments {
 pub(crate) struct PublishArguments {
     #[command(subcommand)]
     pub(crate) command: Option<PublishCommand>,
-    /// MISP event as JSON; `-` reads standard input.
+    /// MISP events as JSON or JSON Lines, also gzipped; a folder stands for such files in it; `-` reads standard input.
     #[arg(required = true)]
-    pub(crate) file: Option<PathBuf>,
+    pub(crate) file: Vec<PathBuf>,
+    /// TLP for events that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
+    #[arg(long, value_name = "TLP")]
+    pub(crate) label: Option<String>,
+    /// Replace a narrower MISP distribution of your own events: connected, all. Never changes a label; recorded for the auditor.
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) distribution: Option<String>,
     /// Sharing groups by name or id, comma-separated.
     #[arg(long, value_name = "GROUP,..")]
     pub(crate) group: Option<String>,
@@ -237,7 +243,7 @@ pub(crate) struct PublishArguments {
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
     pub(crate) hold: Option<u64>,
     /// Release exactly this plan, or nothing.
-    #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run"])]
+    #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
     pub(crate) plan: Option<PathBuf>,
     /// Decide and explain, release nothing.
     #[arg(long, conflicts_with = "hold")]
@@ -280,7 +286,7 @@ pub(crate) struct PlanShowArguments {
     /// What `cresset publish --dry-run --plan-out` wrote.
     pub(crate) plan: PathBuf,
     /// The document: is it the one that the plan was made for, and would it still go out like this?
-    pub(crate) file: Option<PathBuf>,
+    pub(crate) file: Vec<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -288,7 +294,8 @@ pub(crate) struct PlanApproveArguments {
     /// What `cresset publish --dry-run --plan-out` wrote.
     pub(crate) plan: PathBuf,
     /// The document, as you have read it.
-    pub(crate) file: PathBuf,
+    #[arg(required = true)]
+    pub(crate) file: Vec<PathBuf>,
     /// Why; recorded with the user's id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
@@ -324,15 +331,18 @@ pub(crate) struct CaseOrderArguments {
 }
 
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("answer").required(true).args(["label", "role"]))]
+#[command(group = clap::ArgGroup::new("answer").required(true).multiple(true).args(["label", "role", "distribution"]))]
 pub(crate) struct ReviewAnswerArguments {
     /// Its number in `cresset review list`.
     pub(crate) id: u64,
     /// How it is marked, where no label says so or one cannot be read: clear, green, amber, amber+strict, red.
     #[arg(long, value_name = "TLP")]
     pub(crate) label: Option<String>,
+    /// MISP distribution in place of the one that holds your own file: connected, all.
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) distribution: Option<String>,
     /// Whose identifiers they are: attacker, victim, bystander.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "label")]
     pub(crate) role: Option<String>,
     /// Which units the role is about; all that ask, if absent.
     #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "role")]

@@ -13,6 +13,8 @@ mod explain;
 mod holds;
 mod impact;
 mod inspect;
+#[cfg(test)]
+mod intake_tests;
 mod leaving;
 mod plans;
 mod policy;
@@ -20,8 +22,11 @@ mod publish;
 mod published;
 mod renewal;
 mod review;
+mod review_answer;
 mod search;
 mod static_log;
+#[cfg(test)]
+mod supersede_tests;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

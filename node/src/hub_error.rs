@@ -1,5 +1,6 @@
 //! Why the hub says no, with what to do next: becomes an HTTP answer and an exit code.
 
+use cresset_interop::ParseError;
 use cresset_provenance::StoreError;
 
 use crate::audiences::AudienceError;
@@ -124,6 +125,8 @@ impl From<PublishError> for HubError {
         match error {
             PublishError::Store(fault) | PublishError::Audience(AudienceError::Store(fault)) => fault.into(),
             PublishError::Randomness(_) | PublishError::Encrypt(_) => Self::internal(error.to_string()),
+            PublishError::Intake(fault) => Self::usage(fault.to_string()).hint(fault.hint),
+            PublishError::Parse(ParseError::Json(fault)) => Self::usage(format!("invalid JSON: {fault}")),
             // Whoever publishes for others must not take it for a word about the document.
             PublishError::HoldsFull => Self::not_yet(error.to_string()),
             _ if error.is_passing() => Self::not_yet(error.to_string()),

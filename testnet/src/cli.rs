@@ -12,8 +12,8 @@ use crate::load::{self, Amount};
 use crate::network::Network;
 use crate::process::{self, Lifetime, Programs};
 use crate::scenario::{
-    desk, first_light, fork, large, members, national, policy, policy_examples, renewal, restore, ring, standing,
-    token_faults,
+    desk, files, first_light, fork, large, members, national, policy, policy_examples, renewal, restore, ring,
+    standing, token_faults,
 };
 use crate::simulate::{self, Simulate};
 use crate::story::Story;
@@ -160,6 +160,8 @@ enum Scenario {
     Large,
     /// Publishes on hold, approved plans, open questions and a review queue, as operators deal with them.
     Desk,
+    /// Ordinary files at two hubs: a feed folder, the operator's label, and an event that turns TLP:RED.
+    Files,
 }
 
 pub(crate) fn main() -> ExitCode {
@@ -199,6 +201,7 @@ fn run(command: Command) -> Result<()> {
             in_directory(dir, "token-faults", keep, |directory| token_faults::run(directory, rounds))
         }
         Command::Scenario { scenario: Scenario::Desk, dir, keep, .. } => in_directory(dir, "desk", keep, desk::run),
+        Command::Scenario { scenario: Scenario::Files, dir, keep, .. } => in_directory(dir, "files", keep, files::run),
         Command::Scenario { scenario: Scenario::Standing, dir, keep, seed, .. } => {
             in_directory(dir, "standing", keep, |directory| standing::run(directory, seed))
         }

@@ -204,6 +204,14 @@ pub enum Warning {
     /// More such units than are listed.
     #[error("{0} further units repeat a restricted value and are restricted with it")]
     MoreRepeats(usize),
+    /// The publisher's label was not applied, because the event has one.
+    #[error("the event says {stated}, so it was not labelled {asked}; change its label at the source")]
+    LabelNotApplied {
+        /// The publisher's.
+        asked: Tlp,
+        /// The event's.
+        stated: Tlp,
+    },
     /// No usable version.
     #[error("event has no usable `timestamp`: version 0")]
     NoVersion,

@@ -26,6 +26,7 @@ pub mod engine;
 pub mod explain;
 pub mod input;
 pub mod obligation;
+pub mod overrides;
 pub mod plan;
 pub mod release;
 pub mod render;
@@ -42,6 +43,7 @@ pub use input::{
     Principal, Question, Situation, Surface,
 };
 pub use obligation::Obligation;
+pub use overrides::Overrides;
 pub use plan::{Addressing, Carriage, Recipient, ReleasePlan, plan_release};
 pub use release::ReleaseAudit;
 pub use replay::{BundleSet, Replayed, replay};

@@ -12,6 +12,7 @@ use crate::decision::Outcome;
 use crate::engine::ENGINE_VERSION;
 use crate::input::{CarrierScope, DecisionInput, HubPrincipal, MarkingClass, ObjectFacts, Situation};
 use crate::obligation::Obligation;
+use crate::overrides::Overrides;
 use crate::plan::approval::Approval;
 
 /// The whole decision table of one publish call.
@@ -65,6 +66,9 @@ pub struct ReleaseAudit {
     /// [`crate::detectors::DETECTORS_VERSION`] of those whose findings stand in the classes.
     #[n(14)]
     pub detectors: String,
+    /// What the operator overrode. An extension: it is no input of a decision, so a reader that skips it replays the table all the same.
+    #[n(1000)]
+    pub overrides: Option<Overrides>,
 }
 
 /// Consecutive units of one class.

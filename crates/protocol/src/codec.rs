@@ -80,6 +80,8 @@ pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: u
     let mut expected = Expected(&stripped);
     match minicbor::encode(&value, &mut expected) {
         Ok(()) if expected.0.is_empty() => Ok(value),
+        // A type that knows an extension writes it again.
+        _ if stripped.len() < bytes.len() && check_and_strip_extensions(&encode(&value))? == stripped => Ok(value),
         _ => Err(CodecError::UnknownContent),
     }
 }

@@ -105,6 +105,9 @@ pub(crate) struct AnswerRequest {
     /// How it is marked: `clear`, `green`, `amber`, `amber+strict`, `red`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) label: Option<String>,
+    /// MISP distribution in place of the one that holds the operator's own file: `connected` or `all`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) distribution: Option<String>,
     /// Whose identifiers the units hold: `attacker`, `victim`, `bystander`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) role: Option<String>,

@@ -12,7 +12,7 @@ use smol_str::SmolStr;
 use super::holds::HoldAnswer;
 use super::quality::Quality;
 
-/// `POST /v1/publish?group=&to=&only=&lane=&hold_s=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?group=&to=&only=&label=&distribution=&lane=&hold_s=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PublishQuery {
@@ -25,6 +25,12 @@ pub(crate) struct PublishQuery {
     /// Release GREEN and CLEAR to the addressed hubs only.
     #[serde(default)]
     pub(crate) only: bool,
+    /// TLP for events without one: `clear`, `green`, `amber`, `amber+strict` or `red`.
+    #[serde(default)]
+    pub(crate) label: Option<String>,
+    /// MISP distribution for events with a narrower one: `connected` or `all`.
+    #[serde(default)]
+    pub(crate) distribution: Option<String>,
     /// `urgent` or `normal`.
     #[serde(default)]
     pub(crate) lane: Lane,
@@ -134,6 +140,37 @@ pub(crate) struct PublishedObject {
     pub(crate) quality: Quality,
     /// Warnings of parser and policy, for people.
     pub(crate) warnings: Vec<String>,
+    /// What the operator's `label` and `distribution` changed, as the auditor reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) overridden: Option<String>,
+    /// Why no other hub gets anything of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) not_released: Option<NotReleased>,
+    /// Hubs that hold an earlier version and get nothing of this one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) earlier: Vec<EarlierVersion>,
+}
+
+/// What keeps a whole object at home.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NotReleased {
+    /// One clause.
+    pub(crate) reason: String,
+    /// The command that would release it, or explain the policy that holds it.
+    pub(crate) command: Option<String>,
+}
+
+/// An earlier version that other hubs are left with.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct EarlierVersion {
+    /// Its version.
+    pub(crate) version: u64,
+    /// Its TLP.
+    pub(crate) tlp: String,
+    /// Countries of the hubs.
+    pub(crate) hubs: Vec<String>,
+    /// Whether they are told that it is superseded, and so stop serving it.
+    pub(crate) notified: bool,
 }
 
 /// What one hub gets of an object.

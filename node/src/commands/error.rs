@@ -65,6 +65,16 @@ pub(crate) enum CommandError {
     /// A document in no language of labels.
     #[error("cannot read the labels of this document")]
     Document(#[from] ParseError),
+    /// A file that cannot be published.
+    #[error("`{}`: {cause}", path.display())]
+    Input {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong, and where.
+        cause: String,
+        /// What to do.
+        hint: Option<String>,
+    },
     /// The control socket.
     #[error(transparent)]
     Socket(#[from] SocketError),
@@ -198,6 +208,7 @@ impl CommandError {
     fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Client(error) => return error.hint(),
+            Self::Input { hint, .. } => return hint.clone(),
             Self::Enrol(error) => return error.hint().map(str::to_owned),
             Self::Config(ConfigError::Read { .. }) => "`cresset init` writes a commented one; --config names another",
             Self::Config(ConfigError::Parse { .. }) => "the example in deploy/config/cresset.toml explains every key",

@@ -11,6 +11,7 @@ use crate::output::marking::{MarkingAnswer, text};
 
 pub(crate) fn run(arguments: &MarkingArguments, output: Output) -> Outcome {
     let bytes = files::read(&arguments.file, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
+    let bytes = super::documents::decode(&arguments.file, bytes)?;
     let documents = read_labels(&bytes)?;
     output.print(&MarkingAnswer::new(&documents), text);
     Ok(ExitCode::Ok)

@@ -7,6 +7,7 @@ mod config;
 mod consent;
 mod contacts;
 mod contribution;
+mod documents;
 mod enrol;
 mod error;
 mod evidence;

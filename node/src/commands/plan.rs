@@ -1,10 +1,10 @@
 //! `cresset plan`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
+use super::documents::Documents;
 use super::{CommandError, Outcome, block_on, files};
 use crate::api::plans::PlanAnswer;
 use crate::cli::PlanCommand;
@@ -15,11 +15,11 @@ use crate::output::{Output, plans};
 pub(crate) fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {
     let answer: PlanAnswer = match command {
         PlanCommand::Show(arguments) => {
-            let (query, body) = read(&arguments.plan, arguments.file.as_deref())?;
+            let (query, body) = read(&arguments.plan, &arguments.file)?;
             block_on(client.post("/v1/plans", query, body))?
         }
         PlanCommand::Approve(arguments) => {
-            let (query, body) = read(&arguments.plan, Some(&arguments.file))?;
+            let (query, body) = read(&arguments.plan, &arguments.file)?;
             let query = query.with("reason", arguments.reason.as_ref());
             block_on(client.post("/v1/plans/approve", query, body))?
         }
@@ -29,10 +29,12 @@ pub(crate) fn run(client: &Client, command: &PlanCommand, output: Output) -> Out
 }
 
 /// A plan with the document behind it, and the query that tells them apart.
-fn read(plan: &Path, document: Option<&Path>) -> Result<(Query, Vec<u8>), CommandError> {
+fn read(plan: &Path, documents: &[PathBuf]) -> Result<(Query, Vec<u8>), CommandError> {
     let mut body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
-    let Some(document) = document else { return Ok((Query::default(), body)) };
+    if documents.is_empty() {
+        return Ok((Query::default(), body));
+    }
     let query = Query::default().with("plan_bytes", Some(body.len()));
-    body.extend(files::read(document, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?);
+    body.extend(Documents::check(documents)?.joined()?);
     Ok((query, body))
 }

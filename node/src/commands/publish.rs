@@ -1,56 +1,171 @@
 //! `cresset publish`.
 
+use std::ops::Range;
+use std::path::Path;
+
 use cresset_policy::Source;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use data_encoding::BASE64;
+use serde::Serialize;
 
+use super::documents::Documents;
 use super::{CommandError, Outcome, block_on, files, policy};
 use crate::api::holds::{HoldAnswer, HoldsAnswer, UndoRequest};
 use crate::api::types::PublishAnswer;
 use crate::cli::{LaneArgument, PublishArguments, PublishCommand, UndoArguments};
-use crate::client::{Client, Query};
+use crate::client::{Client, ClientError, Query};
 use crate::exit_code::ExitCode;
 use crate::output::{self, Output};
 
+/// The smallest document that a hub can plan: what is refused with it too is no fault of a file.
+const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
+
 pub(crate) fn run(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {
-    match (&arguments.command, &arguments.file) {
-        (Some(PublishCommand::Waiting), _) => waiting(client, output),
-        (Some(PublishCommand::Undo(arguments)), _) => undo(client, arguments, output),
-        (None, Some(file)) => publish(client, arguments, file, output),
-        // The parser refuses it before.
-        (None, None) => Ok(ExitCode::Usage),
+    match &arguments.command {
+        Some(PublishCommand::Waiting) => waiting(client, output),
+        Some(PublishCommand::Undo(arguments)) => undo(client, arguments, output),
+        None => publish(client, arguments, output),
     }
 }
 
-fn publish(client: &Client, arguments: &PublishArguments, file: &std::path::Path, output: Output) -> Outcome {
-    let native = files::read(file, usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
+/// The answers to all requests of one command.
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    answer: PublishAnswer,
+    /// Each request is held by itself.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    further_holds: Vec<HoldAnswer>,
+}
+
+fn publish(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {
+    let documents = Documents::check(&arguments.file)?;
     let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
     let policies = arguments.policy.as_deref().map(Source::read).transpose()?;
-    let lane = match arguments.lane {
-        LaneArgument::Urgent => "urgent",
-        LaneArgument::Normal => "normal",
-    };
-    let query = Query::default()
-        .with("group", arguments.group.as_ref())
-        .with("to", arguments.to.as_ref())
-        .with("only", Some(arguments.only))
-        .with("lane", Some(lane))
-        .with("hold_s", arguments.hold)
-        .with("dry_run", Some(arguments.dry_run))
-        .with("policy_bytes", policies.as_ref().map(|policies| policies.text().len()))
-        .with("plan_out", Some(arguments.plan_out.is_some()))
-        .with("plan_bytes", plan.as_ref().map(Vec::len));
-    let before = policies.as_ref().map(|policies| policies.text().into()).or(plan).unwrap_or_default();
-    let answer = block_on(client.post("/v1/publish", query, [before, native].concat()));
-    let answer: PublishAnswer =
-        answer.inspect_err(|_| policies.iter().for_each(|source| policy::check::point_out(client, source)))?;
+    let is_one_plan = plan.is_some() || arguments.plan_out.is_some();
+    let batches = if is_one_plan { vec![documents.all()] } else { documents.batches() };
+    let sender = Sender { client, arguments, documents: &documents, plan, policies };
+    if batches.len() > 1 && !arguments.dry_run {
+        // The hub checks a request as a whole; across requests it takes a dry run.
+        batches.iter().try_for_each(|batch| sender.send(batch.clone(), true).map(drop))?;
+    }
+    let answer = PublishAnswer { objects: Vec::new(), plan: None, hold: None };
+    let (mut report, mut failure) = (Report { answer, further_holds: Vec::new() }, None);
+    for batch in batches {
+        match sender.send(batch, arguments.dry_run) {
+            Ok(answer) => report.add(answer),
+            Err(error) if report.answer.objects.is_empty() => return Err(error),
+            // What is out by now is still reported.
+            Err(error) => {
+                failure = Some(error);
+                break;
+            }
+        }
+    }
+    for (object, path) in report.answer.objects.iter_mut().zip(documents.paths_of_events()) {
+        if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
+            *command = completed(command, arguments, path);
+        }
+    }
     if let Some(path) = &arguments.plan_out {
-        let plan = answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
+        let plan = report.answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
         files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
     }
-    output.print(&answer, output::publish::text);
-    Ok(exit_code(&answer))
+    output.print(&report, |report| {
+        let holds = report.further_holds.iter().map(output::holds::on_hold);
+        std::iter::once(output::publish::text(&report.answer)).chain(holds).collect()
+    });
+    failure.map_or_else(|| Ok(exit_code(&report.answer)), Err)
+}
+
+impl Report {
+    fn add(&mut self, answer: PublishAnswer) {
+        self.answer.objects.extend(answer.objects);
+        self.answer.plan = answer.plan;
+        match self.answer.hold {
+            None => self.answer.hold = answer.hold,
+            Some(_) => self.further_holds.extend(answer.hold),
+        }
+    }
+}
+
+/// Sends files under the options of one command.
+struct Sender<'a> {
+    client: &'a Client,
+    arguments: &'a PublishArguments,
+    documents: &'a Documents,
+    plan: Option<Vec<u8>>,
+    policies: Option<Source>,
+}
+
+impl Sender<'_> {
+    fn send(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
+        let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
+        let query = self
+            .query(dry_run)
+            .with("hold_s", self.arguments.hold)
+            .with("policy_bytes", self.policies.as_ref().map(|policies| policies.text().len()))
+            .with("plan_out", Some(self.arguments.plan_out.is_some()))
+            .with("plan_bytes", self.plan.as_ref().map(Vec::len));
+        let body = self.documents.body(front.unwrap_or_default(), batch.clone())?;
+        block_on(self.client.post("/v1/publish", query, body)).map_err(|error| {
+            self.policies.iter().for_each(|source| policy::check::point_out(self.client, source));
+            let is_refusal = matches!(&error, CommandError::Client(ClientError::Refused(no)) if no.code == "refused");
+            (is_refusal && batch.len() > 1).then(|| self.refused_file(batch)).flatten().unwrap_or(error)
+        })
+    }
+
+    /// The first of several files that the hub refuses by itself.
+    fn refused_file(&self, mut batch: Range<usize>) -> Option<CommandError> {
+        let try_out = |body| block_on(self.client.post::<PublishAnswer>("/v1/publish", self.query(true), body));
+        try_out(PROBE.to_vec()).ok()?;
+        batch.find_map(|file| match self.documents.body(Vec::new(), file..file + 1).and_then(try_out) {
+            Err(CommandError::Client(ClientError::Refused(no))) => {
+                Some(CommandError::Input { path: self.documents.path(file).to_owned(), cause: no.error, hint: no.hint })
+            }
+            _ => None,
+        })
+    }
+
+    fn query(&self, dry_run: bool) -> Query {
+        let arguments = self.arguments;
+        let lane = match arguments.lane {
+            LaneArgument::Urgent => "urgent",
+            LaneArgument::Normal => "normal",
+        };
+        Query::default()
+            .with("group", arguments.group.as_ref())
+            .with("to", arguments.to.as_ref())
+            .with("only", Some(arguments.only))
+            .with("label", arguments.label.as_ref())
+            .with("distribution", arguments.distribution.as_ref())
+            .with("lane", Some(lane))
+            .with("dry_run", Some(dry_run))
+    }
+}
+
+/// The command that the hub suggests, with the file's name and the options that were given already.
+fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
+    let mut words = Vec::new();
+    if suggested.starts_with("cresset publish ") {
+        let given = [
+            ("--label", &arguments.label),
+            ("--distribution", &arguments.distribution),
+            ("--group", &arguments.group),
+            ("--to", &arguments.to),
+        ];
+        let given = given.into_iter().filter(|(option, _)| !suggested.contains(option));
+        words.extend(given.filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
+        words.extend(arguments.only.then(|| "--only".to_owned()));
+    }
+    words.push(quoted(&path.to_string_lossy()));
+    suggested.replacen("FILE", &words.join(" "), 1)
+}
+
+/// A word as a shell reads it back.
+fn quoted(word: &str) -> String {
+    let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_./+,:=@".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 fn waiting(client: &Client, output: Output) -> Outcome {
@@ -112,6 +227,9 @@ mod tests {
                 second_person: Vec::new(),
                 quality: Default::default(),
                 warnings: Vec::new(),
+                overridden: None,
+                not_released: None,
+                earlier: Vec::new(),
             }],
             plan: None,
             hold: None,

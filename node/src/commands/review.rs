@@ -49,6 +49,7 @@ fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) ->
         id: arguments.id,
         reason: arguments.reason.clone(),
         label: arguments.label.clone(),
+        distribution: arguments.distribution.clone(),
         role: arguments.role.clone(),
         units: arguments.units.clone(),
         document: arguments.out.is_some(),

@@ -65,8 +65,8 @@ impl Hub {
         let before = parts.contributions.claim(&parts.store, &entry.of)?;
         let answer = self.publish(caller, native, query).await;
         let is_on_hold = answer.as_ref().is_ok_and(|answer| answer.hold.is_some());
-        let has_views = |answer: &PublishAnswer| answer.objects.iter().any(|object| !object.views.is_empty());
-        if !is_on_hold && !answer.as_ref().is_ok_and(has_views) {
+        let is_stored = |answer: &PublishAnswer| answer.objects.iter().any(|object| object.release.is_some());
+        if !is_on_hold && !answer.as_ref().is_ok_and(is_stored) {
             parts.contributions.disclaim(&parts.store, &entry.of, before)?;
         } else {
             let released = Contribution { since: parts.now(), ..entry.of };

@@ -23,6 +23,7 @@ use crate::hub_error::HubError;
 use crate::membership::Snapshot;
 use crate::output::time;
 use crate::parts::Parts;
+use crate::publish::intake::{self, Options};
 use crate::publish::{Planned, PublishOrder};
 use crate::{policy, publish};
 
@@ -39,8 +40,8 @@ impl Hub {
                 Subject::Published(uuid) => {
                     vec![recipient.explain_published(&Published::find(&recipient.parts, &uuid)?)?]
                 }
-                Subject::Document(native, order) => {
-                    let planned = publish::plan(&recipient.parts, &native, &order)?;
+                Subject::Document(file, order) => {
+                    let planned = plan_file(&recipient.parts, file, &order)?;
                     planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
                 }
             };
@@ -65,7 +66,7 @@ impl Hub {
                     let given = decided.iter().flat_map(|(release, at)| release.given(*at));
                     (publish::plan_as_marked(&recipient.parts, parsed, &order)?, Some(given.collect()))
                 }
-                Subject::Document(native, order) => (publish::plan(&recipient.parts, &native, &order)?, None),
+                Subject::Document(file, order) => (plan_file(&recipient.parts, file, &order)?, None),
             };
             let mut tries = Tries::default();
             let objects = planned.iter().map(|planned| recipient.ways(planned, given.as_ref(), &mut tries));
@@ -103,6 +104,11 @@ enum Subject {
     Published(ObjectUuid),
     /// A document as it would be published.
     Document(Vec<u8>, PublishOrder),
+}
+
+fn plan_file(parts: &Parts, file: Vec<u8>, order: &PublishOrder) -> Result<Vec<Planned>, HubError> {
+    let (native, _) = intake::take_in(parts, file, Options::default(), None)?;
+    Ok(publish::plan(parts, &native, order)?)
 }
 
 async fn in_background<T: Send + 'static>(

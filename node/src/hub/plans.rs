@@ -16,7 +16,8 @@ use crate::api::plans::{PlanAnswer, PlanQuery};
 use crate::api::socket::Caller;
 use crate::api::types::GateWord;
 use crate::hub_error::HubError;
-use crate::publish::{self, ApprovedPlan};
+use crate::publish::intake::{self, Options};
+use crate::publish::{self, ApprovedPlan, PublishError};
 
 /// How long a plan can be approved and executed, in seconds.
 const PLAN_SECONDS_MAX: u64 = 7 * 86_400;
@@ -49,7 +50,7 @@ impl Hub {
             return Ok(self.plan_answer(&plan, &approvals));
         };
         let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
-        let fault = publish::plan_again(&self.parts, native, &approved).err();
+        let fault = self.check_fit(native, &approved).err();
         if fault.is_some() {
             check_size(&approved.file)?;
         }
@@ -76,7 +77,7 @@ impl Hub {
             approvals.sort_by_key(|approval| approval.by.user);
         }
         let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
-        publish::plan_again(&self.parts, native, &approved)?;
+        self.check_fit(native, &approved)?;
         if let Some(approval) = approvals.iter().find(|approval| is_new && approval.by.user == user) {
             let is_over = |row: &[u8]| read_approval(row).is_none_or(|approval| approval.until <= at);
             self.parts.store.put_approval(&digest, user, &codec::encode(approval), is_over)?;
@@ -91,6 +92,12 @@ impl Hub {
         let file = self.read_plan(file)?;
         let approvers = approvers(&self.approvals(&file.digest())?);
         Ok(ApprovedPlan { file, publisher: caller.uid, approvers })
+    }
+
+    /// Whether a file would go out as planned.
+    fn check_fit(&self, file: &[u8], plan: &ApprovedPlan) -> Result<(), PublishError> {
+        let (native, _) = intake::take_in(&self.parts, file.to_vec(), Options::of_plan(&plan.file), None)?;
+        publish::plan_again(&self.parts, &native, plan).map(drop)
     }
 
     fn read_plan(&self, file: &[u8]) -> Result<PlanFile, HubError> {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_policy::Addressing;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::marking::Tlp;
 use data_encoding::BASE64;
 
 use super::Hub;
@@ -18,6 +19,7 @@ use crate::membership::Snapshot;
 use crate::parts::Parts;
 use crate::policy::national;
 use crate::publish::hold::{self, HOLD_SECONDS_MAX};
+use crate::publish::intake::{self, Options};
 use crate::publish::{self, ApprovedPlan, Planned, PublishOrder};
 use crate::review;
 
@@ -43,6 +45,8 @@ pub(super) struct Request {
     pub(super) publisher: Option<u32>,
     /// Hold window in seconds; the configured one if absent.
     pub(super) hold_s: Option<u64>,
+    /// Store what no other hub may get, instead of only saying why.
+    pub(super) keep_at_home: bool,
 }
 
 impl Hub {
@@ -54,43 +58,64 @@ impl Hub {
         mut body: Vec<u8>,
         query: PublishQuery,
     ) -> Result<PublishAnswer, HubError> {
+        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
         if let Some(length) = query.policy_bytes {
             if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
                 return Err(HubError::usage("under policies that are not in force there is only a dry run"));
             }
             let policies = String::from_utf8(take_front(&mut body, length)?)
                 .map_err(|_| HubError::usage("the policies are no text"))?;
-            return self.try_out(policies, body, self.order(&query)?).await;
+            let (native, order) = self.take_in(body, options, caller, self.order(&query)?).await?;
+            return self.try_out(policies, native, order).await;
         }
-        let terms = match query.plan_bytes {
-            None => Terms::Order(self.order(&query)?),
-            Some(_) if query.is_addressed() || query.dry_run => {
+        let (native, terms) = match query.plan_bytes {
+            None => {
+                let (native, order) = self.take_in(body, options, caller, self.order(&query)?).await?;
+                (native, Terms::Order(order))
+            }
+            Some(_) if query.is_addressed() || query.dry_run || options != Options::default() => {
                 return Err(HubError::usage("a plan says itself to whom and how urgently it is released"));
             }
             Some(length) => {
-                let plan = take_front(&mut body, length)?;
-                Terms::Plan(Box::new(self.approved(caller, &plan)?))
+                let plan = self.approved(caller, &take_front(&mut body, length)?)?;
+                let options = Options::of_plan(&plan.file);
+                let (native, _) = self.take_in(body, options, caller, PublishOrder::default()).await?;
+                (native, Terms::Plan(Box::new(plan)))
             }
         };
         match terms {
-            Terms::Order(order) if query.dry_run => self.plan_only(body, order, query.plan_out).await,
+            Terms::Order(order) if query.dry_run => self.plan_only(native, order, query.plan_out).await,
             terms => {
-                let native = Arc::new(body);
-                self.release(Request { native, terms, publisher: caller.uid, hold_s: query.hold_s }).await
+                let (native, hold_s) = (Arc::new(native), query.hold_s);
+                self.release(Request { native, terms, publisher: caller.uid, hold_s, keep_at_home: false }).await
             }
         }
     }
 
     /// Publishes a document of the national side as it is. No Unix user asks: whoever hands events in can approve nothing.
     pub(crate) async fn publish_handed_in(&self, native: Arc<Vec<u8>>) -> Result<PublishAnswer, HubError> {
-        let terms = Terms::Order(self.order(&PublishQuery::default())?);
-        self.release(Request { native, terms, publisher: None, hold_s: None }).await
+        let terms = Terms::Order(PublishOrder::default());
+        self.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: false }).await
+    }
+
+    /// Passes a file through the intake, and notes in the order what the options did to it.
+    pub(super) async fn take_in(
+        &self,
+        bytes: Vec<u8>,
+        options: Options,
+        caller: Caller,
+        order: PublishOrder,
+    ) -> Result<(Vec<u8>, PublishOrder), HubError> {
+        let parts = self.parts.clone();
+        let (native, amendments) = blocking(move || Ok(intake::take_in(&parts, bytes, options, caller.uid)?)).await?;
+        Ok((native, PublishOrder { amendments, ..order }))
     }
 
     async fn plan_only(&self, native: Vec<u8>, order: PublishOrder, plan_out: bool) -> Result<PublishAnswer, HubError> {
         let parts = self.parts.clone();
         blocking(move || {
-            let plans = publish::plan(&parts, &native, &order)?;
+            let mut plans = publish::plan(&parts, &native, &order)?;
+            plans.iter_mut().try_for_each(|planned| publish::preview(&parts, planned, &order))?;
             let objects = plans.iter().map(|planned| planned_answer(&parts, planned, Vec::new(), None)).collect();
             let plan = if plan_out { Some(write_down(&parts, &plans)?) } else { None };
             Ok(PublishAnswer { objects, plan, hold: None })
@@ -134,8 +159,25 @@ impl Hub {
             })?;
             addressing.groups.insert(group.id);
         }
-        Ok(PublishOrder { addressing, urgent: query.lane == Lane::Urgent })
+        Ok(PublishOrder { addressing, urgent: query.lane == Lane::Urgent, ..PublishOrder::default() })
     }
+}
+
+/// Reads `--label` and `--distribution`.
+pub(super) fn options(label: Option<&str>, distribution: Option<&str>) -> Result<Options, HubError> {
+    let distribution = distribution.map(|name| match name.trim().to_lowercase().as_str() {
+        "connected" | "2" => Ok(2),
+        "all" | "3" => Ok(3),
+        _ => Err(HubError::usage("a distribution is `connected` (2) or `all` (3)")),
+    });
+    Ok(Options { label: label.map(colour).transpose()?, distribution: distribution.transpose()? })
+}
+
+fn colour(text: &str) -> Result<Tlp, HubError> {
+    let name = text.to_uppercase().replace(' ', "").replace("WHITE", "CLEAR");
+    let name = format!("TLP:{}", name.trim_start_matches("TLP:"));
+    let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label() == name);
+    tlp.ok_or_else(|| HubError::usage("a label is clear, green, amber, amber+strict or red"))
 }
 
 /// Splits off what stands before the document.
@@ -195,7 +237,7 @@ fn carry_out(parts: &Parts, request: &Request, mut draft: Draft) -> Result<Publi
 }
 
 fn hold_or_release(parts: &Parts, request: &Request, draft: Draft) -> Result<PublishAnswer, HubError> {
-    let Draft { plans, order, .. } = draft;
+    let Draft { mut plans, order, .. } = draft;
     let window_s = match request.hold_s {
         Some(asked) => asked,
         None if order.urgent => 0,
@@ -205,9 +247,10 @@ fn hold_or_release(parts: &Parts, request: &Request, draft: Draft) -> Result<Pub
         return Err(HubError::usage(format!("a publish is held for {} days at most", HOLD_SECONDS_MAX / 86_400)));
     }
     if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
-        return at_once(parts, &request.native, plans, &order);
+        return at_once(parts, request, plans, &order);
     }
-    plans.iter().try_for_each(|planned| {
+    plans.iter_mut().try_for_each(|planned| {
+        publish::preview(parts, planned, &order)?;
         publish::check_second_person(parts, planned)?;
         publish::check_quality(parts, planned)
     })?;
@@ -224,31 +267,37 @@ fn hold_or_release(parts: &Parts, request: &Request, draft: Draft) -> Result<Pub
     Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(parts, number, &held)) })
 }
 
-fn at_once(parts: &Parts, native: &[u8], plans: Vec<Planned>, order: &PublishOrder) -> Result<PublishAnswer, HubError> {
+fn at_once(
+    parts: &Parts,
+    request: &Request,
+    mut plans: Vec<Planned>,
+    order: &PublishOrder,
+) -> Result<PublishAnswer, HubError> {
     // What waits for an answer is on the desk before anything else happens: a crash forgets none of it.
-    let settled = review::note(parts, native, &plans, order)?;
-    // What goes nowhere is answered with its plan, in its place.
-    let mut objects: Vec<Option<PublishedObject>> = plans
-        .iter()
-        .map(|planned| planned.plan.releases_nothing().then(|| planned_answer(parts, planned, Vec::new(), None)))
-        .collect();
+    let settled = review::note(parts, &request.native, &plans, order, request.publisher)?;
+    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
+        // An earlier version that is still on hold must find the stricter one in the store when its time comes.
+        let holds = hold::list(parts).map_err(|error| HubError::internal(error.to_string()))?;
+        let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
+        for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
+            let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
+            planned.keep_at_home = request.keep_at_home || on_hold.range(earlier).next().is_some();
+        }
+    }
     let alone = plans.len() == 1;
-    let released = plans.into_iter().filter(|planned| !planned.plan.releases_nothing()).collect();
-    let mut outcomes = publish::execute(parts, &parts.audiences, released, order).into_iter();
-    let mut refused: BTreeSet<ObjectUuid> = BTreeSet::new();
-    for place in objects.iter_mut().filter(|place| place.is_none()) {
-        *place = match outcomes.next().map(|outcome| outcome_answer(parts, outcome)) {
-            Some(Err((_, error))) if alone => return Err(error),
-            Some(Err((plan, error))) => {
+    let (mut objects, mut refused) = (Vec::new(), BTreeSet::new());
+    for outcome in publish::execute(parts, &parts.audiences, plans, order) {
+        objects.push(match outcome_answer(parts, outcome) {
+            Err((_, error)) if alone => return Err(error),
+            Err((plan, error)) => {
                 refused.extend(ObjectUuid::parse_hyphenated(&plan.uuid));
-                Some(PublishedObject { refused: Some(error.to_string()), ..*plan })
+                PublishedObject { refused: Some(error.to_string()), ..*plan }
             }
-            Some(Ok(answer)) => Some(answer),
-            None => None,
-        };
+            Ok(answer) => answer,
+        });
     }
     settled.clear(parts, &refused)?;
-    Ok(PublishAnswer { objects: objects.into_iter().flatten().collect(), plan: None, hold: None })
+    Ok(PublishAnswer { objects, plan: None, hold: None })
 }
 
 fn words(list: &Option<String>) -> impl Iterator<Item = &str> {

@@ -14,11 +14,13 @@ use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
 use crate::api::quality::Quality;
 use crate::api::types::{
-    HeldUnit, HubRelease, LeafPosition, PublishedObject, PublishedView, RuleWords, UnclearUnits, UnitLabel,
+    EarlierVersion, HeldUnit, HubRelease, LeafPosition, NotReleased, PublishedObject, PublishedView, RuleWords,
+    UnclearUnits, UnitLabel,
 };
 use crate::hub_error::HubError;
 use crate::parts::Parts;
 use crate::publish::{Outcome, Planned, Published};
+use crate::review;
 
 /// What was planned just now, and what became of it.
 pub(super) fn planned_answer(
@@ -27,7 +29,14 @@ pub(super) fn planned_answer(
     views: Vec<PublishedView>,
     release: Option<LeafPosition>,
 ) -> PublishedObject {
-    PublishedObject { views, release, ..plan_answer(&parts.policy.current(), planned) }
+    let mut answer = PublishedObject { views, release, ..plan_answer(&parts.policy.current(), planned) };
+    let command = answer.not_released.as_mut().and_then(|why| why.command.as_mut());
+    if let Some(command) = command.filter(|command| command.contains(" ID "))
+        && let Ok(Some(number)) = review::open_number(parts, &planned.plan.object)
+    {
+        *command = command.replace(" ID ", &format!(" {} ", number.0));
+    }
+    answer
 }
 
 /// What an engine planned.
@@ -44,6 +53,16 @@ pub(super) fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject
         units: open.units,
     });
     let rules = plan.audit.second_person_rules(engine);
+    let earlier = planned.earlier.iter().map(|holders| {
+        let hubs = plan.hubs.iter().filter(|hub| holders.hubs.contains(&hub.hub));
+        EarlierVersion {
+            version: holders.version.0,
+            tlp: holders.tlp.to_string(),
+            hubs: hubs.map(|hub| hub.country.to_string()).collect(),
+            notified: holders.notified,
+        }
+    });
+    let not_released = planned.obstacle.clone().map(|why| NotReleased { reason: why.reason, command: why.command });
     PublishedObject {
         uuid: plan.object.hyphenated(),
         version: plan.version.0,
@@ -59,6 +78,9 @@ pub(super) fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject
             .collect(),
         quality: planned.quality.clone(),
         warnings: planned.parsed.warnings.iter().map(ToString::to_string).collect(),
+        overridden: plan.audit.overrides.map(|overrides| overrides.to_string()),
+        not_released,
+        earlier: earlier.collect(),
     }
 }
 
@@ -97,6 +119,9 @@ pub(super) fn drawn_answer(parts: &Parts, object: &PlannedObject) -> PublishedOb
             .collect(),
         quality: Quality::default(),
         warnings: Vec::new(),
+        overridden: table.overrides.map(|overrides| overrides.to_string()),
+        not_released: None,
+        earlier: Vec::new(),
     }
 }
 
@@ -152,6 +177,7 @@ pub(super) fn outcome_answer(
     outcome: Outcome,
 ) -> Result<PublishedObject, (Box<PublishedObject>, HubError)> {
     let (planned, error) = match outcome {
+        Outcome::Unreleased(planned) => return Ok(planned_answer(parts, &planned, Vec::new(), None)),
         Outcome::Refused(planned, error) => (planned, error.into()),
         Outcome::Published(published) => match published_answer(parts, &published) {
             Ok(answer) => return Ok(answer),

@@ -1,30 +1,27 @@
 //! The review queue as people see it: what waits, what can be done, and what they decided.
 
-use std::collections::BTreeSet;
 use std::sync::PoisonError;
 
+use cresset_interop::misp::intake::{StatedLabel, summarise};
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
 use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
-use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::Marking;
 use cresset_provenance::desk::{Desk, Ruling};
 use cresset_provenance::objects::ObjectStanding;
 use cresset_provenance::queues::QueueNumber;
 
 use super::brake::reason_of;
-use super::publish::{Request, Terms};
 use super::{Hub, label};
 use crate::api::brake::OrderRecord;
-use crate::api::review::{
-    AnswerRequest, AnsweredCase, CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder,
-};
+use crate::api::review::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
 use crate::api::socket::Caller;
 use crate::api::types::GateWord;
 use crate::hub_error::HubError;
 use crate::publish;
 use crate::receive::{contradiction, format_fault, refusal};
-use crate::review::{self, Answer, AnswerError, Case, OwnCase, ReceivedCase, by_source};
+use crate::review::{self, Case, OwnCase, ReceivedCase, by_source};
 use crate::sightings;
 use crate::stored_view;
 
@@ -50,7 +47,7 @@ impl Hub {
             Case::Own(own) => {
                 let native = self.document(number)?;
                 let object = publish::read_one(&self.parts, &native)?;
-                Details { native, units: asked_units(own, &object), advice: own_advice(id, own, &object) }
+                Details { units: asked_units(own, &object), advice: own_advice(id, own, &object, &native), native }
             }
         };
         let native = serde_json::from_slice(&native).map_err(|error| HubError::internal(error.to_string()))?;
@@ -81,34 +78,6 @@ impl Hub {
         let word = if ruling == Ruling::Admit { "release" } else { "drop" };
         self.record_case(uid, reason, word, &case);
         Ok(self.case_summary(number, &case))
-    }
-
-    /// Puts what a person knows into an own object, and publishes its next version.
-    pub(crate) async fn answer_case(&self, caller: Caller, request: AnswerRequest) -> Result<AnsweredCase, HubError> {
-        let uid = caller.person()?;
-        let (reason, answer) = (reason_of(request.reason.clone())?, answer_of(&request)?);
-        let (number, case) = self.find_case(request.id)?;
-        let Case::Own(own) = &case else {
-            return Err(HubError::usage("that is another hub's object; its owner answers for it")
-                .hint("`cresset review release` or `drop` decides about it"));
-        };
-        let native = self.document(number)?;
-        let corrected = review::correct(own, &native, &publish::read_one(&self.parts, &native)?, &answer)?;
-        if request.document {
-            self.record_case(uid, reason, &said(&request), &case);
-            let document =
-                String::from_utf8(corrected.native).map_err(|error| HubError::internal(error.to_string()))?;
-            return Ok(AnsweredCase {
-                at_the_source: corrected.at_the_source,
-                document: Some(document),
-                published: None,
-            });
-        }
-        let terms = Terms::Order(own.order.clone());
-        let publish = Request { native: corrected.native.into(), terms, publisher: caller.uid, hold_s: None };
-        let published = self.release(publish).await?;
-        self.record_case(uid, reason, &said(&request), &case);
-        Ok(AnsweredCase { at_the_source: corrected.at_the_source, document: None, published: Some(published) })
     }
 
     /// What is held only because it is unlabelled or unclear, by source.
@@ -143,7 +112,7 @@ impl Hub {
         counts.map(|(code, count)| (code.to_owned(), count)).collect()
     }
 
-    fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), HubError> {
+    pub(super) fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), HubError> {
         let number = QueueNumber(id);
         let entry = self.parts.store.desk_entry(Desk::Review, number)?.ok_or_else(|| {
             HubError::not_found_text(format!("nothing waits for review under {id}"))
@@ -152,7 +121,7 @@ impl Hub {
         Ok((number, Case::from_bytes(&entry).map_err(|error| HubError::integrity(error.to_string()))?))
     }
 
-    fn document(&self, number: QueueNumber) -> Result<Vec<u8>, HubError> {
+    pub(super) fn document(&self, number: QueueNumber) -> Result<Vec<u8>, HubError> {
         let document = self.parts.store.desk_document(Desk::Review, number)?;
         document.map(|document| document.to_vec()).ok_or_else(|| HubError::not_found("its document"))
     }
@@ -271,7 +240,7 @@ impl Hub {
         }
     }
 
-    fn record_case(&self, uid: u32, reason: String, word: &str, case: &Case) {
+    pub(super) fn record_case(&self, uid: u32, reason: String, word: &str, case: &Case) {
         let (uuid, version) = case.object();
         let order = format!("review: {word} {} version {version}", uuid.hyphenated());
         self.record(OrderRecord { order, by: GateWord { uid, reason, at: self.parts.now().0 } });
@@ -289,13 +258,18 @@ fn asked_units(own: &OwnCase, object: &CtiObject) -> Vec<CaseUnit> {
     asked.collect()
 }
 
-fn own_advice(id: u64, own: &OwnCase, object: &CtiObject) -> Vec<String> {
+fn own_advice(id: u64, own: &OwnCase, object: &CtiObject, native: &[u8]) -> Vec<String> {
     let is_unlabelled = |unit: &Unit| unit.marking.tlp_is_default;
     let is_unread = |unit: &Unit| unit.marking.held.is_some();
     let asked = own.units();
     let any = |what: &dyn Fn(&Unit) -> bool| object.units.numbered(&asked).any(|(_, unit)| what(&unit));
     let mut advice = Vec::new();
-    if any(&is_unlabelled) || any(&is_unread) {
+    if own.asks_distribution() {
+        let events = summarise(native).unwrap_or_default();
+        let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
+        let label = if has_label { "" } else { " --label green" };
+        advice.push(format!("`cresset review answer {id}{label} --distribution connected --reason ...` lets it leave"));
+    } else if any(&is_unlabelled) || any(&is_unread) {
         advice.push(format!("`cresset review answer {id} --label green --reason ...` says how it is marked"));
     }
     if !own.units_of_unknown_role(object).is_empty() {
@@ -316,36 +290,4 @@ pub(super) fn value(unit: &Unit) -> String {
     let shown = unit.attributes.iter().filter(|attribute| is_alone || is_shown(attribute.path.last()));
     let texts = shown.filter_map(|attribute| serde_json::from_str::<String>(&attribute.value).ok());
     texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" | ")
-}
-
-fn answer_of(request: &AnswerRequest) -> Result<Answer, HubError> {
-    match (&request.label, &request.role) {
-        (Some(label), None) => {
-            let name = format!("TLP:{}", label.trim().to_uppercase());
-            let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label() == name);
-            tlp.map(Answer::Label).ok_or_else(|| HubError::usage("a label is clear, green, amber, amber+strict or red"))
-        }
-        (None, Some(role)) => {
-            let role = match role.as_str() {
-                "attacker" => IdentifierRole::Attacker,
-                "victim" => IdentifierRole::Victim,
-                "bystander" => IdentifierRole::Bystander,
-                _ => return Err(HubError::usage("a role is attacker, victim or bystander")),
-            };
-            Ok(Answer::Role { units: request.units.iter().copied().collect::<BTreeSet<u32>>(), role })
-        }
-        _ => Err(HubError::usage("say either a label or a role")),
-    }
-}
-
-/// The answer for the record.
-fn said(request: &AnswerRequest) -> String {
-    let label = request.label.as_ref().map(|label| format!("label {label} for"));
-    label.or(request.role.as_ref().map(|role| format!("{role}'s identifiers in"))).unwrap_or_default()
-}
-
-impl From<AnswerError> for HubError {
-    fn from(error: AnswerError) -> Self {
-        Self::usage(error.to_string())
-    }
 }

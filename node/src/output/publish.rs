@@ -12,7 +12,18 @@ use crate::api::types::{HubRelease, LeafPosition, PublishAnswer, PublishedObject
 /// The whole answer.
 pub(crate) fn text(answer: &PublishAnswer) -> String {
     let objects = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
-    format!("{objects}{}", answer.hold.as_ref().map(on_hold).unwrap_or_default())
+    format!("{objects}{}{}", totals(&answer.objects), answer.hold.as_ref().map(on_hold).unwrap_or_default())
+}
+
+/// One line under several objects.
+fn totals(objects: &[PublishedObject]) -> String {
+    if objects.len() < 2 {
+        return String::new();
+    }
+    let refused = objects.iter().filter(|object| object.refused.is_some()).count();
+    let at_home = objects.iter().filter(|object| object.refused.is_none() && object.not_released.is_some()).count();
+    let (all, shared) = (objects.len(), objects.len() - refused - at_home);
+    format!("\n{all} events: {shared} for other hubs, {at_home} for none, {refused} refused\n")
 }
 
 /// What a hub gets of the object, as far as it is the same for several hubs.
@@ -26,10 +37,12 @@ pub(crate) fn object(object: &PublishedObject) -> String {
     }
     let outcome = match (&object.release, object.views.is_empty()) {
         (Some(_), false) => "released",
-        (Some(_), true) => "nothing was released; the decision is in the log",
+        (Some(_), true) if object.not_released.is_some() => "stored at this hub only",
+        (Some(_), true) => "released before",
+        (None, _) if object.not_released.is_some() => "not released",
         (None, _) => "not released: this is the plan",
     };
-    let mut out = format!("{title}  {outcome}\n");
+    let mut out = format!("{title}  {outcome}\n{}", consequences(object));
     for warning in &object.warnings {
         let mut table = Table::new(2);
         table.row(["warning", warning]);
@@ -59,6 +72,35 @@ pub(crate) fn object(object: &PublishedObject) -> String {
         out.push_str(&leaves(object));
     }
     out
+}
+
+/// Why nobody gets it, what the operator overrode, and who is left with an earlier version. Never wrapped: a command must survive copying.
+fn consequences(object: &PublishedObject) -> String {
+    let mut lines = Vec::new();
+    if let Some(why) = &object.not_released {
+        lines.push(format!("No other hub gets it: {}.", why.reason));
+        lines.extend(why.command.iter().map(|command| match command.starts_with("cresset policy ") {
+            true => format!("To see what would release it: {command}"),
+            false => format!("To release it: {command}"),
+        }));
+    }
+    lines.extend(object.overridden.iter().map(|overridden| format!("For the auditor: {overridden}.")));
+    for earlier in &object.earlier {
+        let outcome = match (earlier.notified, object.release.is_some()) {
+            (true, true) => "told that it is superseded",
+            (true, false) => "told that it is superseded once this version is published",
+            (false, _) => {
+                "NOT told that it is superseded: contact them, or publish this again once they can be sent to"
+            }
+        };
+        lines.push(format!(
+            "Version {} ({}) is at {}: {outcome}.",
+            earlier.version,
+            earlier.tlp,
+            earlier.hubs.join(", ")
+        ));
+    }
+    lines.iter().map(|line| format!("  {}\n", clean(line))).collect()
 }
 
 /// What waits for somebody's word.
@@ -264,6 +306,9 @@ mod tests {
             second_person: vec![RuleWords { rule: "four-eyes".into(), words: "two people for victims".into() }],
             quality: Default::default(),
             warnings: vec!["attribute #3 has no marking of its own; it takes the event's".into()],
+            overridden: None,
+            not_released: None,
+            earlier: Vec::new(),
         };
         PublishAnswer { objects: vec![object], plan: None, hold: None }
     }

@@ -76,15 +76,17 @@ fn pass(parts: &Parts) -> Result<usize, StoreError> {
 }
 
 fn again(parts: &Parts, closed: &ClosedPublish) -> Result<(), Refused> {
-    let Asked { mut object, order, seed, approval } = read(parts, closed).map_err(Refused::ForGood)?;
+    let Asked { mut object, order, seed, approval, was_kept_at_home } =
+        read(parts, closed).map_err(Refused::ForGood)?;
     // Another TLP may have been agreed since for what nobody labelled.
     parts.policy.current().label(&mut object);
     let parsed = Parsed { object, warnings: Vec::new() };
     let mut plans = publish::plan_as_marked(parts, parsed, &order).map_err(refused)?;
-    plans.retain(|planned| !planned.plan.releases_nothing());
+    plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
     // With another seed, who took it from the closed generation would hold it for review as a version with two contents.
     for planned in &mut plans {
         planned.seed = seed.clone();
+        planned.keep_at_home = was_kept_at_home;
         // It counts only if the same would go to the same hubs.
         planned.plan.audit.approval = approval.clone();
         if planned.plan.audit.check_approval().is_err() {
@@ -95,7 +97,9 @@ fn again(parts: &Parts, closed: &ClosedPublish) -> Result<(), Refused> {
         Some(Outcome::Published(published)) if publish::is_kept(&published.answer) => Ok(()),
         Some(Outcome::Published(_)) => Err(Refused::ForNow("the log takes nothing more at the moment".to_owned())),
         Some(Outcome::Refused(_, error)) => Err(refused(error)),
-        None => Err(Refused::ForNow("nobody may have it under the roster and policy in force".to_owned())),
+        Some(Outcome::Unreleased(_)) | None => {
+            Err(Refused::ForNow("nobody may have it under the roster and policy in force".to_owned()))
+        }
     }
 }
 
@@ -115,6 +119,8 @@ struct Asked {
     /// Seed of the object's attribute tree.
     seed: Option<AttributeSeed>,
     approval: Option<Approval>,
+    /// No other hub got it.
+    was_kept_at_home: bool,
 }
 
 fn read(parts: &Parts, closed: &ClosedPublish) -> Result<Asked, String> {
@@ -132,5 +138,6 @@ fn read(parts: &Parts, closed: &ClosedPublish) -> Result<Asked, String> {
         units: view.units().clone(),
         native_digest: *view.native_digest().ok_or("the object is not complete")?,
     };
-    Ok(Asked { object, order: PublishOrder::of(&asked), seed: view.seed().cloned(), approval: asked.approval })
+    let (order, was_kept_at_home) = (PublishOrder::of(&asked), asked.groups_of_recipients().is_empty());
+    Ok(Asked { object, order, seed: view.seed().cloned(), approval: asked.approval, was_kept_at_home })
 }

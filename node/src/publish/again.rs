@@ -41,7 +41,8 @@ pub(crate) fn plan_again(
     approved: &ApprovedPlan,
 ) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
-    let order = file.objects.first().map(|object| PublishOrder::of(&object.table)).ok_or(Changed::Document)?;
+    let mut order = file.objects.first().map(|object| PublishOrder::of(&object.table)).ok_or(Changed::Document)?;
+    order.amendments = file.objects.iter().flat_map(|object| PublishOrder::amendments_of(&object.table)).collect();
     let mut plans = plan(parts, native, &order)?;
     if plans.len() != file.objects.len() {
         return Err(Changed::Document.into());
@@ -52,6 +53,7 @@ pub(crate) fn plan_again(
         if now.roster != file.roster && (is_approved || now.plan.audit.needs_second_person()) {
             return Err(Changed::Roster.into());
         }
+        now.plan.audit.overrides.iter_mut().for_each(|overrides| overrides.user = *publisher);
         now.plan.audit.approval =
             publisher.filter(|_| is_approved).map(|publisher| then.approval(file.roster, publisher, approvers));
     }

@@ -3,6 +3,7 @@
 use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::EncryptError;
 use cresset_interop::ParseError;
+use cresset_interop::misp::intake::IntakeError;
 use cresset_policy::detectors::DetectorError;
 use cresset_policy::plan::PlanError;
 use cresset_policy::plan::approval::ApprovalError;
@@ -24,6 +25,9 @@ use crate::policy::PolicyFault;
 /// Why nothing was published.
 #[derive(Debug, Error)]
 pub(crate) enum PublishError {
+    /// The file.
+    #[error("{0}\nhint: {hint}", hint = .0.hint)]
+    Intake(IntakeError),
     /// The document.
     #[error(transparent)]
     Parse(ParseError),
@@ -129,6 +133,17 @@ pub(crate) enum PublishError {
         /// The version.
         version: ObjectVersion,
     },
+    /// A version that some of its recipients have as a notice.
+    #[error(
+        "some of these hubs were told that version {version} of object `{uuid}` is not shared with them\nhint: save it again at its \
+         source, so that it gets the next version"
+    )]
+    Superseded {
+        /// Its UUID.
+        uuid: String,
+        /// The version.
+        version: ObjectVersion,
+    },
     /// A version below the newest.
     #[error("object `{uuid}` has version {newest} already, {offered} is older")]
     OldVersion {
@@ -147,6 +162,12 @@ impl From<EncryptError> for PublishError {
             EncryptError::Content(ContentError::TooLarge(bytes)) => Self::TooLarge(bytes),
             error => Self::Encrypt(error),
         }
+    }
+}
+
+impl From<IntakeError> for PublishError {
+    fn from(error: IntakeError) -> Self {
+        Self::Intake(error)
     }
 }
 

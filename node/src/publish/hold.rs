@@ -19,7 +19,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 use tokio::sync::Notify;
 
-use super::{ApprovedPlan, Outcome, Planned, PublishError, execute, is_kept, plan_again};
+use super::{ApprovedPlan, Outcome, PublishError, execute, is_kept, plan_again};
 use crate::first_contact;
 use crate::parts::Parts;
 use crate::review;
@@ -215,13 +215,13 @@ fn go_out(parts: &Parts, number: QueueNumber, held: &HeldPublish) -> Result<(), 
     };
     let (file, native) = unpack(&packed).ok_or_else(|| Fault::ForGood("its plan cannot be read".to_owned()))?;
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
-    let (mut plans, order) = plan_again(parts, native, &approved).map_err(fault)?;
+    let (plans, order) = plan_again(parts, native, &approved).map_err(fault)?;
     // Not before: whoever takes a publish back has answered nothing by it, and asked nothing.
-    let settled = review::note(parts, native, &plans, &order).map_err(fault)?;
-    plans.retain(|planned: &Planned| !planned.plan.releases_nothing());
+    let settled = review::note(parts, native, &plans, &order, held.publisher).map_err(fault)?;
     for outcome in execute(parts, &parts.audiences, plans, &order) {
         match outcome {
             Outcome::Published(published) if is_kept(&published.answer) => {}
+            Outcome::Unreleased(_) => {}
             Outcome::Published(_) => return Err(Fault::ForNow("the log takes nothing more at the moment".to_owned())),
             Outcome::Refused(planned, error) => {
                 tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "one object of it is refused");

@@ -29,6 +29,7 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::Delivery;
 use cresset_provenance::{Bulk, NewLeaf, StoreError};
 
+use super::supersede::{Notice, notice_key};
 use super::{Planned, PublishError, PublishedViewLeaf, versions_taken};
 use crate::audiences::{Audiences, named_keys, roster_terms};
 use crate::membership::Snapshot;
@@ -41,6 +42,7 @@ use crate::stored_view::{self, StoredViewError};
 pub(super) const DELIVERY_BYTES_MAX: u64 = 16 << 20;
 
 /// The leaves of one object, ready for one append.
+#[derive(Default)]
 pub(super) struct Made {
     /// RELEASE, then grants and views.
     pub(super) leaves: Vec<NewLeaf>,
@@ -73,15 +75,51 @@ pub(super) fn make(
     let seed = planned.seed.clone().map_or_else(|| seed_of(parts, object), Ok)?;
     let tree = AttributeTree::build(object, seed)?;
     refuse_other_content(parts, object, tree.object_root())?;
-    let published = || PublishedObject::new(object, &tree);
     let strictest = object.strictest_marking();
+    let own_share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, &tree), strictest.clone());
+    let own_copy = own_object(parts, object, &own_share, &tree, &strictest)?;
+    let mut made = leaves_of(parts, audiences, snapshot, maker, planned, &tree)?;
+    if let Some(release) = made.leaves.first_mut() {
+        release.object = Some(own_copy);
+    }
+    Ok(made)
+}
 
+/// Adds the leaves of a notice. The own hub keeps no copy of it: here the real version counts.
+pub(super) fn add_notice(
+    parts: &Parts,
+    audiences: &Audiences,
+    snapshot: &Snapshot,
+    maker: &LeafMaker<'_>,
+    notice: &Notice,
+    to: &mut Made,
+) -> Result<(), PublishError> {
+    let Notice { held, planned } = notice;
+    let seed = planned.seed.clone().map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?;
+    let tree = AttributeTree::build(&planned.parsed.object, seed)?;
+    let mut made = leaves_of(parts, audiences, snapshot, maker, planned, &tree)?;
+    let keyed = made.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
+    keyed.zip(&planned.plan.views).for_each(|(key, view)| *key = notice_key(&planned.plan.object, *held, &view.hubs));
+    to.leaves.append(&mut made.leaves);
+    to.granted.append(&mut made.granted);
+    Ok(())
+}
+
+fn leaves_of(
+    parts: &Parts,
+    audiences: &Audiences,
+    snapshot: &Snapshot,
+    maker: &LeafMaker<'_>,
+    planned: &Planned,
+    tree: &AttributeTree<'_>,
+) -> Result<Made, PublishError> {
+    let object = &planned.parsed.object;
+    let published = || PublishedObject::new(object, tree);
+    let strictest = object.strictest_marking();
     // The RELEASE comes first: every PUBLISH names it, and a replay meets the decision before what it permits.
     let release = release_leaf(maker, snapshot, &planned.plan)?;
     let release_commitment = release.entry.leaf.commitment;
-    let own_share = PublishShare::new(Suite::Hybrid2026, published(), strictest.clone());
-    let own_copy = own_object(parts, object, &own_share, &tree, &strictest)?;
-    let mut leaves = vec![NewLeaf { object: Some(own_copy), ..release }];
+    let mut leaves = vec![release];
     let mut granted = Vec::new();
     let mut views = Vec::new();
     for (number, view) in planned.plan.views.iter().enumerate() {

@@ -4,20 +4,26 @@ mod again;
 mod error;
 pub(crate) mod group_ids;
 pub(crate) mod hold;
+pub(crate) mod intake;
 mod make;
+mod obstacle;
 mod ownership;
+mod respelled;
 mod rounds;
+mod supersede;
 mod under_way;
 
 use cresset_interop::misp::MispFormat;
+use cresset_interop::misp::intake::summarise;
 use cresset_interop::{Format, ParseError, Parsed, Warning};
 use cresset_policy::detectors::Repeat;
 use cresset_policy::plan::Origin;
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Addressing, Engine, Lane, Recipient, ReleasePlan, plan_release};
-use cresset_protocol::ids::{HubId, LeafIndex, RosterDigest};
+use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::AppendAnswer;
 use minicbor::{Decode, Encode};
 
@@ -27,8 +33,11 @@ use crate::parts::Parts;
 
 pub(crate) use again::{ApprovedPlan, plan_again, write_down};
 pub(crate) use error::PublishError;
+use intake::{Amended, Amendments};
+pub(crate) use obstacle::{Obstacle, distribution_words};
 pub(crate) use ownership::versions_taken;
 pub(crate) use rounds::{check_quality, check_second_person, execute, is_durable, is_kept};
+pub(crate) use supersede::preview;
 pub(crate) use under_way::UnderWay;
 
 /// What the caller asks for, resolved against the roster.
@@ -41,6 +50,9 @@ pub(crate) struct PublishOrder {
     /// The URGENT lane.
     #[n(1)]
     pub(crate) urgent: bool,
+    /// What the operator's options did to the document. Stored with each decision table, not with the order.
+    #[cbor(skip)]
+    pub(crate) amendments: Amendments,
 }
 
 impl PublishOrder {
@@ -49,7 +61,12 @@ impl PublishOrder {
         let asked = &table.situation;
         let addressing =
             Addressing { groups: asked.addressed_groups.clone(), to: table.named.clone(), only: asked.only };
-        Self { addressing, urgent: asked.lane == Lane::Urgent }
+        Self { addressing, urgent: asked.lane == Lane::Urgent, amendments: Self::amendments_of(table).collect() }
+    }
+
+    fn amendments_of(table: &ReleaseAudit) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), Amended)> {
+        let amended = table.overrides.map(|overrides| Amended { overrides: Some(overrides), warning: None });
+        amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }
 }
 
@@ -66,12 +83,33 @@ pub(crate) struct Planned {
     pub(crate) quality: Quality,
     /// Seed of its attribute tree, where this version was published before and the store does not know it any more.
     pub(crate) seed: Option<AttributeSeed>,
+    /// Why it releases nothing, if it was planned from a document.
+    pub(crate) obstacle: Option<Obstacle>,
+    /// Store it even if it releases nothing and follows no stored version.
+    pub(crate) keep_at_home: bool,
+    /// Hubs that hold an earlier version and get nothing of this one. Known after [`preview`] or [`execute`].
+    pub(crate) earlier: Vec<Holders>,
+}
+
+/// Hubs whose newest version of an object is an earlier one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Holders {
+    /// That version.
+    pub(crate) version: ObjectVersion,
+    /// The TLP of its container.
+    pub(crate) tlp: Tlp,
+    /// Ascending.
+    pub(crate) hubs: Vec<HubId>,
+    /// Whether they are told that it is superseded.
+    pub(crate) notified: bool,
 }
 
 /// What became of one object of a document.
 pub(crate) enum Outcome {
     /// The writer has answered.
     Published(Box<Published>),
+    /// It releases nothing and replaces nothing, so nothing was logged.
+    Unreleased(Box<Planned>),
     /// Nothing of it was released.
     Refused(Box<Planned>, PublishError),
 }
@@ -162,6 +200,12 @@ fn plan_document(
     for planned in &mut plans {
         planned.quality = parts.checks.examine(&planned.parsed.object, &planned.plan);
     }
+    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
+        let events = plans.iter_mut().zip(summarise(native)?);
+        for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
+            planned.obstacle = Some(obstacle::of(planned, &event, order));
+        }
+    }
     Ok(plans)
 }
 
@@ -187,9 +231,22 @@ fn plan_under(
     let recipients = recipients(snapshot, &parts.me);
     let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
     let origin = Origin { hub: parts.me, country: own.country, now: parts.now(), lane };
-    let planned = objects.into_iter().map(|parsed| {
-        let plan = plan_release(engine, &parsed.object, &recipients, &order.addressing, &origin)?;
-        Ok(Planned { roster: snapshot.roster.digest(), parsed, plan, quality: Quality::default(), seed: None })
+    let planned = objects.into_iter().map(|mut parsed| {
+        let mut plan = plan_release(engine, &parsed.object, &recipients, &order.addressing, &origin)?;
+        if let Some(amended) = order.amendments.get(&(plan.object, plan.version)) {
+            plan.audit.overrides = amended.overrides;
+            parsed.warnings.extend(amended.warning.clone());
+        }
+        Ok(Planned {
+            roster: snapshot.roster.digest(),
+            parsed,
+            plan,
+            quality: Quality::default(),
+            seed: None,
+            obstacle: None,
+            keep_at_home: false,
+            earlier: Vec::new(),
+        })
     });
     planned.collect()
 }

@@ -1,8 +1,11 @@
-//! Whose an object is.
+//! Whose an object is, and what this hub published of it.
 
+use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
 use cresset_provenance::{Store, StoreError};
+
+use crate::parts::Parts;
 
 /// The versions of an object that say whose it is. What is itself held for review, or was dropped after it, proves no ownership: a
 /// stranger's copy must not lock the owner out.
@@ -10,4 +13,17 @@ pub(crate) fn versions_taken(store: &Store, uuid: &ObjectUuid) -> Result<Vec<Obj
     let mut versions = store.object_versions(uuid)?;
     versions.retain(|record| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped));
     Ok(versions)
+}
+
+/// The versions that this hub published, oldest first.
+pub(super) fn own_versions(parts: &Parts, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut versions = versions_taken(&parts.store, uuid)?;
+    versions.retain(|record| record.origin == parts.me);
+    Ok(versions)
+}
+
+/// The decision table of an own copy, which stands at the leaf of its RELEASE. `None` if that record is lost or erased.
+pub(super) fn release_table(parts: &Parts, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
+    let audit = parts.store.audit_part(&record.object.log, record.object.index)?;
+    Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
 }

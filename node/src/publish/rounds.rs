@@ -11,7 +11,9 @@ use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 use cresset_provenance::AppendAnswer;
 use cresset_provenance::log_writer::{Append, Lane};
 
-use super::make::{Made, make, publish_key};
+use super::make::{Made, add_notice, make, publish_key};
+use super::respelled::adopt_stored_digest;
+use super::supersede::{self, Succession};
 use super::{Outcome, Planned, PublishError, PublishOrder, Published};
 use crate::audiences::Audiences;
 use crate::membership::Snapshot;
@@ -47,8 +49,15 @@ fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
     if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
 }
 
-fn execute_one(rounds: &mut Rounds<'_>, audiences: &Audiences, place: usize, planned: Planned, order: &PublishOrder) {
-    let outcome = match prepare(rounds, audiences, &planned, order) {
+fn execute_one(
+    rounds: &mut Rounds<'_>,
+    audiences: &Audiences,
+    place: usize,
+    mut planned: Planned,
+    order: &PublishOrder,
+) {
+    let outcome = match prepare(rounds, audiences, &mut planned, order) {
+        Ok(Prepared::Nothing) => Outcome::Unreleased(Box::new(planned)),
         // Nothing is waited for: a feed that is mostly old must not cost a flush for each object.
         Ok(Prepared::Before(first)) => Outcome::Published(Box::new(Published::repeated(planned, first))),
         Ok(Prepared::Now(made, granting)) => {
@@ -72,6 +81,8 @@ fn execute_one(rounds: &mut Rounds<'_>, audiences: &Audiences, place: usize, pla
 
 /// An object that may be published.
 enum Prepared<'a> {
+    /// There is nothing to log.
+    Nothing,
     /// It was, under this index.
     Before(Option<LeafIndex>),
     /// Its leaves; while keys are granted with them, held until the answer: nobody else may use a key whose grant is not durable yet.
@@ -81,7 +92,7 @@ enum Prepared<'a> {
 fn prepare<'a>(
     rounds: &Rounds<'_>,
     audiences: &'a Audiences,
-    planned: &Planned,
+    planned: &mut Planned,
     order: &PublishOrder,
 ) -> Result<Prepared<'a>, PublishError> {
     let parts = rounds.parts;
@@ -90,16 +101,39 @@ fn prepare<'a>(
     if rounds.is_stuck {
         return Err(PublishError::WriterStuck);
     }
-    if let Some(first) = published_before(parts, planned)? {
-        return Ok(Prepared::Before(first));
+    let mut before = published_before(parts, planned)?;
+    let releases_nothing = planned.plan.releases_nothing();
+    if before.is_none() && !releases_nothing && adopt_stored_digest(parts, &mut planned.parsed.object)? {
+        before = published_before(parts, planned)?;
     }
-    check_second_person(parts, planned)?;
-    check_quality(parts, planned)?;
+    let Succession { keep, holders, notices } = supersede::examine(parts, planned, order)?;
+    planned.earlier = holders;
+    let is_new = if releases_nothing { keep } else { before.is_none() };
+    if !is_new && notices.is_empty() {
+        return Ok(before.or(planned.keep_at_home.then_some(None)).map_or(Prepared::Nothing, Prepared::Before));
+    }
+    if is_new && !releases_nothing {
+        check_second_person(parts, planned)?;
+        check_quality(parts, planned)?;
+    }
     let maker = LeafMaker { consortium: &parts.consortium, log: &parts.log, time: parts.now(), urgent: order.urgent };
-    let announced = planned.plan.views.iter().filter(|view| view.carriage == Carriage::Audience);
-    let announced = announced.map(|view| view.hubs.as_slice());
+    let views = planned.plan.views.iter().chain(notices.iter().flat_map(|notice| &notice.planned.plan.views));
+    let announced = views.filter(|view| view.carriage == Carriage::Audience).map(|view| view.hubs.as_slice());
     let granting = audiences.reserve(&snapshot, parts.me, maker.time, announced);
-    let made = make(parts, audiences, &snapshot, &maker, planned)?;
+    let mut made = if is_new { make(parts, audiences, &snapshot, &maker, planned)? } else { Made::default() };
+    // In the same append, so that a crash cannot separate a version from its notices.
+    for notice in &notices {
+        match add_notice(parts, audiences, &snapshot, &maker, notice, &mut made) {
+            Ok(()) => {}
+            Err(error) if made.leaves.is_empty() => return Err(error),
+            // The version itself must not wait for that. Publishing it again sends the notice.
+            Err(error) => {
+                tracing::warn!(%error, "holders of an earlier version cannot be notified");
+                let missed = planned.earlier.iter_mut().filter(|holders| holders.version == notice.held);
+                missed.for_each(|holders| holders.notified = false);
+            }
+        }
+    }
     // Encrypting a large object takes a while.
     if let Err(error) = check_membership(&parts.membership.snapshot(), planned) {
         made.granted.iter().for_each(|key| audiences.forget(key));
@@ -126,7 +160,8 @@ pub(crate) fn check_quality(parts: &Parts, planned: &Planned) -> Result<(), Publ
 
 /// Whether what was planned may still go out, and to whom.
 fn check_membership(snapshot: &Snapshot, planned: &Planned) -> Result<(), PublishError> {
-    if let Some(order) = &snapshot.stopped {
+    // A stop must not keep this hub from obeying a stricter label itself.
+    if let Some(order) = snapshot.stopped.as_ref().filter(|_| !planned.plan.releases_nothing()) {
         return Err(PublishError::Stopped(order.to_string()));
     }
     let mut recipients = planned.plan.views.iter().flat_map(|view| &view.hubs);

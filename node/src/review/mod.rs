@@ -16,7 +16,7 @@ use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 
 pub(crate) use answer::{Answer, AnswerError, correct};
-pub(crate) use own::{OwnCase, note, settle};
+pub(crate) use own::{OwnCase, note, open_number, settle};
 pub(crate) use report::by_source;
 
 use crate::parts::Parts;

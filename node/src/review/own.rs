@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::misp::texts_of;
+use cresset_policy::Overrides;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use cresset_provenance::StoreError;
 use cresset_provenance::desk::{Desk, NewEntry};
+use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 
@@ -15,7 +17,10 @@ use super::answer::element_of;
 use super::{CASES_MAX, Case, PublishOrder};
 use crate::observables;
 use crate::parts::Parts;
-use crate::publish::{Planned, PublishError};
+use crate::publish::{Planned, PublishError, distribution_words, versions_taken};
+
+/// Names the question about a MISP distribution, where others name a rule.
+const DISTRIBUTION: &str = "misp-distribution";
 
 /// An own object with open questions. The document lies beside it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -42,6 +47,9 @@ pub(crate) struct OwnCase {
     /// Since when it waits, whatever version came since.
     #[n(6)]
     pub(crate) since: UnixSeconds,
+    /// What the operator has overridden in the document so far.
+    #[n(7)]
+    pub(crate) overrides: Option<Overrides>,
 }
 
 /// One rule that asks about some units.
@@ -60,6 +68,11 @@ pub(crate) struct Question {
 }
 
 impl OwnCase {
+    /// Whether it is the operator's own file, held by its distribution.
+    pub(crate) fn asks_distribution(&self) -> bool {
+        self.questions.iter().any(|question| question.rule == DISTRIBUTION)
+    }
+
     /// Every unit that somebody asks about, once.
     pub(crate) fn units(&self) -> BTreeSet<u32> {
         self.questions.iter().flat_map(|question| &question.units).copied().collect()
@@ -92,6 +105,11 @@ fn open_case(parts: &Parts, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, Ow
         Some(Ok(Case::Own(case))) if case.uuid == *uuid => Some((number, case)),
         _ => None,
     })
+}
+
+/// The number under which an object waits.
+pub(crate) fn open_number(parts: &Parts, uuid: &ObjectUuid) -> Result<Option<QueueNumber>, StoreError> {
+    Ok(open_case(parts, uuid)?.map(|(number, _)| number))
 }
 
 fn mark(parts: &Parts, name: &str) -> Result<Option<u64>, StoreError> {
@@ -139,6 +157,7 @@ pub(crate) fn note(
     native: &[u8],
     plans: &[Planned],
     order: &PublishOrder,
+    publisher: Option<u32>,
 ) -> Result<Settled, PublishError> {
     // By object: of two versions in one document the later one counts.
     let (mut new, mut settled) = (BTreeMap::new(), Settled::default());
@@ -148,7 +167,18 @@ pub(crate) fn note(
             continue;
         }
         let before = open_case(parts, &uuid)?;
-        let case = case(parts, planned, order, before.as_ref().map(|(_, case)| case.since));
+        // The same file without the options that released it asks nothing new.
+        let is_out = |record: &ObjectRecord| record.origin == parts.me && record.object.version >= version;
+        if planned.plan.releases_nothing() && versions_taken(&parts.store, &uuid)?.iter().any(is_out) {
+            continue;
+        }
+        // A member's distribution is the member's decision, and a MISP server has many such events.
+        let distribution = planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution);
+        let distribution = match distribution.filter(|_| publisher.is_some()) {
+            Some(level) if parts.contributions.about(&parts.store, &uuid)?.is_empty() => Some(level),
+            _ => None,
+        };
+        let case = case(parts, planned, order, distribution, before.as_ref().map(|(_, case)| case.since));
         if let Some((number, before)) = before {
             // A feed brings the same every few minutes, and sometimes what is older.
             if before.version > version || Some(&before) == case.as_ref() {
@@ -194,13 +224,24 @@ fn put(
     Ok(())
 }
 
-fn case(parts: &Parts, planned: &Planned, order: &PublishOrder, since: Option<UnixSeconds>) -> Option<OwnCase> {
-    let questions: Vec<Question> = planned
+fn case(
+    parts: &Parts,
+    planned: &Planned,
+    order: &PublishOrder,
+    distribution: Option<u8>,
+    since: Option<UnixSeconds>,
+) -> Option<OwnCase> {
+    let mut questions: Vec<Question> = planned
         .plan
         .unclear()
         .into_iter()
         .map(|open| Question { rule: open.rule.id.clone(), words: open.rule.words.clone(), units: open.units })
         .collect();
+    questions.extend(distribution.map(|level| Question {
+        rule: DISTRIBUTION.to_owned(),
+        words: distribution_words(level),
+        units: vec![0],
+    }));
     let object = &planned.parsed.object;
     // What is classified is copied nowhere, not even for whoever could answer.
     let is_classified =
@@ -212,7 +253,8 @@ fn case(parts: &Parts, planned: &Planned, order: &PublishOrder, since: Option<Un
         title: observables::title(&object.units),
         source: observables::source(&object.units),
         questions,
-        order: order.clone(),
+        order: PublishOrder { addressing: order.addressing.clone(), urgent: order.urgent, ..PublishOrder::default() },
         since: since.unwrap_or_else(|| parts.now()),
+        overrides: planned.plan.audit.overrides,
     })
 }

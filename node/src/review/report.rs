@@ -62,6 +62,9 @@ fn request(source: &str, cases: &[&OwnCase]) -> String {
          * on attributes that may name a person, and on the event for its title, the tag `cresset:identifier=\"attacker\"`, or `\"victim\"`\n  \
          or `\"bystander\"`.\n",
     );
+    if cases.iter().any(|case| case.asks_distribution()) {
+        text.push_str("\nWhere the distribution is too narrow, please set \"Connected communities\" if other hubs may have the event.\n");
+    }
     text
 }
 
@@ -84,6 +87,7 @@ mod tests {
             questions: vec![question],
             order: PublishOrder::default(),
             since: UnixSeconds(u64::from(n)),
+            overrides: None,
         }
     }
 

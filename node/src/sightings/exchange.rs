@@ -122,7 +122,7 @@ fn send(parts: &Parts, audience: &Audience, all: &[(SightingName, MarkedSighting
     let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
     let object = batch(uuid, parts.now(), audience.exercise, &sightings);
     let addressing = Addressing { to: audience.hubs.clone(), only: true, ..Addressing::default() };
-    let order = PublishOrder { addressing, urgent: false };
+    let order = PublishOrder { addressing, ..PublishOrder::default() };
     let mut planned = publish::plan_as_marked(parts, Parsed { object, warnings: Vec::new() }, &order)?;
     planned.retain(|planned| !planned.plan.releases_nothing());
     for outcome in publish::execute(parts, &parts.audiences, planned, &order) {
@@ -130,7 +130,7 @@ fn send(parts: &Parts, audience: &Audience, all: &[(SightingName, MarkedSighting
             Outcome::Published(published) if !publish::is_kept(&published.answer) => return Err(HubError::busy()),
             Outcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
             Outcome::Refused(_, error) => tracing::warn!(%error, "sightings stay at this hub"),
-            Outcome::Published(_) => {}
+            Outcome::Published(_) | Outcome::Unreleased(_) => {}
         }
     }
     Ok(parts.store.settle_sightings(&names)?)

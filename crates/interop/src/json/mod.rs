@@ -10,7 +10,7 @@ mod parser;
 pub use document::DocumentBuilder;
 pub(crate) use document::write_key;
 pub use marks::marks;
-pub use parser::{JsonError, JsonFault, Kind, LongArray, Value, parse, parse_large};
+pub use parser::{JsonError, JsonFault, Kind, LongArray, Value, parse, parse_large, parse_sequence};
 
 #[cfg(test)]
 mod tests;

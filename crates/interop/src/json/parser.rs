@@ -98,16 +98,42 @@ pub fn parse_large(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
     parse_with(bytes, LONG_LEVELS_MAX)
 }
 
-fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
+/// Parses documents that follow each other, as in JSON Lines or concatenated files, each like [`parse_large`].
+///
+/// # Errors
+/// As [`parse`]. The sequence ends with its first error.
+pub fn parse_sequence(bytes: &[u8]) -> Result<impl Iterator<Item = Result<Value<'_>, JsonError>>, JsonError> {
+    let mut parser = Parser::new(text_of(bytes)?, LONG_LEVELS_MAX);
+    Ok(std::iter::from_fn(move || {
+        parser.skip_space();
+        // Each of several files that were concatenated may have brought its own.
+        if parser.bytes.get(parser.at..)?.starts_with(BYTE_ORDER_MARK) {
+            parser.at += BYTE_ORDER_MARK.len();
+            parser.skip_space();
+        }
+        parser.peek()?;
+        let value = parser.value(0);
+        if value.is_err() {
+            parser.at = parser.bytes.len();
+        }
+        Some(value)
+    }))
+}
+
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+fn text_of(bytes: &[u8]) -> Result<&str, JsonError> {
     if bytes.len() as u64 > OBJECT_BYTES_MAX {
         return Err(JsonError { offset: bytes.len(), fault: JsonFault::TooLarge });
     }
-    if bytes.starts_with(b"\xef\xbb\xbf") {
+    if bytes.starts_with(BYTE_ORDER_MARK) {
         return Err(JsonError { offset: 0, fault: JsonFault::ByteOrderMark });
     }
-    let text = std::str::from_utf8(bytes)
-        .map_err(|error| JsonError { offset: error.valid_up_to(), fault: JsonFault::Utf8 })?;
-    let mut parser = Parser::new(text, long_levels);
+    std::str::from_utf8(bytes).map_err(|error| JsonError { offset: error.valid_up_to(), fault: JsonFault::Utf8 })
+}
+
+fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
+    let mut parser = Parser::new(text_of(bytes)?, long_levels);
     let value = parser.value(0)?;
     parser.skip_space();
     match parser.peek() {

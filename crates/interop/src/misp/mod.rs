@@ -8,6 +8,7 @@ mod distribution;
 mod element_labels;
 mod foreign;
 mod generalised;
+pub mod intake;
 mod labels;
 mod portions;
 mod references;
@@ -15,6 +16,7 @@ mod roles;
 mod schema;
 pub mod server;
 mod steps;
+mod types;
 mod units;
 mod victims;
 pub mod warninglist;
@@ -24,6 +26,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::{UnitRef, Units};
 use cresset_protocol::object::view::VerifiedView;
 
@@ -66,6 +69,22 @@ impl Format for MispFormat {
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
         view.units().iter().flat_map(|unit| Generalised::of(&unit).losses(&unit).collect::<Vec<_>>()).collect()
     }
+}
+
+/// Title of the version that [`superseded`] makes.
+pub const SUPERSEDED: &str = "Superseded by a version that is not shared with this hub";
+
+/// An empty version of an event, for hubs that hold an earlier one and get nothing of the newest.
+///
+/// # Errors
+/// As [`Format::parse`].
+pub fn superseded(uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
+    let uuid = uuid.hyphenated();
+    let event =
+        format!(r#"{{"Event":{{"uuid":"{uuid}","timestamp":"{version}","info":"{SUPERSEDED}","published":true}}}}"#);
+    let mut object = MispFormat.parse(event.as_bytes())?;
+    object.units.change(|unit| unit.marking = marking.clone());
+    Ok(CtiObject { marking: marking.clone(), ..object })
 }
 
 /// Makes sure that a view makes a document, without having all of it in memory.

@@ -16,6 +16,7 @@ use crate::decision::Rule;
 use crate::engine::Engine;
 use crate::input::Situation;
 use crate::obligation::Obligation;
+use crate::overrides::Overrides;
 use crate::release::{Answer, ReleaseAudit};
 
 /// A person who approved.
@@ -54,13 +55,16 @@ pub struct Approval {
 impl ReleaseAudit {
     /// Digest of what is decided here for a document under a roster, whatever the clock says.
     pub fn plan_digest(&self, roster: &RosterDigest, content: &[u8; 32]) -> PlanDigest {
-        PlanDigest(domain::PLAN.digest(&[roster.as_bytes(), content, &codec::encode(&self.timeless())]))
+        // `content` commits to the document with its overrides applied. Readers that skip them must get the same digest.
+        let table = Self { overrides: None, ..self.timeless() };
+        PlanDigest(domain::PLAN.digest(&[roster.as_bytes(), content, &codec::encode(&table)]))
     }
 
-    /// The table without what changes by itself: the clock, and who has approved since.
+    /// The table without what changes by itself: the clock, who has approved since, and who publishes in the end.
     pub(crate) fn timeless(&self) -> Self {
         let situation = Situation { now: UnixSeconds(0), ..self.situation.clone() };
-        Self { situation, approval: None, ..self.clone() }
+        let overrides = self.overrides.map(|overrides| Overrides { user: None, ..overrides });
+        Self { situation, approval: None, overrides, ..self.clone() }
     }
 
     /// Whether a rule wants a second person for anything that is released.

@@ -32,6 +32,7 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
         terms: Terms::Order(hub.order(&query).unwrap()),
         publisher: ALICE.uid,
         hold_s: None,
+        keep_at_home: false,
     };
 
     hub.brake(ALICE, BrakeOrder::Block { hub: "LU".into(), reason: "odd requests".into() }).unwrap();

@@ -25,8 +25,7 @@ use crate::national::contributions::{State, Turn};
 use crate::national::host;
 use crate::national::reader::stored_uuid;
 use crate::parts::Parts;
-use crate::publish;
-use crate::publish::hold;
+use crate::publish::{self, PublishError, hold};
 
 /// What became of a version, and why.
 type Fate = (Outcome, String);
@@ -189,9 +188,13 @@ async fn deal_with(
     // Not before it is there: a slow server must not keep accounts from writing.
     let _upload = link.side.uploads.acquire().await.map_err(|_| LinkError::Stopped)?;
     let (own, now, spare) = (host(parts), parts.now(), *event);
+    let shared = parts.clone();
     let read = move || {
+        let document = publish::intake::normalise(&shared, document)?;
         // What was deleted there was taken back: the others learn that it is gone, and not what it was.
-        Contribution::read(forget_deleted(document)?, Creator::IfUnnamed(&own), spare, now)
+        let read =
+            forget_deleted(document).and_then(|kept| Contribution::read(kept, Creator::IfUnnamed(&own), spare, now));
+        read.map_err(PublishError::Parse)
     };
     let read = tokio::task::spawn_blocking(read).await.map_err(|_| LinkError::Stopped)?;
     let contribution = match read {
@@ -202,7 +205,8 @@ async fn deal_with(
             return Ok((Outcome::Gone, "it is not published any more".to_owned()));
         }
         Ok(contribution) => contribution,
-        Err(error) => return Ok((Outcome::Unreadable, error.to_string())),
+        Err(error) if error.is_passing() => return Err(LinkError::Paused(error.to_string())),
+        Err(error) => return Ok((Outcome::Unreadable, HubError::from(error).message)),
     };
     let _turn = Turn::take(parts, *event).ok_or(LinkError::Changing)?;
     // Somebody may have handed it in while it was fetched.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{Contribution, Creator, EventName, Organisation};
 use cresset_policy::{ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
@@ -51,6 +52,8 @@ async fn take_in(side: &Arc<Side>, writer: &Caller, body: Vec<u8>) -> Result<Rea
             ClientKind::Organisation => Creator::IfUnnamed(&own),
             _ => Creator::Always(&own),
         };
+        // As in MISP, each event that is added without a UUID is a new one.
+        let body = intake::normalise(body, None)?.document;
         let event = Contribution::read(body, creator, spare, now).map_err(|error| unreadable(&error))?;
         let Contribution { uuid, version, title, is_published, document } = event;
         let turn = Turn::take(&shared.parts, uuid).ok_or_else(|| forbidden(NOT_SAVED))?;

@@ -6,6 +6,7 @@ use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use cresset_interop::misp::intake::IntakeError;
 use cresset_interop::misp::server::CriteriaError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -95,6 +96,12 @@ impl From<LocalTagsError> for Refusal {
             LocalTagsError::Home(error) => Self::of_hub(&HubError::internal(error.to_string())),
             error => Self::bad_request(error.to_string()),
         }
+    }
+}
+
+impl From<IntakeError> for Refusal {
+    fn from(error: IntakeError) -> Self {
+        Self::bad_request(format!("The event cannot be read: {error}; {}.", error.hint))
     }
 }
 

@@ -6,6 +6,7 @@ use axum::RequestPartsExt;
 use axum::extract::{FromRequest, FromRequestParts, RawPathParams, Request};
 use axum::http::header::USER_AGENT;
 use axum::response::{IntoResponse, Response};
+use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{EventName, has_push_mark, restore_pushed_distribution};
 use cresset_policy::ClientKind;
 use tokio::sync::OwnedSemaphorePermit;
@@ -66,17 +67,17 @@ impl FromRequest<Arc<Side>> for Upload {
         let (parts, may_push) =
             (side.parts.clone(), is_brief && (is_server || writer.0.kind == ClientKind::Organisation));
         let prepare = move || {
-            let mut body = body;
+            let mut body = intake::decode(body, DOCUMENT_BYTES_MAX)?;
             // A proxy may have replaced the user agent.
             let is_push = may_push && (is_server || has_push_mark(&body));
             if is_push {
                 restore_pushed_distribution(&mut body);
             }
             group_ids::resolve(&parts, &mut body);
-            (is_push, body)
+            Ok((is_push, body))
         };
-        let (is_push, body) =
-            tokio::task::spawn_blocking(prepare).await.map_err(|_| Refusal::stopped().into_response())?;
+        let prepared = tokio::task::spawn_blocking(prepare).await.unwrap_or_else(|_| Err(Refusal::stopped()));
+        let (is_push, body) = prepared.map_err(IntoResponse::into_response)?;
         Ok(Self { writer, subject, is_brief, is_push, body, _place: place })
     }
 }

@@ -10,6 +10,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_interop::ParseError;
+use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{
     EventName, Fields, MergeError, Merged, Sender, ServedEvent, Stamp, merge, number_of,
 };
@@ -93,7 +94,7 @@ pub(super) async fn change(
     let shared = side.clone();
     let work = move |reader: &Reader<'_>| {
         let subject = subject(&shared, reader, name)?;
-        let change = make(&subject)?;
+        let change = intake::normalise_change(make(&subject)?)?;
         subject.merge(&shared, &change, is_push)
     };
     reading(side.clone(), caller.clone(), Surface::Misp, work).await
@@ -157,6 +158,7 @@ impl Subject {
             other => Refusal::bad_request(other.to_string()),
         })?;
         let Merged { version, title, is_published, document } = merged;
+        let document = intake::normalise(document, None)?.document;
         let before = self.entry.of;
         Ok(Ready {
             event: before.event,

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::Organisation;
 use super::draft::STANDING;
 use super::newcomers::Newcomers;
-use super::number::derived_uuid;
+use super::number::new_uuid;
 use super::tokens::Tokens;
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse_large};
@@ -57,7 +57,7 @@ impl Contribution {
         let event = event.get(WRAPPER).unwrap_or(event);
         let Kind::Object(members) = &event.kind else { return Err(not_misp("`Event` is not an object")) };
         let uuid = event.get("uuid").map_or_else(
-            || Some(derived_uuid(&[b"event", &spare.0])),
+            || Some(new_uuid(&[b"event", &spare.0])),
             |uuid| ObjectUuid::parse_hyphenated(&uuid.text()?).ok(),
         );
         let uuid = uuid.ok_or(ParseError::NoUuid("event"))?;

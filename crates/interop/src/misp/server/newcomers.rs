@@ -3,7 +3,7 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::number::derived_uuid;
+use super::number::new_uuid;
 use super::tokens::Tokens;
 use crate::json::{Kind, Value};
 
@@ -52,7 +52,7 @@ impl Newcomers {
         out.open('{');
         if is_nameless {
             self.made += 1;
-            out.text("uuid", &derived_uuid(&[&self.spare.0, &self.made.to_be_bytes()]).hyphenated());
+            out.text("uuid", &new_uuid(&[&self.spare.0, &self.made.to_be_bytes()]).hyphenated());
         }
         if is_timeless {
             out.text("timestamp", &self.saved.to_string());

@@ -41,6 +41,11 @@ pub(super) fn derived_uuid(parts: &[&[u8]]) -> ObjectUuid {
     ObjectUuid(uuid)
 }
 
+/// The same as version 4, for what is stored and passed on: MISP drops elements with a UUID of version 8.
+pub(super) fn new_uuid(parts: &[&[u8]]) -> ObjectUuid {
+    ObjectUuid(uuid::Builder::from_random_bytes(derived_uuid(parts).0).into_uuid().into_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,0 +1,178 @@
+//! What the operator or the hub adds to a normalised event: a label, a wider distribution, a version.
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+
+use super::IntakeError;
+use super::events::each_event;
+use super::identity::content_digest;
+use super::scalars::{seconds, uuid, whole_number};
+use super::splice::Splice;
+use crate::json::{Kind, Value};
+use crate::labels::Stated;
+use crate::misp::{WRAPPER, labels};
+
+/// What an event itself says of its TLP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatedLabel {
+    /// Nothing.
+    Absent,
+    /// No tag, but its title names a colour. That releases nothing, and no label may be added that is weaker.
+    InTitle(Tlp),
+    /// A tag.
+    Tag(Tlp),
+    /// Something that holds the event for review.
+    Unreadable,
+}
+
+/// The fields of an event that decide what may be added to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EventSummary {
+    /// Its identity.
+    pub uuid: Option<ObjectUuid>,
+    /// Its version.
+    pub timestamp: Option<u64>,
+    /// Where it has no version: a digest of its content.
+    pub digest: Option<[u8; 32]>,
+    /// Its TLP.
+    pub label: StatedLabel,
+    /// MISP's level.
+    pub distribution: Option<u8>,
+}
+
+impl EventSummary {
+    fn of(event: &Value<'_>) -> Self {
+        let stated = labels::of(event, "event", &Stated::default(), &mut Vec::new());
+        let label = match stated.ok().filter(|stated| stated.held.is_none()).map(|stated| stated.tlp) {
+            None => StatedLabel::Unreadable,
+            Some(Some(tlp)) => StatedLabel::Tag(tlp),
+            Some(None) => {
+                let in_title = event.get("info").and_then(Value::text).and_then(|title| colour_in(&title));
+                in_title.map_or(StatedLabel::Absent, StatedLabel::InTitle)
+            }
+        };
+        let timestamp = event.get("timestamp").and_then(seconds);
+        Self {
+            uuid: event.get("uuid").and_then(uuid),
+            timestamp,
+            digest: timestamp.is_none().then(|| content_digest(event)),
+            label,
+            distribution: level(event),
+        }
+    }
+
+    /// Whether this label can be added without weakening or contradicting one that the event has.
+    pub fn takes_label(&self, label: Tlp) -> bool {
+        match self.label {
+            StatedLabel::Absent => true,
+            StatedLabel::InTitle(stated) => label >= stated,
+            StatedLabel::Tag(_) | StatedLabel::Unreadable => false,
+        }
+    }
+
+    /// Whether this level widens the event's. A sharing group (level 4) is never widened.
+    pub fn takes_distribution(&self, level: u8) -> bool {
+        level <= 3 && self.distribution.is_some_and(|stated| stated < level)
+    }
+}
+
+/// What to write into an event.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amendment {
+    /// A TLP tag, if the event [takes it](EventSummary::takes_label). Stricter labels of elements go on counting.
+    pub label: Option<Tlp>,
+    /// A level, if the event [takes it](EventSummary::takes_distribution). Elements that repeat the event's level follow; those with
+    /// another level, or with 0, keep theirs.
+    pub distribution: Option<u8>,
+    /// Its version.
+    pub timestamp: Option<u64>,
+}
+
+/// The events of a normalised document, in order.
+///
+/// # Errors
+/// Those of [`normalise`](super::normalise).
+pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
+    let mut summaries = Vec::new();
+    each_event(document, &mut |event| {
+        summaries.push(EventSummary::of(event.get(WRAPPER).unwrap_or(event)));
+        Ok(())
+    })?;
+    Ok(summaries)
+}
+
+/// Amends the events of a normalised document, in the order of [`summarise`].
+///
+/// # Errors
+/// Those of [`normalise`](super::normalise).
+pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+    let (mut splice, mut amendments) = (Splice::new(&document), amendments.iter());
+    each_event(&document, &mut |event| {
+        if let Some(amendment) = amendments.next() {
+            amend_event(event.get(WRAPPER).unwrap_or(event), amendment, &mut splice);
+        }
+        Ok(())
+    })?;
+    splice.finish().apply(&mut document);
+    Ok(document)
+}
+
+fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut Splice<'_>) {
+    let Kind::Object(fields) = &event.kind else { return };
+    let summary = EventSummary::of(event);
+    let label = amendment.label.filter(|label| summary.takes_label(*label));
+    let tag = label.map(|label| format!("{{\"name\":\"{}\"}}", label.label().to_lowercase()));
+    let distribution = amendment.distribution.filter(|level| summary.takes_distribution(*level));
+    let repeated = distribution.and(summary.distribution).filter(|level| *level > 0);
+    if let Some(timestamp) = amendment.timestamp.filter(|_| event.get("timestamp").is_none()) {
+        splice.prepend(event.raw, &format!("\"timestamp\":\"{timestamp}\","));
+    }
+    if let Some(tag) = tag.as_ref().filter(|_| event.get("Tag").is_none()) {
+        splice.prepend(event.raw, &format!("\"Tag\":[{tag}],"));
+    }
+    for (key, value) in fields {
+        match (key.as_ref(), amendment.timestamp, &tag, distribution) {
+            ("timestamp", Some(timestamp), ..) => splice.replace(value.raw, &format!("\"{timestamp}\"")),
+            ("Tag", _, Some(tag), _) if value.members().next().is_some() => {
+                splice.prepend(value.raw, &format!("{tag},"))
+            }
+            ("Tag", _, Some(tag), _) => splice.replace(value.raw, &format!("[{tag}]")),
+            ("distribution", .., Some(level)) => splice.replace(value.raw, &format!("\"{level}\"")),
+            (key, ..) => repeated.into_iter().for_each(|level| inherit(key, value, level, splice)),
+        }
+    }
+}
+
+/// Lets the members of a list that have this level inherit the event's. Older MISP copies the event's level to each of them.
+fn inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut Splice<'_>) {
+    if !matches!(key, "Attribute" | "Object" | "EventReport") {
+        return;
+    }
+    for element in list.members() {
+        let Kind::Object(fields) = &element.kind else { continue };
+        for (key, value) in fields {
+            if key == "distribution" && level(&element) == Some(repeated) {
+                splice.replace(value.raw, "\"5\"");
+            }
+            inherit(key, value, repeated, splice);
+        }
+    }
+}
+
+fn level(element: &Value<'_>) -> Option<u8> {
+    whole_number(element.get("distribution")?)?.parse().ok()
+}
+
+/// The strictest colour that follows `TLP` in a text, whatever stands between them.
+fn colour_in(text: &str) -> Option<Tlp> {
+    const COLOURS: [(&str, Tlp); 6] = [
+        ("tlpred", Tlp::Red),
+        ("tlpamberstrict", Tlp::AmberStrict),
+        ("tlpamber", Tlp::Amber),
+        ("tlpgreen", Tlp::Green),
+        ("tlpclear", Tlp::Clear),
+        ("tlpwhite", Tlp::Clear),
+    ];
+    let letters: String = text.chars().filter(char::is_ascii_alphabetic).map(|c| c.to_ascii_lowercase()).collect();
+    COLOURS.into_iter().find(|(name, _)| letters.contains(name)).map(|(_, tlp)| tlp)
+}

@@ -1,0 +1,90 @@
+//! Finds the events in a file, and names what is there instead.
+
+use super::IntakeError;
+use super::error::EXPORT_HINT;
+use super::scalars::{is_blank, seconds, uuid};
+use super::splice::offset_in;
+use crate::json::{self, Kind, Value};
+use crate::misp::{WRAPPER, not_misp, single};
+
+type Visit<'v, 'a> = &'v mut dyn FnMut(&Value<'a>) -> Result<(), IntakeError>;
+
+/// Visits each event, with its `Event` wrapper if it has one.
+pub(super) fn each_event<'a>(text: &'a [u8], visit: Visit<'_, 'a>) -> Result<(), IntakeError> {
+    match text.trim_ascii_start().first() {
+        None => return Err(IntakeError::new("the file is empty", EXPORT_HINT)),
+        Some(b'<') => return Err(IntakeError::new(not_misp("it is XML").to_string(), EXPORT_HINT)),
+        Some(_) => {}
+    }
+    let invalid = |error| IntakeError::of_json(text, error);
+    let mut is_empty = true;
+    for value in json::parse_sequence(text).map_err(invalid)? {
+        walk(text, &value.map_err(invalid)?, &mut |event| {
+            is_empty = false;
+            visit(event)
+        })?;
+    }
+    if is_empty { Err(IntakeError::new(not_misp("the list is empty").to_string(), EXPORT_HINT)) } else { Ok(()) }
+}
+
+fn walk<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>) -> Result<(), IntakeError> {
+    match (&value.kind, value.get("response")) {
+        (Kind::Array(_) | Kind::Long(_), _) => value.members().try_for_each(|member| walk(text, &member, visit)),
+        (Kind::Object(members), Some(response)) if members.len() == 1 => walk(text, response, visit),
+        _ => {
+            check(value).map_err(|(error, token)| error.at(text, offset_in(text, token)))?;
+            visit(value)
+        }
+    }
+}
+
+/// An error comes with the token that it is about.
+fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+    let refuse = |cause: &str, hint, value: &Value<'a>| Err((IntakeError::new(cause, hint), value.raw));
+    let event = document.get(WRAPPER).unwrap_or(document);
+    if is_index_line(event) {
+        let hint = "fetch the event itself, with /events/view/UUID or /events/restSearch without `metadata`";
+        return refuse("it is a line of an event index, without the event's content", hint, document);
+    }
+    if let Err(error) = single(document) {
+        return match &document.kind {
+            Kind::Scalar => refuse(&not_misp("it is a single value").to_string(), EXPORT_HINT, document),
+            Kind::Object(members) if is_manifest(members) => {
+                refuse("it is the manifest of a MISP feed", "publish the feed's folder", document)
+            }
+            _ => refuse(&error.to_string(), EXPORT_HINT, document),
+        };
+    }
+    match event.get("uuid") {
+        stated if is_blank(stated) && is_blank(event.get("info")) => {
+            return refuse("the event has neither a `uuid` nor a title", "give it a title in `info`", event);
+        }
+        Some(stated) if !is_blank(Some(stated)) && uuid(stated).is_none() => {
+            return refuse("the event has an invalid `uuid`", "correct it, or remove it and the hub makes one", stated);
+        }
+        _ => {}
+    }
+    match event.get("timestamp") {
+        Some(stated) if !is_blank(Some(stated)) && seconds(stated).is_none() => refuse(
+            "the event has an invalid `timestamp`",
+            "write seconds since 1970, or remove it and the hub sets it",
+            stated,
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// An index line has the UUID and version of its event: published, it would take the place of the real one.
+fn is_index_line(event: &Value<'_>) -> bool {
+    if ["Attribute", "Object", "EventReport"].iter().any(|list| event.get(list).is_some()) {
+        return false;
+    }
+    let count = event.get("attribute_count").and_then(Value::text_or_number);
+    let counts_attributes = count.is_some_and(|count| count.parse::<u64>().is_ok_and(|count| count > 0));
+    let is_minimal = event.get("orgc_uuid").is_some() && event.get("info").is_none();
+    counts_attributes || is_minimal || (event.get("EventTag").is_some() && event.get("id").is_some())
+}
+
+fn is_manifest(members: &[(std::borrow::Cow<'_, str>, Value<'_>)]) -> bool {
+    members.first().is_some_and(|(key, line)| uuid::Uuid::try_parse(key).is_ok() && line.get("info").is_some())
+}

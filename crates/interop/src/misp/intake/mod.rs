@@ -1,0 +1,88 @@
+//! The one intake for MISP documents, whether they come from the command line, the HTTPS API or a connector.
+//!
+//! [`decode`] turns a file as it was saved into UTF-8, [`normalise`] turns that into events as a MISP server would write them, and
+//! [`amend`] applies what the operator or the hub adds. Only the tokens that need it are rewritten, in place: an event that is clean
+//! already keeps its bytes, and a large one is never in memory twice.
+
+mod amend;
+mod encoding;
+mod error;
+mod events;
+mod fields;
+mod identity;
+mod scalars;
+mod splice;
+#[cfg(test)]
+mod tests;
+
+pub use amend::{Amendment, EventSummary, StatedLabel, amend, summarise};
+pub use encoding::decode;
+pub use error::{IntakeError, Position};
+
+use crate::json;
+use crate::misp::WRAPPER;
+use events::each_event;
+use fields::{Normaliser, Scope};
+use splice::Splice;
+
+/// A document that the parser takes: one event, or a list of several.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Normalised {
+    /// Strict JSON.
+    pub document: Vec<u8>,
+    /// Whether an event has no `timestamp`, and so no version until it is [amended](amend).
+    pub lacks_timestamp: bool,
+}
+
+/// Counts the events of a decoded file without changing it.
+///
+/// # Errors
+/// Those of [`normalise`].
+pub fn check(text: &[u8]) -> Result<usize, IntakeError> {
+    let mut count = 0;
+    each_event(text, &mut |_| {
+        count += 1;
+        Ok(())
+    })?;
+    Ok(count)
+}
+
+/// Normalises the events of a decoded file: one event, a list, a `response`, or JSON Lines of these.
+///
+/// With a `secret`, events and elements without a UUID get one that is the same each time. The secret keeps whoever sees a UUID from
+/// confirming a guess about the content that it was derived from.
+///
+/// # Errors
+/// Invalid JSON, and JSON that holds anything but whole events.
+pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normalised, IntakeError> {
+    let mut splice = Splice::new(&text);
+    let (mut count, mut lacks_timestamp) = (0usize, false);
+    each_event(&text, &mut |document| {
+        splice.drop_until(document.raw, if count == 0 { "" } else { "," });
+        let event = document.get(WRAPPER).unwrap_or(document);
+        lacks_timestamp |= scalars::is_blank(event.get("timestamp"));
+        Normaliser::new(&mut splice, Scope::Whole, secret).event(event);
+        splice.keep_through(document.raw);
+        count += 1;
+        Ok(())
+    })?;
+    splice.drop_rest();
+    splice.finish().apply(&mut text);
+    if count > 1 {
+        text.insert(0, b'[');
+        text.push(b']');
+    }
+    Ok(Normalised { document: text, lacks_timestamp })
+}
+
+/// Normalises the values in a change to an event. What the change omits or sets to `null` stays so, since the event may have it.
+///
+/// # Errors
+/// Invalid JSON.
+pub fn normalise_change(mut text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
+    let mut splice = Splice::new(&text);
+    let change = json::parse_large(&text).map_err(|error| IntakeError::of_json(&text, error))?;
+    Normaliser::new(&mut splice, Scope::Change, None).event(change.get(WRAPPER).unwrap_or(&change));
+    splice.finish().apply(&mut text);
+    Ok(text)
+}

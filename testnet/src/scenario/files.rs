@@ -1,0 +1,109 @@
+//! Ordinary files through the command line: a feed folder, the operator's label, an event that turns TLP:RED, and the audit of it all.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::process::{Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::{audit, fixture, founding};
+
+const PUBLISHER: usize = 0;
+const RECIPIENT: usize = 1;
+const DEADLINE: Duration = Duration::from_secs(60);
+const FAILURE: i32 = 1;
+const NOTHING_RELEASED: i32 = 4;
+
+/// Runs the scenario in a new directory.
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::create(directory, 2, 3)?;
+    let story = Story::new();
+    println!("Ordinary files at two hubs.");
+    let founded = founding::found(&story, &programs, &topology, None)?;
+    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+    story.step("A feed folder goes out whole or not at all", || feed(&mut network, directory))?;
+    story.step("The suggested command releases an unlabelled event", || labelled(&mut network, directory))?;
+    story.step("An event turns TLP:RED, and the other hub stops serving it", || turns_red(&mut network, directory))?;
+    story.step("The auditor sees what the operator overrode", || {
+        let bundle = directory.join("bundle");
+        network.hub(PUBLISHER).export(&bundle)?;
+        let replay = audit::replay(&programs, &[bundle], &founded.consortium, None)?;
+        ensure!(!["INVALID", "INCOMPLETE"].contains(&replay.verdict.as_str()), "{}", replay.findings());
+        let recorded = "labelled it TLP:GREEN and raised its MISP distribution from 0 to 2";
+        ensure!(replay.mentions(recorded), "the report does not show the overrides");
+        Ok(())
+    })?;
+    network.stop_all()
+}
+
+fn feed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    let folder = directory.join("feed");
+    fs::create_dir(&folder)?;
+    let [(first, plain), (second, windows)] = ["plain", "windows"].map(fixture::small);
+    let windows = format!("\u{feff}{windows:#}").replace('\n', "\r\n");
+    fs::write(folder.join("a.json"), plain.to_string())?;
+    fs::write(folder.join("b.json"), windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())?;
+    fs::write(folder.join("manifest.json"), json!({ &first: { "info": "plain" } }).to_string())?;
+    fs::write(folder.join("hashes.csv"), "")?;
+    // The command line finds the first fault; only the hub knows the second.
+    let classified = json!({ "info": "x", "Tag": [{ "name": "osint" }], "comment": "RESTREINT UE/EU RESTRICTED" });
+    for (text, cause) in [("{\n\"info\": }".to_owned(), "line 2, column 9"), (classified.to_string(), "classif")] {
+        fs::write(folder.join("c.json"), text)?;
+        let said = publish(network.hub(PUBLISHER), &folder, "", FAILURE)?;
+        ensure!(said.contains("c.json") && said.contains(cause), "it says {said}");
+        ensure!(network.hub(PUBLISHER).show(&first)?.is_none(), "a part of the folder was published");
+    }
+    fs::remove_file(folder.join("c.json"))?;
+    publish(network.hub(PUBLISHER), &folder, "", 0)?;
+    [first, second].iter().try_for_each(|uuid| arrives(network, uuid))
+}
+
+fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    let (uuid, mut event) = fixture::small("unlabelled");
+    event["Event"]["Tag"] = json!(null);
+    event["Event"]["distribution"] = json!(0);
+    let file = directory.join("unlabelled.json");
+    fs::write(&file, event.to_string())?;
+    let said = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
+    let options = "--label green --distribution connected";
+    ensure!(said.contains(&format!("cresset publish {options} {}", file.display())), "it says {said}");
+    publish(network.hub(PUBLISHER), &file, options, 0)?;
+    arrives(network, &uuid)
+}
+
+fn turns_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    let (uuid, mut event) = fixture::small("plain");
+    let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?.to_owned();
+    ensure!(network.hub(RECIPIENT).search(&value)? == 1, "the first version is not found");
+    event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);
+    event["Event"]["timestamp"] = json!("1790000200");
+    let file = directory.join("red.json");
+    fs::write(&file, event.to_string())?;
+    let said = publish(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
+    ensure!(said.contains("stored at this hub only") && said.contains("(TLP:GREEN) is at LU: told"), "it says {said}");
+    network.wait(RECIPIENT, "the notice", DEADLINE, |hub| Ok((hub.search(&value)? == 0).then_some(())))?;
+    // The notice does not stand in the way of the real version.
+    publish(network.hub(PUBLISHER), &file, "--to LU", 0)?;
+    network.wait(RECIPIENT, "the TLP:RED version", DEADLINE, |hub| Ok((hub.search(&value)? == 1).then_some(())))?;
+    arrives(network, &uuid)
+}
+
+fn arrives(network: &mut Network<'_>, uuid: &str) -> Result<()> {
+    network.wait(RECIPIENT, "the event", DEADLINE, |hub| Ok(hub.show(uuid)?.map(drop)))
+}
+
+/// All that `cresset publish` prints; it must exit with this code.
+fn publish(hub: Hub<'_>, path: &Path, options: &str, code: i32) -> Result<String> {
+    let path = path.to_str().context("the path is not UTF-8")?;
+    let arguments: Vec<&str> = ["publish", path].into_iter().chain(options.split_whitespace()).collect();
+    let output = hub.run(&arguments, &[code])?;
+    Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
