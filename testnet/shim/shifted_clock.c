@@ -8,6 +8,7 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -50,4 +51,15 @@ time_t time(time_t *at) {
     clock_gettime(CLOCK_REALTIME, &now);
     if (at) *at = now.tv_sec;
     return now.tv_sec;
+}
+
+/* A deadline read from a clock that is set back has passed already, and RocksDB's timer would spin. Deadlines on the monotonic
+ * clock are far smaller than any date. */
+int pthread_cond_timedwait(pthread_cond_t *restrict condition, pthread_mutex_t *restrict mutex, const struct timespec *restrict until) {
+    static int (*real_wait)(pthread_cond_t *, pthread_mutex_t *, const struct timespec *);
+    if (!real_wait) real_wait = dlvsym(RTLD_NEXT, "pthread_cond_timedwait", "GLIBC_2.3.2");
+    if (!real_wait) real_wait = dlsym(RTLD_NEXT, "pthread_cond_timedwait");
+    struct timespec deadline = *until;
+    if (ahead && *ahead < 0 && deadline.tv_sec > 1000000000 && deadline.tv_sec < INT64_MAX / 2) deadline.tv_sec -= *ahead;
+    return real_wait(condition, mutex, &deadline);
 }

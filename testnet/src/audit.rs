@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::eventually::eventually;
+use crate::network::Network;
 use crate::process::{Programs, output};
 use crate::sim::SeededRandom;
 
@@ -41,6 +44,35 @@ pub(crate) fn replay(programs: &Programs, bundles: &[PathBuf], consortium: &str,
     let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is no JSON")?;
     let verdict = report.get("verdict").and_then(Value::as_str).context("the audit report has no verdict")?.to_owned();
     Ok(Replay { verdict, code, report })
+}
+
+/// Exports every hub's bundle into `directory` (`at`, `lu`, ...) until the hubs' heartbeats have confirmed everything up to
+/// `until`, so that the replay of all bundles is WITNESSED.
+pub(crate) fn wait_until_witnessed(
+    programs: &Programs,
+    network: &Network<'_>,
+    directory: &Path,
+    consortium: &str,
+    until: u64,
+) -> Result<Vec<PathBuf>> {
+    const DEADLINE: Duration = Duration::from_secs(240);
+    /// Exports are expensive, and heartbeats come once a minute.
+    const PAUSE: Duration = Duration::from_secs(10);
+    let bundles: Vec<PathBuf> = network.hubs().map(|hub| directory.join(hub.site.country.to_lowercase())).collect();
+    eventually("the verdict WITNESSED", DEADLINE, || {
+        std::thread::sleep(PAUSE);
+        if directory.exists() {
+            std::fs::remove_dir_all(directory)?;
+        }
+        std::fs::create_dir(directory)?;
+        network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
+        let replay = replay(programs, &bundles, consortium, Some(until))?;
+        if replay.code != 0 {
+            bail!("it is {}:{}", replay.verdict, replay.findings());
+        }
+        Ok(Some(()))
+    })?;
+    Ok(bundles)
 }
 
 impl Replay {
@@ -117,7 +149,8 @@ fn is_note(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name == "checkpoint") || parent.is_some_and(|name| name == "checkpoints")
 }
 
-fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
+/// Every file below a directory, sorted.
+pub(crate) fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![directory.to_owned()];
     while let Some(folder) = folders.pop() {

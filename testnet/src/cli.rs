@@ -11,6 +11,7 @@ use crate::hub::Hub;
 use crate::load::{self, Amount};
 use crate::network::Network;
 use crate::process::{self, Lifetime, Programs};
+use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
     desk, files, first_light, fork, large, members, national, policy, policy_examples, renewal, restore, ring,
     standing, token_faults,
@@ -130,6 +131,9 @@ enum Command {
     },
     /// Run the writers, sync engines and heartbeats of many hubs over simulated disks and networks that fail.
     Simulate(Simulate),
+    /// Freeze a release, or check the current programs against a frozen one.
+    #[command(subcommand)]
+    Release(ReleaseCommand),
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -232,6 +236,7 @@ fn run(command: Command) -> Result<()> {
             })
         }
         Command::Simulate(arguments) => simulate::run(&arguments),
+        Command::Release(command) => in_directory(None, "release", false, |scratch| release::run(&command, scratch)),
     }
 }
 

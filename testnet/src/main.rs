@@ -20,6 +20,7 @@ mod misp;
 mod network;
 mod preload;
 mod process;
+mod release;
 mod scenario;
 mod sim;
 mod simulate;

@@ -43,8 +43,24 @@ impl ShiftedClock {
 
     /// Lets it be so many days later than it is.
     pub(crate) fn set_ahead(&self, days: i64) -> Result<()> {
+        self.set_offset(days * DAY_SECONDS)
+    }
+
+    /// Sets it to a POSIX time, from which it runs on.
+    pub(crate) fn set_to(&self, time: i64) -> Result<()> {
+        self.set_offset(time - jiff::Timestamp::now().as_second())
+    }
+
+    /// The POSIX time that it shows.
+    pub(crate) fn now(&self) -> Result<i64> {
+        let mut offset = [0; 8];
+        File::open(&self.file)?.read_exact_at(&mut offset, 0)?;
+        Ok(jiff::Timestamp::now().as_second() + i64::from_ne_bytes(offset))
+    }
+
+    fn set_offset(&self, seconds: i64) -> Result<()> {
         let file = File::options().write(true).open(&self.file)?;
-        Ok(file.write_all_at(&(days * DAY_SECONDS).to_ne_bytes(), 0)?)
+        Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)
     }
 
     /// What a daemon needs to go by it.

@@ -55,6 +55,12 @@ impl Programs {
         let beside = || Some(std::env::current_exe().ok()?.parent()?.to_owned());
         let directory = std::env::var_os("CRESSET_BIN").map(PathBuf::from).or_else(beside);
         let directory = directory.context("cannot tell where the programs are\nhint: set CRESSET_BIN")?;
+        Self::in_directory(&directory)
+    }
+
+    /// The programs of a directory, with keys in files.
+    pub(crate) fn in_directory(directory: &Path) -> Result<Self> {
+        let directory = std::path::absolute(directory)?;
         for program in ["cresset", "cresset-pki", "cresset-audit"] {
             if !directory.join(program).is_file() {
                 bail!("`{program}` is not in `{}`\nhint: make build", directory.display());

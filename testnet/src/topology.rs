@@ -115,7 +115,8 @@ impl Topology {
 }
 
 impl HubSite {
-    fn create(root: &Path, country: &str, name: &str) -> Result<Self> {
+    /// A hub with a new folder below `root`, and free ports.
+    pub(crate) fn create(root: &Path, country: &str, name: &str) -> Result<Self> {
         let directory = root.join(country.to_lowercase());
         make_token_folder(&directory)?;
         let [port, metrics_port, national_port] = free_ports()?;

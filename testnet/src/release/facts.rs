@@ -1,0 +1,128 @@
+//! Turns answers into facts: lines that stay true while an interface only grows.
+
+use serde_json::Value;
+
+use super::transcript::Facts;
+
+/// The path and type of every field; nothing if the text is not JSON. Fields at or below a `pinned` path give their value instead,
+/// with array positions.
+pub(super) fn of_json_text(text: &[u8], pinned: &[&str]) -> Facts {
+    let mut facts = Facts::new();
+    if let Ok(value) = serde_json::from_slice(text) {
+        walk(&value, "", false, pinned, &mut facts);
+    }
+    facts
+}
+
+fn walk(value: &Value, path: &str, exact: bool, pinned: &[&str], facts: &mut Facts) {
+    let exact = exact || pinned.contains(&path);
+    let fact = match value {
+        Value::Object(fields) => {
+            return fields
+                .iter()
+                .for_each(|(name, field)| walk(field, &format!("{path}.{name}"), exact, pinned, facts));
+        }
+        Value::Array(items) => {
+            for (position, item) in items.iter().enumerate() {
+                let path = if exact { format!("{path}[{position}]") } else { format!("{path}[]") };
+                walk(item, &path, exact, pinned, facts);
+            }
+            format!("{path} array")
+        }
+        scalar if exact => format!("{path} = {scalar}"),
+        Value::Null => format!("{path} null"),
+        Value::Bool(_) => format!("{path} bool"),
+        Value::Number(_) => format!("{path} number"),
+        Value::String(_) => format!("{path} string"),
+    };
+    facts.insert(fact.trim_start().to_owned());
+}
+
+/// The subcommands that a `--help` text lists.
+pub(super) fn subcommands(help: &str) -> Vec<&str> {
+    let names = entries(help, "Commands:").filter_map(|entry| entry.split_whitespace().next());
+    names.filter(|name| *name != "help").collect()
+}
+
+/// The options, their short forms and allowed values, and the positional arguments in the `--help` text of `command`.
+pub(super) fn of_help(command: &str, help: &str) -> Facts {
+    let mut facts = Facts::from([command.to_owned()]);
+    facts.extend((1..=entries(help, "Arguments:").count()).map(|position| format!("{command} argument {position}")));
+    let mut option = "";
+    for line in help.lines() {
+        let text = line.trim_start();
+        if is_entry(line) && text.starts_with('-') {
+            let usage = text.split("  ").next().unwrap_or_default();
+            let operand = if usage.contains('<') { " VALUE" } else { "" };
+            for flag in usage.split([' ', ',', '.']).filter(|word| word.starts_with('-')) {
+                facts.insert(format!("{command} {flag}{operand}"));
+                option = flag;
+            }
+        }
+        // Values are listed in one line, or one a line with their descriptions.
+        let inline = text.split_once("[possible values: ").and_then(|(_, rest)| rest.split(']').next());
+        let listed = text.strip_prefix("- ").and_then(|rest| rest.split(':').next());
+        for value in inline.into_iter().flat_map(|values| values.split(", ")).chain(listed) {
+            facts.insert(format!("{command} {option}={value}"));
+        }
+    }
+    facts
+}
+
+/// Descriptions are indented further than what they describe.
+fn is_entry(line: &str) -> bool {
+    const ENTRY_INDENT_MAX: usize = 6;
+    !line.trim().is_empty() && line.len() - line.trim_start().len() <= ENTRY_INDENT_MAX
+}
+
+fn entries<'h>(help: &'h str, heading: &'h str) -> impl Iterator<Item = &'h str> {
+    let section = help.lines().skip_while(move |line| *line != heading).skip(1);
+    section.take_while(|line| line.is_empty() || line.starts_with(' ')).filter(|line| is_entry(line))
+}
+
+/// Names, types and label names on an OpenMetrics page.
+pub(super) fn of_metrics(page: &str) -> Facts {
+    let mut facts = Facts::new();
+    for line in page.lines() {
+        if let Some(declared) = line.strip_prefix("# TYPE ") {
+            facts.insert(declared.to_owned());
+        } else if let Some((name, labels)) = line.split_once('{').filter(|_| !line.starts_with('#')) {
+            let labels = labels.split(',').filter_map(|label| label.split_once('='));
+            facts.extend(labels.map(|(label, _)| format!("{name} label {label}")));
+        }
+    }
+    facts
+}
+
+/// Method and path of every route of an OpenAPI document. Clients do not see the names of path parameters.
+pub(super) fn of_openapi(document: &Value) -> Facts {
+    let mut facts = Facts::new();
+    for (path, methods) in document["paths"].as_object().into_iter().flatten() {
+        let path: Vec<&str> = path.split('/').map(|part| if part.starts_with('{') { "*" } else { part }).collect();
+        let methods = methods.as_object().into_iter().flatten();
+        facts.extend(methods.map(|(method, _)| format!("{} {}", method.to_uppercase(), path.join("/"))));
+    }
+    facts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_give_types_and_pinned_fields_values() {
+        let facts = of_json_text(br#"{"size": 3, "peers": [{"up": true}], "event": {"tags": ["a"]}}"#, &[".event"]);
+        let expected =
+            [".event.tags array", ".event.tags[0] = \"a\"", ".peers array", ".peers[].up bool", ".size number"];
+        assert_eq!(Vec::from_iter(facts), expected);
+    }
+
+    #[test]
+    fn help_gives_commands_flags_and_values() {
+        let help = "Usage: x\n\nCommands:\n  undo  Undo\n  help  Help\n\nArguments:\n  <FILE>  A file\n\nOptions:\n  \
+                    -o, --out <FILE>  Not --this\n      --lane <LANE>\n          Possible values:\n          - urgent: Now\n";
+        assert_eq!(subcommands(help), ["undo"]);
+        let expected = ["x", "x --lane VALUE", "x --lane=urgent", "x --out VALUE", "x -o VALUE", "x argument 1"];
+        assert_eq!(Vec::from_iter(of_help("x", help)), expected);
+    }
+}

@@ -1,0 +1,79 @@
+//! Transcripts: calls (`$ ...`), each followed by the facts of its answer, one a line. `#` starts a comment line.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use anyhow::{Context, Result};
+
+/// What was observed of one answer.
+pub(super) type Facts = BTreeSet<String>;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Transcript {
+    /// Calls in order, with their facts.
+    pub(super) steps: Vec<(String, Facts)>,
+}
+
+impl Transcript {
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        let mut steps: Vec<(String, Facts)> = Vec::new();
+        for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            if let Some(call) = line.strip_prefix("$ ") {
+                steps.push((call.to_owned(), Facts::new()));
+            } else {
+                let (_, facts) = steps.last_mut().with_context(|| format!("`{line}` comes before the first call"))?;
+                facts.insert(line.to_owned());
+            }
+        }
+        Ok(Self { steps })
+    }
+
+    /// The same calls with the facts that `observe` gives for them.
+    pub(super) fn record(&self, mut observe: impl FnMut(&str) -> Result<Facts>) -> Result<Self> {
+        let steps = self.steps.iter().map(|(call, _)| Ok((call.clone(), observe(call)?)));
+        Ok(Self { steps: steps.collect::<Result<_>>()? })
+    }
+
+    /// Facts that a later recording of the same calls lacks, as `call: fact`. New facts are no difference.
+    pub(super) fn missing_from(&self, later: &Self) -> Vec<String> {
+        let pairs = self.steps.iter().zip(&later.steps);
+        let lost = pairs.flat_map(|((call, then), (_, now))| {
+            then.iter().filter(|fact| !holds(fact, now)).map(move |fact| format!("{call}: {fact}"))
+        });
+        lost.collect()
+    }
+
+    pub(super) fn fact_count(&self) -> usize {
+        self.steps.iter().map(|(_, facts)| facts.len()).sum()
+    }
+}
+
+/// A field that was null only has to exist.
+fn holds(fact: &str, now: &Facts) -> bool {
+    let is_field = |other: &String, path| other.strip_prefix(path).is_some_and(|rest| rest.starts_with([' ', '.']));
+    now.contains(fact) || fact.strip_suffix(" null").is_some_and(|path| now.iter().any(|other| is_field(other, path)))
+}
+
+impl fmt::Display for Transcript {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "# Recorded by `cresset-testnet release freeze`. Do not edit.")?;
+        for (call, facts) in &self.steps {
+            writeln!(f, "\n$ {call}")?;
+            facts.iter().try_for_each(|fact| writeln!(f, "{fact}"))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_fact_is_reported_and_a_new_one_is_not() {
+        let released = Transcript::parse("$ status\nexit 0\n.peers number\n$ peers\nexit 0\n").unwrap();
+        let later = Transcript::parse("$ status\nexit 0\n.peers string\n$ peers\nexit 0\n.new bool\n").unwrap();
+        assert_eq!(released.missing_from(&later), ["status: .peers number"]);
+        assert_eq!(Transcript::parse(&released.to_string()).unwrap(), released);
+    }
+}

@@ -1,0 +1,49 @@
+//! Every frozen release against the current programs (`testnet/releases/README.md`). One test a transcript, so that they run in parallel.
+
+#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
+}
+
+fn check(transcript: &str) {
+    let folders = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path());
+    let releases: Vec<PathBuf> = folders.filter(|path| path.join("files.tar.gz").exists()).collect();
+    assert!(!releases.is_empty());
+    for release in releases {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-testnet"));
+        let output = command.args(["release", "check", "--only", transcript]).arg(&release).output().unwrap();
+        assert!(output.status.success(), "{}:\n{}", release.display(), String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+macro_rules! transcripts {
+    ($($test:ident: $name:literal,)*) => {
+        $(
+            #[test]
+            fn $test() {
+                check($name);
+            }
+        )*
+
+        #[test]
+        fn every_transcript_of_the_recipe_has_a_test() {
+            for entry in std::fs::read_dir(folder().join("recipe")).unwrap() {
+                let name = entry.unwrap().file_name().into_string().unwrap();
+                assert!(name.strip_suffix(".transcript").is_none_or(|name| [$($name),*].contains(&name)), "{name}");
+            }
+        }
+    };
+}
+
+transcripts! {
+    commands_flags_routes_and_configuration_keys_still_exist: "interface",
+    the_data_directory_opens_whole: "data",
+    a_running_hub_keeps_its_json_fields_routes_and_metrics: "hub",
+    the_backup_restores: "backup",
+    the_bundles_give_their_verdict: "audit",
+    the_pki_files_still_work: "pki",
+}
