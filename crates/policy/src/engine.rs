@@ -24,7 +24,8 @@ mod unlabelled;
 pub use error::{AnnotationFault, EngineError};
 pub(crate) use load::{Loading, never_applies};
 
-/// Name and version of the evaluator, as recorded. Another text means: not replayable here.
+/// Name of the evaluator, as recorded with every decision. It names behaviour, not a dependency: it stays through a Cedar update
+/// that `tests/released_engines.rs` passes. If an answer changes, see [`mod@crate::replay`].
 pub const ENGINE_VERSION: &str = "cedar-policy/4.14 cresset-policy/3";
 
 /// Decisions kept; a full cache is emptied, which costs one evaluation each and never an answer.

@@ -1,4 +1,9 @@
 //! Re-evaluation of logged decisions, for the auditor.
+//!
+//! A log spans upgrades, so every released engine stays replayable. To change what the engine answers, give
+//! [`ENGINE_VERSION`](crate::engine::ENGINE_VERSION) a new name and add it to `EVALUATORS`. The earlier entry keeps its name and
+//! points to the earlier behaviour: a copy of the code that changed, or the earlier Cedar as a renamed dependency. A new baseline
+//! alone needs no new engine, because records name their bundles by digest.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,8 +11,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 use cresset_protocol::ids::{HubId, PolicyDigest};
 
 use crate::bundle::PolicyBundle;
-use crate::engine::{ENGINE_VERSION, Engine};
+use crate::engine::Engine;
 use crate::release::{Answer, ReleaseAudit};
+
+/// An engine that decisions can be replayed with.
+struct Evaluator {
+    /// As recorded. A literal, so that changing the current name cannot rename a released engine.
+    name: &'static str,
+    replay: fn(&ReleaseAudit, &BundleSet) -> Replayed,
+}
+
+/// Every released engine, oldest first. Entries are never removed.
+const EVALUATORS: &[Evaluator] = &[Evaluator { name: "cedar-policy/4.14 cresset-policy/3", replay: replay_current }];
+
+/// Names of the engines whose decisions this program replays, oldest first.
+pub fn engine_versions() -> impl Iterator<Item = &'static str> {
+    EVALUATORS.iter().map(|evaluator| evaluator.name)
+}
 
 /// Bundles by digest: what an auditor has at hand.
 #[derive(Clone, Debug, Default)]
@@ -87,14 +107,19 @@ pub enum Replayed {
     },
 }
 
-/// Evaluates every decision of a record again, with the bundles that it names.
+/// Evaluates every decision of a record again, with the engine and the bundles that it names.
 pub fn replay(audit: &ReleaseAudit, bundles: &BundleSet) -> Replayed {
     if let Err(error) = audit.check() {
         return Replayed::Malformed { reason: error.to_string() };
     }
-    if audit.engine != ENGINE_VERSION {
-        return Replayed::NotReplayed { reason: format!("decided by engine `{}`", audit.engine) };
+    match EVALUATORS.iter().find(|evaluator| evaluator.name == audit.engine) {
+        Some(evaluator) => (evaluator.replay)(audit, bundles),
+        None => Replayed::NotReplayed { reason: format!("decided by engine `{}`", audit.engine) },
     }
+}
+
+/// [`replay`] with the evaluator that hubs use today.
+fn replay_current(audit: &ReleaseAudit, bundles: &BundleSet) -> Replayed {
     match bundles.engine(&audit.bundles) {
         Ok(engine) if engine.schema_digest() != audit.schema => {
             Replayed::Malformed { reason: "the schema is not that of the bundles".to_owned() }

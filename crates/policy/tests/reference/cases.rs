@@ -21,8 +21,8 @@ const COUNTRIES: [&str; 3] = ["AT", "LU", "EE"];
 pub(crate) struct Case<'b> {
     pub(crate) json: Value,
     book: &'b RuleBook,
-    container: DecisionInput,
-    unit: DecisionInput,
+    pub(crate) container: DecisionInput,
+    pub(crate) unit: DecisionInput,
 }
 
 /// What the engine says.
