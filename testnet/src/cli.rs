@@ -14,7 +14,7 @@ use crate::process::{self, Lifetime, Programs};
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
     desk, files, first_light, fork, large, members, national, policy, policy_examples, renewal, restore, ring,
-    standing, token_faults,
+    standing, token_faults, upgrade,
 };
 use crate::simulate::{self, Simulate};
 use crate::story::Story;
@@ -84,6 +84,9 @@ enum Command {
         /// Parts of `restore`, separated by commas; all if absent.
         #[arg(long, value_name = "PARTS", value_delimiter = ',')]
         only: Vec<restore::Part>,
+        /// Directory with the programs that `upgrade` starts from; the current ones if absent.
+        #[arg(long, value_name = "DIRECTORY")]
+        from: Option<PathBuf>,
     },
     /// Break things until something gives.
     Torture {
@@ -166,6 +169,8 @@ enum Scenario {
     Desk,
     /// Ordinary files at two hubs: a feed folder, the operator's label, and an event that turns TLP:RED.
     Files,
+    /// Three hubs are upgraded one by one while all publish; nothing acknowledged is lost, and the audit is clean.
+    Upgrade,
 }
 
 pub(crate) fn main() -> ExitCode {
@@ -217,6 +222,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Ring, dir, keep, .. } => in_directory(dir, "ring", keep, ring::run),
         Command::Scenario { scenario: Scenario::Large, dir, keep, .. } => in_directory(dir, "large", keep, large::run),
+        Command::Scenario { scenario: Scenario::Upgrade, dir, keep, from, .. } => {
+            in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, from.as_deref()))
+        }
         Command::Torture { torture, rounds, seed, hubs, dir, keep } => {
             in_directory(dir, "torture", keep, |directory| {
                 let plan = TorturePlan { directory, rounds, seed };

@@ -21,7 +21,8 @@ const LOG_LINES: usize = 12;
 /// Hubs as child processes. Dropping it kills those that run.
 #[derive(Debug)]
 pub(crate) struct Network<'a> {
-    programs: &'a Programs,
+    /// What each hub runs.
+    programs: Vec<&'a Programs>,
     topology: &'a Topology,
     daemons: Vec<Option<Daemon>>,
     lifetime: Lifetime,
@@ -31,7 +32,7 @@ impl<'a> Network<'a> {
     /// Starts every hub for as long as this process lives.
     pub(crate) fn start(programs: &'a Programs, topology: &'a Topology, lifetime: Lifetime) -> Result<Self> {
         let daemons = topology.hubs.iter().map(|_| None).collect();
-        let mut network = Self { programs, topology, daemons, lifetime };
+        let mut network = Self { programs: vec![programs; topology.hubs.len()], topology, daemons, lifetime };
         for n in 0..topology.hubs.len() {
             network.launch(n)?;
         }
@@ -43,13 +44,17 @@ impl<'a> Network<'a> {
 
     /// Every hub, running or not.
     pub(crate) fn hubs(&self) -> impl Iterator<Item = Hub<'a>> + use<'a> {
-        let programs = self.programs;
-        self.topology.hubs.iter().map(move |site| Hub::new(programs, site))
+        self.programs.clone().into_iter().zip(&self.topology.hubs).map(|(programs, site)| Hub::new(programs, site))
     }
 
     /// The hub of a number.
     pub(crate) fn hub(&self, n: usize) -> Hub<'a> {
-        Hub::new(self.programs, &self.topology.hubs[n])
+        Hub::new(self.programs[n], &self.topology.hubs[n])
+    }
+
+    /// Gives a hub other programs, from its next start on.
+    pub(crate) fn set_programs(&mut self, n: usize, programs: &'a Programs) {
+        self.programs[n] = programs;
     }
 
     /// Process id of a hub.
@@ -180,7 +185,7 @@ impl<'a> Network<'a> {
 
     fn launch(&mut self, n: usize) -> Result<()> {
         let hub = self.hub(n);
-        let mut command = hub.prepare(self.programs.daemon_command("cresset", self.lifetime), &["run"]);
+        let mut command = hub.prepare(hub.programs.daemon_command("cresset", self.lifetime), &["run"]);
         let daemon = Daemon::start(&mut command, &hub.site.log());
         self.daemons[n] = Some(daemon.with_context(|| explain(hub.site, "does not start"))?);
         Ok(())

@@ -16,4 +16,5 @@ pub(crate) mod restore;
 pub(crate) mod ring;
 pub(crate) mod standing;
 pub(crate) mod token_faults;
+pub(crate) mod upgrade;
 mod way_back;

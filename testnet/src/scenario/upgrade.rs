@@ -1,0 +1,174 @@
+//! A rolling upgrade: three hubs move to the current programs one by one while all of them publish.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use serde_json::{Value, json};
+
+use crate::crash::{self, Promises};
+use crate::eventually::eventually;
+use crate::founding::{self, Office};
+use crate::hub::{Hub, PublishOutcome};
+use crate::network::Network;
+use crate::process::{Lifetime, Programs, run as run_program};
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::{audit, fixture};
+
+const HUBS: usize = 3;
+const OFFICERS: usize = 3;
+/// Publishes that every hub acknowledges in each mix of versions.
+const PUBLISHES_PER_STAGE: usize = 5;
+/// Bounds the load if a stage never ends.
+const ATTEMPTS_MAX: usize = 2_000;
+const PUBLISH_PAUSE: Duration = Duration::from_millis(200);
+const DEADLINE: Duration = Duration::from_secs(120);
+
+/// What one hub's client was promised.
+#[derive(Default)]
+struct Load {
+    promises: Promises,
+    /// TLP:RED values for the next hub in the ring.
+    red: Vec<String>,
+}
+
+/// Runs the scenario in a new directory. `from` holds the programs that the hubs start with.
+pub(crate) fn run(directory: &Path, from: Option<&Path>) -> Result<()> {
+    let current = Programs::with_keys_in_files()?;
+    let old = from.map_or_else(|| Ok(current.clone()), Programs::in_directory)?;
+    match from {
+        Some(from) => println!("Three hubs are upgraded one by one, from the programs in {}.", from.display()),
+        None => println!("No --from DIRECTORY: the hubs are only restarted one by one, with the current programs."),
+    }
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let story = Story::new();
+    let consortium = founding::found(&story, &old, &topology, None)?.consortium;
+    let mut network = Network::start(&old, &topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+
+    let loads = story.step("Replace each hub's program while all publish", || {
+        upgrade_under_load(&story, &mut network, &current, directory)
+    })?;
+    story.step("The officers raise the wire version", || {
+        raise_wire_version(&story, &mut network, &Office { programs: &current, topology: &topology }, &consortium)
+    })?;
+    story.step("Nothing acknowledged is lost", || check(&story, &mut network, &loads))?;
+    story.step("An auditor replays the logs from their first leaf", || {
+        let until = jiff::Timestamp::now().as_second().unsigned_abs();
+        audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until)?;
+        story.say("WITNESSED.");
+        Ok(())
+    })?;
+    network.stop_all()
+}
+
+fn upgrade_under_load<'a>(
+    story: &Story,
+    network: &mut Network<'a>,
+    current: &'a Programs,
+    directory: &Path,
+) -> Result<Vec<Load>> {
+    let (done, acknowledged) = (AtomicBool::new(false), [const { AtomicUsize::new(0) }; HUBS]);
+    let stage = || {
+        let before = acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
+        eventually("every hub to acknowledge publishes", DEADLINE, || {
+            let mut counts = acknowledged.iter().zip(before);
+            Ok(counts.all(|(count, before)| count.load(Ordering::SeqCst) >= before + PUBLISHES_PER_STAGE).then_some(()))
+        })
+    };
+    std::thread::scope(|scope| {
+        // The clients keep the old command line throughout, as scripts on other machines would.
+        let clients = (0..HUBS).map(|n| {
+            let (hub, next, done, count) = (network.hub(n), network.hub((n + 1) % HUBS), &done, &acknowledged[n]);
+            scope.spawn(move || publish(hub, &next.site.country, directory, done, count))
+        });
+        let clients: Vec<_> = clients.collect();
+        let upgraded = stage().and_then(|()| {
+            (0..HUBS).try_for_each(|n| {
+                network.stop(n)?;
+                network.set_programs(n, current);
+                network.restart(n)?;
+                network.wait_until_connected()?;
+                stage()?;
+                let hub = network.hub(n);
+                let not_ready = &wire_versions(hub)?["not_ready"];
+                story.say(&format!("{} is back. Not ready for the next wire version: {not_ready}", hub.site.name));
+                Ok(())
+            })
+        });
+        done.store(true, Ordering::SeqCst);
+        upgraded?;
+        clients.into_iter().map(|client| client.join().map_err(|_| anyhow!("a client panicked"))?).collect()
+    })
+}
+
+/// Publishes TLP:GREEN events until `done`; each has a TLP:RED attribute that is delivered to one hub directly.
+fn publish(hub: Hub<'_>, to: &str, directory: &Path, done: &AtomicBool, acknowledged: &AtomicUsize) -> Result<Load> {
+    let mut load = Load::default();
+    let file = directory.join(format!("load-{}.json", hub.site.country));
+    for attempt in (0..ATTEMPTS_MAX).take_while(|_| !done.load(Ordering::SeqCst)) {
+        let name = format!("upgrade {} {attempt}", hub.site.country);
+        let (mut event, other) = (fixture::small(&name).1, fixture::small(&format!("red {name}")).1);
+        let (green, mut red) = (event["Event"]["Attribute"][0].take(), other["Event"]["Attribute"][0].clone());
+        red["Tag"] = json!([{ "name": "tlp:red" }]);
+        event["Event"]["Attribute"] = json!([green, red]);
+        std::fs::write(&file, event.to_string())?;
+        match hub.try_publish(&file, &["--to", to])? {
+            PublishOutcome::Acknowledged(published) => {
+                load.promises.objects.extend(published.objects);
+                load.red.extend(red["value"].as_str().map(str::to_owned));
+                acknowledged.fetch_add(1, Ordering::SeqCst);
+            }
+            PublishOutcome::Refused => load.promises.unanswered += 1,
+        }
+        std::thread::sleep(PUBLISH_PAUSE);
+    }
+    Ok(load)
+}
+
+fn raise_wire_version(story: &Story, network: &mut Network<'_>, office: &Office<'_>, consortium: &str) -> Result<()> {
+    let before = wire_versions(network.hub(0))?;
+    ensure!(before["not_ready"] == json!([]), "some hubs are not ready: {before}");
+    let body = office.topology.root.join("roster-2.body.cbor");
+    let mut next = office.programs.command("cresset-pki");
+    next.args(["roster", "next", "--wire-version", &before["supported"].to_string(), "--out"]).arg(&body);
+    run_program(office.with_chain(&mut next, 1, consortium), &[0])?;
+    office.sign_and_assemble(&body, 2, consortium)?;
+    network.hub(0).import_roster(&office.roster(2))?;
+    for n in 0..HUBS {
+        network.wait(n, "the new wire version", DEADLINE, |hub| {
+            Ok((wire_versions(hub)?["in_force"] == before["supported"]).then_some(()))
+        })?;
+    }
+    network.wait_until_connected()?;
+    let objects = network.hub(0).publish(&fixture::write_small(&office.topology.root, "raised")?.1, &[])?.objects;
+    network.wait_until_equal()?;
+    crash::check_promises(network, 0, &Promises { objects, unanswered: 0 })?;
+    story.say(&format!("From {} to {} at every hub; objects go on arriving.", before["in_force"], before["supported"]));
+    Ok(())
+}
+
+fn check(story: &Story, network: &mut Network<'_>, loads: &[Load]) -> Result<()> {
+    for (n, load) in loads.iter().enumerate() {
+        crash::check_promises(network, n, &load.promises)?;
+        let (recipient, other) = ((n + 1) % HUBS, network.hub((n + 2) % HUBS));
+        for value in &load.red {
+            network.wait(recipient, value, DEADLINE, |hub| Ok((hub.search(value)? > 0).then_some(())))?;
+            ensure!(other.search(value)? == 0, "{} holds `{value}`, which is TLP:RED for another hub", other.site.name);
+        }
+        story.say(&format!(
+            "{}: {} events acknowledged and at every hub, their TLP:RED values at the named hub only; {} refused while it was down.",
+            network.hub(n).site.name,
+            load.promises.objects.len(),
+            load.promises.unanswered
+        ));
+    }
+    Ok(())
+}
+
+fn wire_versions(hub: Hub<'_>) -> Result<Value> {
+    let mut status: Value = serde_json::from_slice(&hub.run(&["--json", "status"], &[0])?.stdout)?;
+    Ok(status["wire_version"].take())
+}
