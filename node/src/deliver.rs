@@ -1,5 +1,6 @@
 //! Direct delivery: what may not be announced is handed to each named hub, until it says that it has it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::sync::directory::NoteRefused;
 use cresset_provenance::StoreError;
+use cresset_provenance::deferred::Retry;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
 
@@ -31,7 +33,7 @@ const DELIVERIES_PER_ROUND: usize = 64;
 const OUTBOX_READ_MAX: usize = 4_096;
 /// How long the outbox waits for the slowest hub before it looks again.
 const ROUND_MAX: Duration = Duration::from_secs(30);
-/// A delivery that was refused for good stays for a person to see, and is not tried again.
+/// A delivery that was refused for good stays for a person to see, and is tried again only when its recipient reconnects.
 const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 /// Longest pause between two tries, in seconds.
 const BACKOFF_S_MAX: u64 = 300;
@@ -41,6 +43,7 @@ const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 /// Empties the outbox for as long as the node runs.
 pub(crate) async fn run(parts: Arc<Parts>) {
     let start = Instant::now();
+    let mut connected = BTreeSet::new();
     loop {
         let _ = tokio::time::timeout(OUTBOX_PERIOD, parts.outbox.notified()).await;
         let snapshot = parts.membership.snapshot();
@@ -49,8 +52,15 @@ pub(crate) async fn run(parts: Arc<Parts>) {
         }
         let nobody_tells = snapshot.active().len() <= 2 || start.elapsed() >= TELLING_MAX;
         let hubs = parts.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
+        let hubs: BTreeSet<HubId> = hubs.collect();
+        for hub in hubs.difference(&connected) {
+            if let Err(error) = tokio::task::block_in_place(|| make_due(&parts, hub)) {
+                tracing::error!(%hub, %error, "the outbox cannot be written");
+            }
+        }
+        connected.clone_from(&hubs);
         // The first to connect may be one that lost its rights while this hub was down.
-        let hubs = hubs.filter(|hub| nobody_tells || parts.membership.is_confirmed_beside(hub));
+        let hubs = hubs.into_iter().filter(|hub| nobody_tells || parts.membership.is_confirmed_beside(hub));
         // One task a hub: a peer that stalls holds up nobody else's deliveries.
         let rounds: Vec<_> = hubs.map(|hub| tokio::spawn(round(parts.clone(), hub))).collect();
         for round in rounds {
@@ -59,6 +69,15 @@ pub(crate) async fn run(parts: Arc<Parts>) {
             }
         }
     }
+}
+
+/// A hub that reconnects may have been upgraded, and accept what it refused or could not read before.
+pub(crate) fn make_due(parts: &Parts, hub: &HubId) -> Result<(), StoreError> {
+    let queued = parts.store.deliveries_to(hub, OUTBOX_READ_MAX)?;
+    let mut waiting = queued.into_iter().filter(|(_, delivery)| delivery.next_try > parts.now());
+    waiting.try_for_each(|(number, delivery)| {
+        parts.store.update_delivery(number, &Queued { next_try: UnixSeconds(0), ..delivery })
+    })
 }
 
 /// Sends one hub what is due.
@@ -155,15 +174,19 @@ pub(crate) fn accept(parts: &Parts, from: HubId, delivery: Delivery) -> Result<D
     let head = delivery.head;
     let snapshot = parts.membership.snapshot();
     let known = snapshot.directory.log(&head.log).filter(|known| known.hub == from).ok_or(Refusal::NotAllowed)?;
-    if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || head.leaf.kind != LeafKind::Private {
+    let kind = head.leaf.kind;
+    if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || (kind != LeafKind::Private && kind.is_known()) {
         return Err(Refusal::Invalid);
     }
-    let header =
-        EnvelopeHeader::from_wire(&head.header, &parts.consortium, &head.log).map_err(|_| Refusal::DoesNotVerify)?;
-    if !matches!(header.terms().addressing, Addressing::Direct { .. }) {
+    let digest =
+        header_digest_of_wire(&head.header, &parts.consortium, &head.log).map_err(|_| Refusal::DoesNotVerify)?;
+    // `None` for a header from a later version: its digest can be checked, the body cannot.
+    let header = EnvelopeHeader::from_wire(&head.header, &parts.consortium, &head.log).ok();
+    if header.as_ref().is_some_and(|header| !matches!(header.terms().addressing, Addressing::Direct { .. })) {
         return Err(Refusal::Invalid);
     }
-    let header_fits = header.check_bound_by(&head.leaf).is_ok() && header.check_body(&delivery.envelope).is_ok();
+    let header_fits = digest.0 == head.leaf.binding.0
+        && header.as_ref().is_none_or(|header| header.check_body(&delivery.envelope).is_ok());
     let note = known.parse_note(&head.note).map_err(|error| match error {
         // Our roster may be older than the sender's.
         NoteRefused::UnknownKeys => Refusal::Busy,
@@ -185,12 +208,18 @@ pub(crate) fn accept(parts: &Parts, from: HubId, delivery: Delivery) -> Result<D
         return Err(Refusal::DoesNotVerify);
     }
     let (log, index, leaf) = (head.log, head.index, head.leaf);
+    let Some(header) = header else {
+        receive::defer(parts, &log, index, Retry::Delivery, "unknown envelope header").map_err(|_| Refusal::Failed)?;
+        return Err(Refusal::Busy);
+    };
     // A keeper of the sender's backups keeps what only the recovery key opens.
     let kept = (backup::may_be_one(&header) && backup::keepers_of(parts, &log).contains(&parts.me))
         .then(|| (header.digest(), backup::to_kept(&header, &delivery.envelope)));
     let body = delivery.envelope.into();
     match receive::take(parts, Received { log, index, leaf, header, body, way: Way::Delivered }) {
         Ok(Fate::Known) => Ok(DeliveryAck::Known),
+        // Not acknowledged: the sender keeps it and tries again, so that it arrives after an upgrade.
+        Ok(Fate::Deferred) => Err(Refusal::Busy),
         Ok(Fate::NotForUs) => {
             let (digest, kept) = kept.ok_or(Refusal::NotAllowed)?;
             parts.store.keep_backup(&log, &digest, &kept).map(|()| DeliveryAck::Stored).map_err(|error| {

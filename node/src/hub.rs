@@ -27,6 +27,7 @@ mod search;
 mod static_log;
 #[cfg(test)]
 mod supersede_tests;
+mod upgrade;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -119,6 +120,8 @@ pub(crate) struct Figures {
     pub(crate) outbox: u64,
     /// Envelopes not yet fetched.
     pub(crate) envelopes_missing: u64,
+    /// Objects of others that wait for an upgrade.
+    pub(crate) deferred: u64,
     /// Objects taken in from other hubs since the start.
     pub(crate) received: u64,
     /// Objects of others that were not taken as they came, by code.
@@ -242,6 +245,7 @@ impl Hub {
                 head_time: head_time.map(|time| time.0),
                 log: standing.map(|standing| standing.to_string()).unwrap_or_default(),
                 pq: custody_name(hub.pq).to_owned(),
+                wire_version: self.parts.network.wire_version(&hub.id),
             });
         }
         Ok(PeersAnswer { peers })
@@ -262,6 +266,8 @@ impl Hub {
             consortium_id: self.parts.consortium.to_string(),
             roster_version: snapshot.roster.version().0,
             roster_expires: snapshot.roster.body().expires.0,
+            wire_version: self.wire_versions(),
+            deferred: self.deferred(),
             origin: self.parts.origin.to_string(),
             size: self.parts.store.log_size(&self.parts.log)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
@@ -332,6 +338,7 @@ impl Hub {
             ));
         }
         warnings.extend(self.parts.policy.fault().map(|fault| fault.to_string().replace("\nhint: ", "; ")));
+        warnings.extend(self.upgrade_warnings());
         warnings.extend(self.hold_warning());
         warnings.extend(self.review_warning());
         warnings.extend(first_contact::check(&self.parts).err().map(|refusal| refusal.message));
@@ -500,6 +507,7 @@ impl Hub {
             writer_outstanding: writer.outstanding as u64,
             outbox: self.parts.store.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
             envelopes_missing: replication.envelopes_missing,
+            deferred: self.deferred(),
             received: *self.parts.arrivals.borrow(),
             not_taken: self.parts.not_taken.by_code(),
             review: crate::review::waiting(&self.parts).unwrap_or_default(),

@@ -96,6 +96,8 @@ pub(crate) struct Membership {
     transport: watch::Sender<Arc<transport::Membership>>,
     /// Hubs that knew the same as this one at some time since it started.
     agreeing: Mutex<BTreeSet<HubId>>,
+    /// Wire version of a valid roster that was refused because this build does not speak it.
+    unsupported: Mutex<Option<u16>>,
 }
 
 impl Membership {
@@ -123,7 +125,7 @@ impl Membership {
         let (transport, _) = watch::channel(Arc::new(for_transport(&me, &state.chain, &snapshot, &root, revocations)?));
         let (snapshot, _) = watch::channel(Arc::new(snapshot));
         let (keys, state, agreeing) = (RwLock::new(keys), Mutex::new(state), Mutex::default());
-        Ok(Self { me, home, root, keys, state, snapshot, transport, agreeing })
+        Ok(Self { me, home, root, keys, state, snapshot, transport, agreeing, unsupported: Mutex::default() })
     }
 
     /// The newest snapshot.
@@ -146,6 +148,11 @@ impl Membership {
     /// Whether another hub than this has confirmed, since the start, what is known here. Until then somebody may have lost their rights unheard.
     pub(crate) fn is_confirmed_beside(&self, hub: &HubId) -> bool {
         self.agreeing.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|agreeing| agreeing != hub)
+    }
+
+    /// The wire version that the consortium has moved to, if this build does not speak it.
+    pub(crate) fn unsupported_wire_version(&self) -> Option<u16> {
+        *self.unsupported.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The log that the newest roster lists for this hub.
@@ -299,7 +306,12 @@ impl Membership {
         let State { chain, suspensions, .. } = &mut next;
         suspensions.retain(|suspension| suspension.signed().verify(chain, LATER, &Verifier).is_ok());
         let version = next.chain.effective().version();
-        let views = self.views(&next, now)?;
+        let views = self.views(&next, now);
+        *self.unsupported.lock().unwrap_or_else(PoisonError::into_inner) = match views {
+            Err(MembershipError::Transport(transport::MembershipError::NoCommonVersion { min, .. })) => Some(min),
+            _ => None,
+        };
+        let views = views?;
         // On disk before anybody gets a right from it.
         self.home.set_chain(&next.chain)?;
         self.put(&mut state, next, views);

@@ -60,6 +60,7 @@ fn render(figures: &Figures) -> Result<String, fmt::Error> {
     gauge(&mut registry, "replication_lag_leaves", "Leaves of other logs known and not yet held", figures.lag);
     gauge(&mut registry, "envelopes_missing", "Envelopes announced and not yet fetched", figures.envelopes_missing);
     gauge(&mut registry, "outbox_deliveries", "Direct deliveries waiting for their recipient", figures.outbox);
+    gauge(&mut registry, "objects_deferred", "Objects of other hubs that wait for an upgrade", figures.deferred);
     let received = Counter::<u64>::default();
     received.inc_by(figures.received);
     registry.register("objects_received", "Objects taken in from other hubs since the start", received);
@@ -174,6 +175,7 @@ mod tests {
             writer_outstanding: 1,
             outbox: 2,
             envelopes_missing: 4,
+            deferred: 3,
             received: 6,
             not_taken: [("fork", 2), ("policy", 0)].into(),
             review: Waiting { received: 1, own: 2, overdue: 1, oldest: Some(UnixSeconds(1_790_000_000)) },
@@ -190,6 +192,7 @@ mod tests {
             "cresset_log_leaves 9",
             "cresset_checkpoint_sign_seconds 0.0023",
             "cresset_objects_received_total 6",
+            "cresset_objects_deferred 3",
             "cresset_peers_connected 1",
             "cresset_peer_mirrored_leaves{peer=\"ee.hub.example\"} 7",
             "cresset_peer_connected{peer=\"lu.hub.example\"} 0",

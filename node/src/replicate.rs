@@ -231,8 +231,11 @@ impl Replication {
         let complete = commit.frontier.size() == commit.checkpoint.checkpoint.size;
         let head = if complete { self.stored_head(&commit.log, &commit.checkpoint) } else { None };
         let awaited = (commit.first.0..).map(LeafIndex).zip(&commit.entries);
-        let awaited = awaited
-            .filter(|(_, entry)| entry.header().is_some_and(|header| may_fetch(&self.parts, header.terms().relay)));
+        // A header that this version cannot read goes to the inbox too, which defers it.
+        let awaited = awaited.filter(|(_, entry)| {
+            entry.leaf().flags.header_follows
+                && entry.header().is_none_or(|header| may_fetch(&self.parts, header.terms().relay))
+        });
         let rows: Vec<LeafIndex> = awaited.map(|(index, _)| index).collect();
         self.parts.store.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &rows)?;
         let mut noteworthy = false;

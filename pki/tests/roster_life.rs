@@ -270,3 +270,16 @@ fn hubs_and_root_key_rescue_a_lost_quorum() {
     consortium.sign(5, 0);
     consortium.on_chain("roster assemble next.body --signature sig-4 --signature sig-5 -o public/roster.cbor", 0);
 }
+
+#[test]
+fn the_wire_version_changes_only_when_officers_raise_it() {
+    let consortium = Consortium::found();
+    let versions = || chain(&consortium).current().body().versions;
+    consortium.next("--renew");
+    assert_eq!((versions().min, versions().max), (1, 1));
+    consortium.on_chain("roster next --wire-version 3 -o too-new.body", 2);
+    consortium.next("--wire-version 2");
+    consortium.next("--renew");
+    assert_eq!((versions().min, versions().max), (2, 2));
+    contains(&consortium.run("roster show public/roster.cbor", 0), &["wire version   2"]);
+}

@@ -182,6 +182,13 @@ pub enum CodecError {
     UnknownContent,
 }
 
+impl CodecError {
+    /// Whether the bytes are canonical, but hold a key, variant or shape that this version does not know. A later version may read them.
+    pub const fn is_unknown_content(&self) -> bool {
+        matches!(self, Self::Shape(_) | Self::UnknownContent)
+    }
+}
+
 /// The ways to depart from the deterministic profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]

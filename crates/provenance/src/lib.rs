@@ -13,6 +13,7 @@
 pub mod approvals;
 pub mod backup;
 pub mod contacts;
+pub mod deferred;
 pub mod desk;
 pub mod envelopes;
 pub mod erasure;

@@ -59,9 +59,9 @@ mod tests {
                 flags,
                 time: UnixSeconds(1),
                 commitment: Commitment([3; 32]),
-                binding: Binding([kind as u8; 32]),
+                binding: Binding([kind.code(); 32]),
             },
-            header: kind.has_header().then(|| vec![kind as u8; 150]),
+            header: kind.has_header().then(|| vec![kind.code(); 150]),
             opening: kind.opening_is_public().then_some(opening),
         }
     }

@@ -380,6 +380,20 @@ pub(crate) struct PeerAnswer {
     pub(crate) log: String,
     /// Where its post-quantum keys live.
     pub(crate) pq: String,
+    /// Highest wire version that it and this hub both speak; absent if they have not met since the start.
+    #[serde(default)]
+    pub(crate) wire_version: Option<u16>,
+}
+
+/// Wire versions of the roster, this program and the other hubs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct WireVersions {
+    /// What the roster demands of every hub.
+    pub(crate) in_force: u16,
+    /// Highest that this program speaks.
+    pub(crate) supported: u16,
+    /// Domains of the hubs that are not known to speak `supported`.
+    pub(crate) not_ready: Vec<String>,
 }
 
 /// `GET /v1/status`.
@@ -395,6 +409,12 @@ pub(crate) struct StatusAnswer {
     pub(crate) roster_version: u64,
     /// POSIX seconds at which it expires.
     pub(crate) roster_expires: u64,
+    /// Wire versions.
+    #[serde(default)]
+    pub(crate) wire_version: WireVersions,
+    /// Objects of other hubs that this version cannot read; they wait for an upgrade.
+    #[serde(default)]
+    pub(crate) deferred: u64,
     /// Origin of the own log.
     pub(crate) origin: String,
     /// Leaves in the own log.

@@ -10,7 +10,9 @@ use crate::transport::SUPPORTED_VERSIONS;
 #[derive(Debug, Serialize)]
 struct Version {
     version: &'static str,
+    /// Lowest and highest wire version that this program speaks.
     protocol: u16,
+    protocol_max: u16,
     schema: u32,
     suite: &'static str,
 }
@@ -18,14 +20,15 @@ struct Version {
 pub(crate) fn run(output: Output) {
     let version = Version {
         version: env!("CARGO_PKG_VERSION"),
-        protocol: SUPPORTED_VERSIONS.max,
+        protocol: SUPPORTED_VERSIONS.min,
+        protocol_max: SUPPORTED_VERSIONS.max,
         schema: SCHEMA_VERSION,
         suite: Suite::Hybrid2026.name(),
     };
     output.print(&version, |version| {
         format!(
-            "cresset {} (protocol {}, schema {}, suite {})\n",
-            version.version, version.protocol, version.schema, version.suite
+            "cresset {} (protocol {} to {}, schema {}, suite {})\n",
+            version.version, version.protocol, version.protocol_max, version.schema, version.suite
         )
     });
 }

@@ -73,6 +73,11 @@ impl NetworkHandle {
         self.peers.all()
     }
 
+    /// The highest wire version that a hub and this one both speak, if they have met since the start.
+    pub fn wire_version(&self, hub: &HubId) -> Option<u16> {
+        self.peers.wire_version(hub)
+    }
+
     /// Whether a peer has told that it takes announcements. It tells the first session of a hub and no further one: where it
     /// stays silent, this hub is connected to it twice.
     pub fn listens(&self, peer: &Peer) -> bool {

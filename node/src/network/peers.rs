@@ -25,6 +25,8 @@ pub(crate) struct Peers {
     hubs: Arc<RwLock<BTreeMap<HubId, Peer>>>,
     /// Who has told that it takes announcements.
     listening: Arc<RwLock<BTreeSet<PeerId>>>,
+    /// Wire version of each hub's latest session; it stays when the hub goes away.
+    wire_versions: Arc<RwLock<BTreeMap<HubId, u16>>>,
 }
 
 impl Peers {
@@ -47,6 +49,14 @@ impl Peers {
 
     pub(crate) fn remove(&self, hub: &HubId) -> Option<Peer> {
         self.hubs.write().unwrap_or_else(PoisonError::into_inner).remove(hub)
+    }
+
+    pub(crate) fn wire_version(&self, hub: &HubId) -> Option<u16> {
+        self.wire_versions.read().unwrap_or_else(PoisonError::into_inner).get(hub).copied()
+    }
+
+    pub(crate) fn set_wire_version(&self, hub: HubId, version: u16) {
+        self.wire_versions.write().unwrap_or_else(PoisonError::into_inner).insert(hub, version);
     }
 
     pub(crate) fn listens(&self, peer: &PeerId) -> bool {

@@ -304,6 +304,7 @@ impl SwarmTask {
             return;
         };
         let peer = peer_of(best.peer, &best.session);
+        self.peers.set_wire_version(hub, best.session.version);
         self.dialer.connected(&hub);
         if self.peers.insert(peer) != Some(peer) {
             tracing::debug!(%hub, limited = peer.limited, "session established");

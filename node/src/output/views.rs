@@ -5,6 +5,7 @@ use super::table::Table;
 use super::{clean, span, time};
 use crate::api::types::{
     Anchoring, EvidenceAnswer, ExportAnswer, LogAnswer, ObjectAnswer, PeersAnswer, RosterAnswer, StatusAnswer,
+    WireVersions,
 };
 
 /// One object: where it stands, its units, its native form.
@@ -60,7 +61,8 @@ const HASH_DIGITS: usize = 12;
 
 /// The other hubs.
 pub(crate) fn peers(answer: &PeersAnswer) -> String {
-    let mut table = Table::headed(0, &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head"]);
+    let mut table =
+        Table::headed(0, &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"]);
     for peer in &answer.peers {
         let head = peer.head_time.map_or_else(|| "never seen".to_owned(), time);
         let (mirrored, lag) = (peer.mirrored.to_string(), peer.lag.to_string());
@@ -74,6 +76,7 @@ pub(crate) fn peers(answer: &PeersAnswer) -> String {
             &peer.pq,
             &peer.log,
             &head,
+            &peer.wire_version.map_or_else(|| "unknown".to_owned(), |version| version.to_string()),
         ]);
     }
     table.render()
@@ -99,6 +102,7 @@ pub(crate) fn status(answer: &StatusAnswer) -> String {
     table.row(["hub", &answer.hub]);
     table.row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);
     table.row(["roster", &format!("version {}, until {}", answer.roster_version, time(answer.roster_expires))]);
+    table.row(["wire version", &wire_version(&answer.wire_version)]);
     let group = |name: &String| match answer.groups_refusing_software_keys.contains(name) {
         true => format!("{name} (post-quantum keys on tokens only)"),
         false => name.clone(),
@@ -133,6 +137,15 @@ pub(crate) fn status(answer: &StatusAnswer) -> String {
         table.row(["warning", warning]);
     }
     table.render()
+}
+
+fn wire_version(versions: &WireVersions) -> String {
+    let WireVersions { in_force, supported, not_ready } = versions;
+    match (in_force < supported, not_ready.is_empty()) {
+        (false, _) => in_force.to_string(),
+        (true, true) => format!("{in_force}; every hub speaks {supported}, so the officers can raise it"),
+        (true, false) => format!("{in_force}; not known to speak {supported}: {}", not_ready.join(", ")),
+    }
 }
 
 /// An adopted roster.

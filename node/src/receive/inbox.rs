@@ -5,12 +5,14 @@ use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::sync::envelope_queue::BACKOFF_S_MAX;
 use cresset_provenance::StoreError;
+use cresset_provenance::deferred::Retry;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::{Awaits, InboxEntry};
 
 use super::open::is_excluded;
-use super::{Body, Intake, PENDING_BYTES_MAX, ReceiveError, Received, Way};
+use super::{Body, Intake, PENDING_BYTES_MAX, ReceiveError, Received, Way, defer};
 use crate::parts::Parts;
+use crate::serve::may_fetch;
 
 /// Rows of one log looked at in one round.
 const ROUND: usize = 1_024;
@@ -130,6 +132,9 @@ enum Look {
 fn look(parts: &Parts, log: &LogId, index: LeafIndex, entry: Entry) -> Result<Look, StoreError> {
     let header = entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &parts.consortium, log).ok());
     let Some(header) = header else {
+        if entry.header.is_some() {
+            return defer(parts, log, index, Retry::Inbox, "unknown envelope header").map(|()| Look::DealtWith);
+        }
         tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "an envelope was not taken");
         return parts.store.remove_inbox(log, index).map(|()| Look::DealtWith);
     };
@@ -138,6 +143,10 @@ fn look(parts: &Parts, log: &LogId, index: LeafIndex, entry: Entry) -> Result<Lo
         // What a WITHDRAW or ERASE named is never fetched again.
         Some(EnvelopeHolding::Erased) => return parts.store.remove_inbox(log, index).map(|()| Look::DealtWith),
         Some(_) => {}
+        // The relay rule of a deferred leaf may not have been readable when it was mirrored.
+        None if *log != parts.log && !may_fetch(parts, header.terms().relay) => {
+            return parts.store.remove_inbox(log, index).map(|()| Look::DealtWith);
+        }
         None => return Ok(Look::Missing(Box::new(header))),
     }
     // Not worth reading the envelope before its key is here.

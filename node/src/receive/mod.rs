@@ -12,6 +12,7 @@ mod open;
 mod parallel;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +23,7 @@ use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::slot::Outcome;
+use cresset_provenance::deferred::Retry;
 use cresset_provenance::large::{Bulk, BulkReader};
 use cresset_provenance::queues::{Awaits, InboxEntry};
 use cresset_provenance::reception::ForeignEnvelope;
@@ -38,6 +40,7 @@ pub(crate) use inbox::{entries, wake_missing, work_off};
 pub(crate) use not_taken::{NotTaken, NotTakenCounts};
 pub(crate) use open::is_held;
 use open::{Opened, ReceivedContacts};
+pub(crate) use upgrade::{defer, resume_deferred, revisit_refusals};
 
 /// Leaves whose outcome waits for one write.
 const PENDING_MAX: usize = 1_024;
@@ -137,6 +140,8 @@ pub(crate) enum Fate {
     AwaitsKey,
     /// Stored for others; the inbox has it opened next.
     KeptFirst,
+    /// This version cannot read it; it is tried again after the next start.
+    Deferred,
     /// It was dealt with before.
     Known,
 }
@@ -258,6 +263,12 @@ impl<'a> Intake<'a> {
                 // It says that the envelope is dealt with: the same delivery again makes no second statement.
                 reception.opening = Some(opening);
                 admit::refuse(self.parts, received, Outcome::RefusedInvalid, (NotTaken::NotVerified, reason), reception)
+            }
+            // No statement: the owner is told what became of the object once it can be read.
+            Opened::Unreadable(reason) => {
+                let retry = if received.way == Way::Delivered { Retry::Delivery } else { Retry::Inbox };
+                defer(self.parts, &received.log, received.index, retry, &reason)?;
+                Fate::Deferred
             }
             Opened::Contacts(ReceivedContacts { issued, card, opening }) => {
                 let origin = self.parts.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);

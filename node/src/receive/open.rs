@@ -9,7 +9,7 @@ use cresset_crypto::envelope::{
     AudienceKey, OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant,
 };
 use cresset_protocol::codec;
-use cresset_protocol::envelope::{Addressing, EnvelopeHeader, StanzaTerms};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, StanzaTerms};
 use cresset_protocol::ids::{AudienceId, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::limits::{CONTACTS_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::kinds::RecordKind;
@@ -17,8 +17,8 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::contacts::{ContactCard, ContactError, ContactsShare};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
-use cresset_protocol::object::publish_share::PublishShare;
-use cresset_protocol::object::view::{ReadError, VerifiedView};
+use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
+use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError};
 use cresset_provenance::StoreError;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::keys::AudienceKeyInfo;
@@ -37,6 +37,8 @@ pub(super) enum Opened {
     View(Box<OpenedView>),
     /// It opens, and is not what its share says.
     Invalid(String, Opening),
+    /// It holds something that this version does not know, and a later one may.
+    Unreadable(String),
     /// Contacts of the hub that sent them.
     Contacts(ReceivedContacts),
     /// An audience key for this hub.
@@ -111,6 +113,18 @@ pub(super) fn open(parts: &Parts, keys: &AudienceKeys, received: &Received) -> R
     if received.way == Way::Fetched && received.log != parts.log && received.is_large() {
         return Ok(Opened::KeptFirst);
     }
+    if !received.leaf.kind.is_known() {
+        return Ok(Opened::Unreadable(format!("leaf {}", received.leaf.kind)));
+    }
+    match open_addressed(parts, keys, received) {
+        Err(ReceiveError::Open(OpenError::Header(error @ HeaderError::UnknownSuite(_)))) => {
+            Ok(Opened::Unreadable(error.to_string()))
+        }
+        opened => opened,
+    }
+}
+
+fn open_addressed(parts: &Parts, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
     match &received.header.terms().addressing {
         Addressing::Grant { stanzas, audience, .. } => grant(parts, received, stanzas, audience),
         Addressing::Audience { audience } if received.leaf.kind == LeafKind::Publish => {
@@ -170,6 +184,8 @@ fn verified(parts: &Parts, received: &Received, opened: OpenedEnvelope<impl Read
     let OpenedEnvelope { opening, payload } = opened;
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
+        Err(PublishShareError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("record")),
+        Err(PublishShareError::Kind(_)) => return Ok(unreadable("record")),
         Err(error) => return Ok(Opened::Invalid(format!("does not verify: {error}"), opening)),
     };
     let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
@@ -186,9 +202,14 @@ fn verified(parts: &Parts, received: &Received, opened: OpenedEnvelope<impl Read
             let stored = stored.finish()?;
             Opened::View(Box::new(OpenedView { view, stored, opening, format_fault, classified }))
         }
+        Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
         Err(ReadError::View(error)) => Opened::Invalid(format!("does not verify: {error}"), opening),
         Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
     })
+}
+
+fn unreadable(part: &str) -> Opened {
+    Opened::Unreadable(format!("unknown kind or field in its {part}"))
 }
 
 /// Copies what is read. A disk that does not take it is no fault of the payload.
@@ -261,6 +282,7 @@ fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
     let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
     Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
         Ok(issued) => Opened::Contacts(ReceivedContacts { issued, card, opening }),
+        Err(ContactError::Codec(error)) if error.is_unknown_content() => unreadable("contact card"),
         Err(error) => Opened::Invalid(error.to_string(), opening),
     })
 }

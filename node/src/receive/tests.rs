@@ -15,6 +15,16 @@ use crate::startup::fixture::{TestNode, view_of};
 
 /// An event with this title in an envelope for all, as Estonia's hub would publish it if it had no detectors.
 fn published(parts: &Parts, index: u64, title: &str) -> Received {
+    published_with(parts, index, title, |_, _| ())
+}
+
+/// The same, after `change` has edited its share and payload.
+pub(super) fn published_with(
+    parts: &Parts,
+    index: u64,
+    title: &str,
+    change: fn(&mut Vec<u8>, &mut Vec<u8>),
+) -> Received {
     let snapshot = parts.membership.snapshot();
     let of_hub = &snapshot.roster.find("EE").unwrap().logs[0];
     let log = of_hub.id;
@@ -22,7 +32,8 @@ fn published(parts: &Parts, index: u64, title: &str) -> Received {
     let event = format!(
         r#"{{"Event":{{"uuid":"00000000-0000-4000-8000-{index:012x}","info":"{title}","timestamp":"1","Tag":[{{"name":"tlp:green"}}]}}}}"#
     );
-    let (share, payload) = view_of(event.as_bytes());
+    let (mut share, mut payload) = view_of(event.as_bytes());
+    change(&mut share, &mut payload);
     let inner_mac = empty_audit(Blinding::new([4; 32])).inner_mac();
     let opening = Opening { r: Blinding::new([3; 32]), share, inner_mac };
     let serial = GrantSerial(index);

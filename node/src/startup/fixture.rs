@@ -98,7 +98,12 @@ impl TestNode {
             policy,
             ..body.clone()
         };
-        RosterFile { rosters: vec![sign(&self.officer, &self.founding, &next)] }.to_bytes()
+        self.signed_roster(&next)
+    }
+
+    /// The file of a roster version, signed by the officer.
+    pub(crate) fn signed_roster(&self, body: &RosterBody) -> Vec<u8> {
+        RosterFile { rosters: vec![sign(&self.officer, &self.founding, body)] }.to_bytes()
     }
 }
 

@@ -42,7 +42,7 @@ use crate::policy::{self, Policy};
 use crate::publish::UnderWay;
 use crate::publish::hold::{self, Holds};
 use crate::pulse::Pulse;
-use crate::receive::NotTakenCounts;
+use crate::receive::{self, NotTakenCounts};
 use crate::renewal::{self, Renewals};
 use crate::replicate::{Replication, ReplicationStatus};
 use crate::review::ReviewTerms;
@@ -135,6 +135,7 @@ impl Node {
         });
         parts.own_log.begin(parts.now());
         erasures::apply(&parts)?;
+        receive::resume_deferred(&parts)?;
         server.attach(parts.clone());
         writer::start(&parts, &manifest)?;
 
@@ -153,6 +154,7 @@ impl Node {
             tokio::spawn(republish::run(parts.clone())),
             tokio::spawn(hold::run(parts.clone())),
             tokio::spawn(deliver::run(parts.clone())),
+            tokio::spawn(receive::revisit_refusals(parts.clone())),
             tokio::spawn(contacts::run(parts.clone())),
             tokio::spawn(sightings::run(parts.clone())),
             tokio::spawn(observables::keep_current(parts.clone())),

@@ -16,7 +16,7 @@ use minicbor::{Decode, Encode};
 use std::sync::Arc;
 use thiserror::Error;
 
-use super::membership::{Membership, sha256};
+use super::membership::{Membership, SUPPORTED_VERSIONS, sha256};
 use super::revocation::Serial;
 use super::tls::ShownCertificate;
 
@@ -57,7 +57,7 @@ pub struct HelloBody {
     /// The speaker.
     #[n(2)]
     pub hub: HubId,
-    /// Protocol versions that the speaker accepts.
+    /// Protocol versions that the speaker's program speaks, whatever its roster says.
     #[n(3)]
     pub versions: VersionRange,
     /// Version of the speaker's roster.
@@ -113,7 +113,7 @@ pub struct Authenticated {
     pub key: SpkiDigest,
     /// Its certificate in this session.
     pub certificate: Serial,
-    /// Protocol version of this session: the highest that both accept.
+    /// Protocol version of this session: the highest that both programs speak. Only the roster says what may be sent.
     pub version: u16,
     /// How its roster stands to ours.
     pub roster: RosterRelation,
@@ -123,7 +123,8 @@ pub struct Authenticated {
     pub roster_digest: RosterDigest,
     /// The key that its proof verified under.
     pub authentication_key: MlDsa65PublicKey,
-    /// Whether the session speaks only the roster protocol: rosters differ, the peer is suspended, or its certificate is revoked.
+    /// Whether the session speaks only the roster protocol: rosters differ, the peer is suspended, its certificate is revoked,
+    /// or it does not speak the roster's wire version.
     pub limited: bool,
 }
 
@@ -154,7 +155,7 @@ impl Hello {
             suite: membership.suite,
             consortium: membership.consortium,
             hub: own_hub,
-            versions: membership.versions,
+            versions: SUPPORTED_VERSIONS,
             roster_version: membership.version,
             roster_digest: membership.digest,
         });
@@ -188,7 +189,7 @@ impl Hello {
         if !member.may_connect() {
             return Err(HelloError::NotAdmitted { hub: body.hub });
         }
-        let version = agree(membership.versions, body.versions)
+        let version = agree(SUPPORTED_VERSIONS, body.versions)
             .ok_or(HelloError::Versions { min: body.versions.min, max: body.versions.max })?;
         let roster = relate(membership, &body);
         let replaced = membership.replaced_at(&body.hub, body.roster_version);
@@ -196,7 +197,9 @@ impl Hello {
             return Err(HelloError::FormerKey { hub: body.hub });
         }
         let is_revoked = membership.revocations().refuses(&self.session.peer_certificate, membership.version);
-        let limited = roster != RosterRelation::Same || member.status != HubStatus::Active || is_revoked;
+        // A hub that is too old still gets the roster: it tells its operator why it is cut off.
+        let is_too_old = version < membership.versions.min;
+        let limited = roster != RosterRelation::Same || member.status != HubStatus::Active || is_revoked || is_too_old;
         let key_of = |hub: &HubId| membership.authentication_key(hub, body.roster_version).cloned();
         let own_authentication_key = key_of(&self.session.own_hub);
         let peer = Authenticated {
@@ -263,10 +266,9 @@ impl Authenticated {
         let known = if self.limited { self.roster_version } else { membership.version };
         let admitted = member.may_connect()
             && member.tls_keys.contains(&self.key)
-            && membership.authentication_key(&self.hub, known) == Some(&self.authentication_key)
-            && (membership.versions.min..=membership.versions.max).contains(&self.version);
+            && membership.authentication_key(&self.hub, known) == Some(&self.authentication_key);
         let is_revoked = membership.revocations().refuses(&self.certificate, membership.version);
-        let active = member.status == HubStatus::Active && !is_revoked;
+        let active = member.status == HubStatus::Active && !is_revoked && self.version >= membership.versions.min;
         let shown = (self.roster_version, self.roster_digest);
         let same = shown == (membership.version, membership.digest);
         let full_is_wrong = !active || (self.roster_version >= membership.version && !same);

@@ -64,7 +64,7 @@ fn an_honest_hello_authenticates() {
     let (body, proof) = pair.dialer_frames();
     let peer = pair.listen(&body, &proof).unwrap();
     assert_eq!(peer.hub, pair.consortium.hubs[0].id);
-    assert_eq!((peer.version, peer.roster, peer.limited), (1, RosterRelation::Same, false));
+    assert_eq!((peer.version, peer.roster, peer.limited), (2, RosterRelation::Same, false));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn every_wrong_body_is_refused_by_name() {
     check(body_with(&pair, |b| b.hub = stranger), HelloError::UnknownHub { hub: stranger });
     check(body_with(&pair, |b| b.hub = other), HelloError::KeyOfAnother { hub: other });
     check(body_with(&pair, |b| b.hub = own), HelloError::Reflected);
-    check(body_with(&pair, |b| b.versions = VersionRange { min: 2, max: 9 }), HelloError::Versions { min: 2, max: 9 });
+    check(body_with(&pair, |b| b.versions = VersionRange { min: 3, max: 9 }), HelloError::Versions { min: 3, max: 9 });
     check(body_with(&pair, |b| b.versions = VersionRange { min: 1, max: 0 }), HelloError::Versions { min: 1, max: 0 });
     assert!(matches!(pair.listen(&[0xa0], &[]), Err(HelloError::Malformed(_))));
     let oversized = vec![0; HELLO_FRAME_BYTES_MAX + 1];
@@ -175,7 +175,7 @@ fn a_rolled_back_version_or_roster_breaks_the_proof() {
     let hub = pair.consortium.hubs[0].id;
     for body in [
         body_with(&pair, |b| b.versions.min = 0),
-        body_with(&pair, |b| b.versions.max = 2),
+        body_with(&pair, |b| b.versions.max = 1),
         body_with(&pair, |b| b.roster_version.0 -= 1),
         body_with(&pair, |b| b.roster_digest.0[31] ^= 1),
     ] {
@@ -257,4 +257,23 @@ impl SplitMix {
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((z ^ (z >> 31)) % bound as u64) as usize
     }
+}
+
+#[test]
+fn a_hub_of_wire_version_1_is_limited_once_the_roster_raises_it() {
+    let pair = Pair::new();
+    let before = pair.consortium.membership();
+    let mut raised = before.clone();
+    raised.versions = VersionRange { min: 2, max: 2 };
+    let meet = |membership: &Membership, max: u16| {
+        let (own, other) = (&pair.consortium.hubs[1], &pair.consortium.hubs[0]);
+        let shown = ShownCertificate::read(&other.chain[0]).unwrap();
+        let (hello, _) = Hello::start(Arc::new(membership.clone()), Role::Listener, EXPORTER, own.id, own.key, shown);
+        hello.on_body(&body_with(&pair, |b| b.versions.max = max), NOW).unwrap().peer
+    };
+    let (old, new) = (meet(&before, 1), meet(&before, 2));
+    assert_eq!((old.version, old.limited, new.version, new.limited), (1, false, 2, false));
+    assert!(!old.stands(&raised) && new.stands(&raised));
+    let again = meet(&raised, 1);
+    assert!(again.limited && again.stands(&raised) && !meet(&raised, 2).limited);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds};
-use cresset_protocol::membership::roster::{Endpoint, HubStatus, RosterBody, VersionRange};
+use cresset_protocol::membership::roster::{Endpoint, HubStatus, RosterBody, VersionRange, WIRE_VERSIONS};
 use cresset_protocol::signing::MlDsa65PublicKey;
 use cresset_protocol::suite::Suite;
 use libp2p::PeerId;
@@ -19,7 +19,7 @@ use super::revocation::Revocations;
 pub type MembershipReader = watch::Receiver<Arc<Membership>>;
 
 /// Protocol versions that this build speaks.
-pub const SUPPORTED_VERSIONS: VersionRange = VersionRange { min: 1, max: 1 };
+pub const SUPPORTED_VERSIONS: VersionRange = WIRE_VERSIONS;
 
 /// Immutable view of one accepted roster version, indexed for the transport.
 #[derive(Clone, Debug)]
@@ -236,7 +236,7 @@ pub enum MembershipError {
     #[error("the roster names no suite")]
     NoSuite,
     /// This build is too old or too new.
-    #[error("the roster accepts protocol versions {min} to {max}, none of which this build speaks")]
+    #[error("the roster accepts protocol versions {min} to {max}, none of which this build speaks; upgrade Cresset")]
     NoCommonVersion {
         /// Lowest accepted.
         min: u16,

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cresset_protocol::membership::roster::WIRE_VERSIONS;
 
 use crate::membership::ChainArguments;
 
@@ -84,6 +85,9 @@ pub(crate) struct NextArguments {
     /// Allow a country more than one active hub: "CC: reason".
     #[arg(long, value_name = "TEXT")]
     pub(crate) exception: Vec<String>,
+    /// Set the wire version that every hub must speak. Hubs that do not are cut off: `cresset status` names them beforehand.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(WIRE_VERSIONS.max)))]
+    pub(crate) wire_version: Option<u16>,
     /// Extend the life of the roster without any other change.
     #[arg(long)]
     pub(crate) renew: bool,

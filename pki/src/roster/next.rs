@@ -12,7 +12,7 @@ use cresset_protocol::membership::departure::Departure;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use cresset_protocol::membership::renewal::{RenewalError, RenewalRequest};
-use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody};
+use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, VersionRange};
 use cresset_protocol::membership::snapshot::FindHubError;
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
@@ -49,6 +49,9 @@ pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
     body.exceptions.extend(arguments.exception.iter().cloned());
     if let Some(text) = &arguments.policy {
         body.policy = policy::named(text)?;
+    }
+    if let Some(version) = arguments.wire_version {
+        body.versions = VersionRange { min: version, max: version };
     }
     officers::change(&mut body, &prev.consortium(), &arguments.officers)?;
     groups::rebuild(&chain, &mut body, &arguments.groups, arguments.officer.as_deref())?;

@@ -69,6 +69,7 @@ fn to_json(chain: &RosterChain, now: UnixSeconds) -> Value {
         "consortium": roster.consortium().to_string(), "name": roster.body().name, "version": roster.version().0,
         "digest": roster.digest().to_string(), "issued": roster.body().issued.0, "expires": roster.body().expires.0,
         "validity": words::validity_word(roster.validity(now)), "quorum": roster.body().quorum,
+        "wire_version": roster.body().versions.min,
         "officers": roster.body().officers.iter().map(|officer| &officer.role).collect::<Vec<_>>(),
         "hubs": roster.hubs().iter().map(hub).collect::<Vec<_>>(), "groups": roster.body().groups.len(),
         "associates": roster.body().associates.iter().map(associate).collect::<Vec<_>>(),

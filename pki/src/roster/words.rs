@@ -18,6 +18,7 @@ pub(crate) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String>
         format!("  issued         {}", clock::words(body.issued)),
         format!("  expires        {} ({})", clock::words(body.expires), validity_word(roster.validity(now))),
         format!("  officers       {} (quorum {} of {})", roles.join(", "), body.quorum, roles.len()),
+        format!("  wire version   {}", body.versions.min),
         format!("  hubs           {}, sharing groups {}", body.hubs.len(), body.groups.len()),
     ];
     for hub in &body.hubs {

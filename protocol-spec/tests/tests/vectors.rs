@@ -61,7 +61,7 @@ fn leaves() {
         })
         .collect();
     let good = unhex(valid[2]["leaf"].as_str().unwrap());
-    let refused: Vec<Value> = [(0, 0x44), (4, 99), (5, 1), (6, 0x01), (6, 0x10), (7, 0x05), (7, 0x00), (4, 32)]
+    let refused: Vec<Value> = [(0, 0x44), (4, 0), (5, 1), (6, 0x01), (7, 0x00), (4, 32)]
         .into_iter()
         .map(|(at, octet): (usize, u8)| {
             let mut leaf = good.clone();
@@ -69,7 +69,14 @@ fn leaves() {
             json!({ "leaf": hex(&leaf), "reason": Leaf::from_bytes(&leaf).unwrap_err().to_string() })
         })
         .collect();
-    check_vectors("leaf.json", &json!({ "chapter": "2.3", "valid": valid, "refused": refused }));
+    let unknown = [(4, 99), (6, 0x10), (7, 0x05)].map(|(at, byte): (usize, u8)| {
+        let mut bytes = good.clone();
+        bytes[at] = byte;
+        let leaf = Leaf::from_bytes(&bytes).unwrap();
+        assert!(!leaf.kind.is_known() && leaf.to_bytes()[..] == bytes[..]);
+        json!({ "leaf": hex(&bytes), "leaf_hash": hex(leaf.hash()) })
+    });
+    check_vectors("leaf.json", &json!({ "chapter": "2.3", "valid": valid, "unknown": unknown, "refused": refused }));
 }
 
 #[test]

@@ -15,39 +15,46 @@ pub const LEAF_BYTES: usize = 80;
 
 /// What a leaf says. PRIVATE hides everything that peers need not know; its share names the real kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
 #[non_exhaustive]
 pub enum LeafKind {
     /// First leaf of a log: its manifest. Written twice, so that no inclusion path is empty.
-    Genesis = 1,
+    Genesis,
     /// A log or encryption key changed, as the roster said.
-    KeyEpoch = 2,
+    KeyEpoch,
     /// A policy bundle came into force.
-    Policy = 3,
+    Policy,
     /// A roster version was accepted.
-    Roster = 4,
+    Roster,
     /// Heads of all other logs.
-    Heads = 5,
+    Heads,
     /// Proof that some log forked.
-    Evidence = 6,
+    Evidence,
     /// The log ends.
-    Close = 7,
+    Close,
     /// The log continues a predecessor.
-    Continues = 8,
+    Continues,
     /// An opening or payload of one's own was destroyed.
-    Erase = 9,
+    Erase,
     /// A view of an object; X is its envelope header.
-    Publish = 16,
+    Publish,
     /// Audience keys for their members; X is the grant's header.
-    KeyGrant = 17,
+    KeyGrant,
     /// The owner takes a leaf back; X is the target's leaf hash.
-    Withdraw = 18,
+    Withdraw,
     /// Anything else.
-    Private = 32,
+    Private,
+    /// A kind or a flag from a later version. Such a leaf is verified, stored and passed on, and never interpreted: an unknown
+    /// flag may change what a known kind means.
+    Unknown {
+        /// The kind's byte on the wire.
+        code: u8,
+        /// All flag bits on the wire.
+        flags: u16,
+    },
 }
 
 impl LeafKind {
-    /// Every kind, in ascending order.
+    /// Every known kind, in ascending order.
     pub const ALL: [Self; 13] = [
         Self::Genesis,
         Self::KeyEpoch,
@@ -66,22 +73,53 @@ impl LeafKind {
 
     /// The byte on the wire.
     pub const fn code(self) -> u8 {
-        self as u8
+        match self {
+            Self::Genesis => 1,
+            Self::KeyEpoch => 2,
+            Self::Policy => 3,
+            Self::Roster => 4,
+            Self::Heads => 5,
+            Self::Evidence => 6,
+            Self::Close => 7,
+            Self::Continues => 8,
+            Self::Erase => 9,
+            Self::Publish => 16,
+            Self::KeyGrant => 17,
+            Self::Withdraw => 18,
+            Self::Private => 32,
+            Self::Unknown { code, .. } => code,
+        }
     }
 
-    /// Looks a byte up.
+    /// Whether this version knows the leaf's kind and all its flags.
+    pub const fn is_known(self) -> bool {
+        !matches!(self, Self::Unknown { .. })
+    }
+
+    /// The flag bits on the wire of a leaf of this kind, those that this version does not know included.
+    pub(crate) fn flag_bits(self, known: LeafFlags) -> u16 {
+        match self {
+            Self::Unknown { flags, .. } => flags,
+            _ => known.bits(),
+        }
+    }
+
+    /// Looks the byte of a known kind up.
     pub fn from_code(code: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
     }
 
     /// Whether the opening replicates to all members with the leaf.
     pub const fn opening_is_public(self) -> bool {
-        (self as u8) < Self::Publish as u8
+        self.code() < Self::Publish.code()
     }
 
-    /// Whether flag bit 0 must be set (PUBLISH, KEYGRANT), must be clear (`None` leaves it open: never today).
+    /// Whether flag bit 0 is set: for PUBLISH and KEYGRANT, and for an unknown kind that says so.
     pub const fn has_header(self) -> bool {
-        matches!(self, Self::Publish | Self::KeyGrant)
+        match self {
+            Self::Unknown { flags, .. } => flags & FLAG_HEADER != 0,
+            _ => matches!(self, Self::Publish | Self::KeyGrant),
+        }
     }
 
     /// Upper-case name as in the specification.
@@ -100,6 +138,7 @@ impl LeafKind {
             Self::KeyGrant => "KEYGRANT",
             Self::Withdraw => "WITHDRAW",
             Self::Private => "PRIVATE",
+            Self::Unknown { .. } => "UNKNOWN",
         }
     }
 }
@@ -123,7 +162,7 @@ impl WithdrawReason {
     pub const ALL: [Self; 4] = [Self::Error, Self::PersonalData, Self::SourceProtection, Self::LegalOrder];
 }
 
-/// The flags of a leaf. Only the combinations that the specification names exist as values.
+/// The flags of a leaf that this version knows. [`LeafKind::Unknown`] carries any others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeafFlags {
     /// Bit 0: an envelope header follows in the entry.
@@ -137,6 +176,7 @@ pub struct LeafFlags {
 const FLAG_HEADER: u16 = 1 << 0;
 const FLAG_URGENT: u16 = 1 << 1;
 const WITHDRAW_SHIFT: u16 = 8;
+const WITHDRAW_MASK: u16 = 0xf << WITHDRAW_SHIFT;
 
 impl LeafFlags {
     /// The two bytes on the wire.
@@ -145,11 +185,11 @@ impl LeafFlags {
         reason | if self.header_follows { FLAG_HEADER } else { 0 } | if self.urgent { FLAG_URGENT } else { 0 }
     }
 
-    fn from_bits(bits: u16) -> Option<Self> {
-        let code = (bits >> WITHDRAW_SHIFT) as u8;
+    /// The known flags among these bits.
+    fn from_bits(bits: u16) -> Self {
+        let code = ((bits & WITHDRAW_MASK) >> WITHDRAW_SHIFT) as u8;
         let withdraw = WithdrawReason::ALL.into_iter().find(|reason| *reason as u8 == code);
-        let flags = Self { header_follows: bits & FLAG_HEADER != 0, urgent: bits & FLAG_URGENT != 0, withdraw };
-        (flags.bits() == bits).then_some(flags)
+        Self { header_follows: bits & FLAG_HEADER != 0, urgent: bits & FLAG_URGENT != 0, withdraw }
     }
 }
 
@@ -174,7 +214,7 @@ impl Leaf {
         let mut out = Vec::with_capacity(LEAF_BYTES);
         out.extend_from_slice(&LEAF_MAGIC);
         out.extend_from_slice(&[self.kind.code(), 0]);
-        out.extend_from_slice(&self.flags.bits().to_be_bytes());
+        out.extend_from_slice(&self.kind.flag_bits(self.flags).to_be_bytes());
         out.extend_from_slice(&self.time.0.to_be_bytes());
         out.extend_from_slice(self.commitment.as_bytes());
         out.extend_from_slice(self.binding.as_bytes());
@@ -198,39 +238,40 @@ impl Leaf {
         if reserved != 0 {
             return Err(LeafError::Reserved(reserved));
         }
-        let kind = LeafKind::from_code(kind).ok_or(LeafError::Kind(kind))?;
         let bits = u16::from_be_bytes(*flags);
-        let flags = LeafFlags::from_bits(bits).ok_or(LeafError::Flags { kind, bits })?;
-        let leaf = Self {
+        let flags = LeafFlags::from_bits(bits);
+        let kind = match LeafKind::from_code(kind) {
+            None if kind == 0 => return Err(LeafError::Kind(kind)),
+            Some(known) if !flags_fit(known, bits) => return Err(LeafError::Flags { kind: known, bits }),
+            Some(known) if flags.bits() == bits => known,
+            _ => LeafKind::Unknown { code: kind, flags: bits },
+        };
+        Ok(Self {
             kind,
             flags,
             time: UnixSeconds(u64::from_be_bytes(*time)),
             commitment: Commitment(*commitment),
             binding: binding.try_into().map_err(|_| LeafError::Length(bytes.len()))?,
-        };
-        leaf.check_flags()?;
-        Ok(leaf)
+        })
     }
 
     /// Leaf hash of RFC 9162 section 2.1.1: SHA-256(0x00 || leaf).
     pub fn hash(&self) -> NodeHash {
         NodeHash(Sha256::new_with_prefix([0u8]).chain_update(self.to_bytes()).finalize().into())
     }
+}
 
-    fn check_flags(&self) -> Result<(), LeafError> {
-        let header_fits = self.flags.header_follows == self.kind.has_header();
-        let withdraw_fits = self.flags.withdraw.is_some() == (self.kind == LeafKind::Withdraw);
-        if header_fits && withdraw_fits {
-            Ok(())
-        } else {
-            Err(LeafError::Flags { kind: self.kind, bits: self.flags.bits() })
-        }
-    }
+/// Whether the bits with a meaning in this version are as a known kind demands.
+fn flags_fit(kind: LeafKind, bits: u16) -> bool {
+    (bits & FLAG_HEADER != 0) == kind.has_header() && (bits & WITHDRAW_MASK != 0) == (kind == LeafKind::Withdraw)
 }
 
 impl fmt::Display for LeafKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
+        match self {
+            Self::Unknown { code, flags } => write!(f, "UNKNOWN (kind {code}, flags {flags:#06x})"),
+            known => f.write_str(known.name()),
+        }
     }
 }
 
@@ -264,8 +305,8 @@ pub enum LeafError {
     /// Reserved byte is not zero.
     #[error("reserved byte is {0}")]
     Reserved(u8),
-    /// A kind that this version does not know.
-    #[error("unknown leaf kind {0}")]
+    /// Kind 0, which no version assigns.
+    #[error("invalid leaf kind {0}")]
     Kind(u8),
     /// Flags that the kind does not allow.
     #[error("flags {bits:#06x} do not fit a {kind} leaf")]
@@ -297,6 +338,18 @@ mod tests {
     }
 
     #[test]
+    fn unknown_kinds_and_flags_keep_their_bytes_and_are_never_a_known_kind() {
+        for (code, flags) in [(99, 0x0003), (10, 0), (16, 0x1003), (16, 0x0007), (18, 0x0500), (7, 0x8000u16)] {
+            let mut bytes = sample().to_bytes();
+            bytes[4] = code;
+            bytes[6..8].copy_from_slice(&flags.to_be_bytes());
+            let leaf = Leaf::from_bytes(&bytes).unwrap();
+            assert_eq!((leaf.kind, leaf.to_bytes()), (LeafKind::Unknown { code, flags }, bytes));
+            assert_eq!((leaf.flags.header_follows, leaf.kind.opening_is_public()), (flags & 1 == 1, code < 16));
+        }
+    }
+
+    #[test]
     fn every_wrong_field_is_refused_by_name() {
         let check = |at: usize, value: u8, expected: LeafError| {
             let mut bytes = sample().to_bytes();
@@ -304,11 +357,9 @@ mod tests {
             assert_eq!(Leaf::from_bytes(&bytes), Err(expected), "byte {at}");
         };
         check(0, 0, LeafError::Magic);
-        check(4, 99, LeafError::Kind(99));
+        check(4, 0, LeafError::Kind(0));
         check(5, 1, LeafError::Reserved(1));
         check(6, 1, LeafError::Flags { kind: LeafKind::Publish, bits: 0x0103 });
-        check(6, 0x10, LeafError::Flags { kind: LeafKind::Publish, bits: 0x1003 });
-        check(7, 0x04 | 3, LeafError::Flags { kind: LeafKind::Publish, bits: 7 });
         check(7, 0, LeafError::Flags { kind: LeafKind::Publish, bits: 0 });
         check(4, LeafKind::Private.code(), LeafError::Flags { kind: LeafKind::Private, bits: 3 });
         assert_eq!(Leaf::from_bytes(&sample().to_bytes()[1..]), Err(LeafError::Length(79)));

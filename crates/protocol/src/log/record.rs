@@ -78,7 +78,7 @@ impl Opening {
     pub fn commitment(&self, consortium: &ConsortiumId, log: &LogId, kind: LeafKind, flags: LeafFlags) -> Commitment {
         let share = Sha256::digest(&self.share);
         let label = domain::COMMITMENT.as_bytes();
-        let flags = flags.bits().to_be_bytes();
+        let flags = kind.flag_bits(flags).to_be_bytes();
         let parts = [label, &consortium.0, &log.0, &[kind.code()], &flags, &share, &self.inner_mac];
         Commitment(hmac(&self.r, &parts))
     }

@@ -63,7 +63,7 @@ pub struct RosterBody {
     /// Digest of the consortium's policy bundle.
     #[n(13)]
     pub policy: Option<PolicyDigest>,
-    /// Lowest and highest protocol version accepted.
+    /// Lowest and highest protocol version accepted. The lowest is the wire version in force: every hub must speak it.
     #[n(14)]
     pub versions: VersionRange,
     /// Why one country has more than one active hub, where it has.
@@ -73,6 +73,10 @@ pub struct RosterBody {
     #[cbor(n(16), skip_if = "Vec::is_empty")]
     pub associates: Vec<Associate>,
 }
+
+/// Protocol (wire) versions that this build speaks. Version 2 has the messages of version 1, and adds that a hub mirrors leaves
+/// and keeps objects that it cannot read.
+pub const WIRE_VERSIONS: VersionRange = VersionRange { min: 1, max: 2 };
 
 /// Inclusive range of protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]

@@ -66,8 +66,17 @@ pub struct VerifiedAnnouncement {
     pub after: Frontier,
     /// The entries, each checked against its leaf.
     pub entries: Vec<CheckedEntry>,
-    /// Inline envelopes, each checked against its header.
+    /// Inline envelopes, each checked against its header where this version can read that.
     pub inline: Vec<InlineEnvelope>,
+}
+
+impl VerifiedAnnouncement {
+    /// Whether an inline envelope has a header from a later version, so that its bytes could not be checked.
+    pub(crate) fn has_unchecked_inline(&self) -> bool {
+        let entry =
+            |index: LeafIndex| self.entries.get(usize::try_from(index.0.checked_sub(self.frontier.size().0)?).ok()?);
+        self.inline.iter().any(|envelope| entry(envelope.index).and_then(CheckedEntry::header).is_none())
+    }
 }
 
 impl Announcement {
@@ -155,9 +164,11 @@ fn check_inline(
     for envelope in inline {
         let at = envelope.index.0.checked_sub(first.0).and_then(|at| usize::try_from(at).ok());
         let entry = at.and_then(|at| entries.get(at)).ok_or(AnnouncementError::Inline)?;
-        let header: &EnvelopeHeader = entry.header().ok_or(AnnouncementError::Inline)?;
-        let fits = envelope.bytes.len() <= INLINE_ENVELOPE_BYTES_MAX && entry.leaf().flags.urgent;
-        if !fits || header.check_body(&envelope.bytes).is_err() {
+        let flags = entry.leaf().flags;
+        let fits = envelope.bytes.len() <= INLINE_ENVELOPE_BYTES_MAX && flags.urgent && flags.header_follows;
+        // Bytes under a header from a later version cannot be checked here, which is not the forwarder's fault. They are not used.
+        let is_wrong = |header: &EnvelopeHeader| header.check_body(&envelope.bytes).is_err();
+        if !fits || entry.header().is_some_and(is_wrong) {
             return Err(AnnouncementError::Inline);
         }
     }

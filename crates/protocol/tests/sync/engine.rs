@@ -315,3 +315,35 @@ fn an_overlapping_announcement_brings_only_what_is_new() {
     let Some(Output::Commit(commit)) = outputs.last() else { panic!("{outputs:?}") };
     assert_eq!((commit.first, commit.entries.len()), (LeafIndex(2), 2));
 }
+
+#[test]
+fn leaves_and_headers_of_a_later_version_are_mirrored_and_forwarded() {
+    use cresset_protocol::envelope::header_digest_of_wire;
+    use cresset_protocol::log::entry::Entry;
+    use cresset_protocol::log::leaf::{LeafFlags, LeafKind};
+    use cresset_protocol::log::record::{Blinding, Opening};
+
+    use crate::consortium::{CONSORTIUM, urgent};
+
+    let (mut new_kind, mut new_flag, mut new_header) = (urgent(1), urgent(1), urgent(1));
+    new_kind.leaf.kind = LeafKind::Unknown { code: 19, flags: 0x0003 };
+    new_flag.leaf.kind = LeafKind::Unknown { code: 16, flags: 0x0007 };
+    let wire = vec![0xa1, 0x02, 0x18, 0x63];
+    new_header.leaf.binding.0 = header_digest_of_wire(&wire, &CONSORTIUM, &log(1)).unwrap().0;
+    new_header.header = Some(wire);
+    let mut public = Entry::bare(urgent(1).leaf);
+    (public.leaf.kind, public.leaf.flags) = (LeafKind::Unknown { code: 10, flags: 0x4000 }, LeafFlags::default());
+    let opening = Opening { r: Blinding::new([3; 32]), share: vec![0xa0], inner_mac: [4; 32] };
+    public.leaf.commitment = opening.commitment(&CONSORTIUM, &log(1), public.leaf.kind, public.leaf.flags);
+    public.opening = Some(opening);
+
+    let (mut by_gossip, mut by_fetch, mut own) = (engine(), engine(), OwnLog::new(1));
+    let announcement = own.flush(vec![new_kind, new_flag, public]);
+    assert_eq!(brief(&announce(&mut by_gossip, 2, &announcement)), ["Accept", "commit 0..3"]);
+    // Its inline envelope cannot be checked: the leaf is taken and nobody is blamed, but the bytes are not passed on.
+    assert_eq!(brief(&announce(&mut by_gossip, 2, &own.flush(vec![new_header]))), ["Ignore", "commit 3..4"]);
+    assert_eq!(brief(&announce(&mut by_gossip, 2, &own.flush_bare(1))), ["Accept", "commit 4..5"]);
+    let note = own.flush_bare(1);
+    assert_eq!(brief(&announce(&mut by_fetch, 1, &note)), ["Accept", "fetch 0..6 of 6 from 1"]);
+    assert_eq!(brief(&package(&mut by_fetch, 1, &own, 0)), ["commit 0..6"]);
+}

@@ -55,7 +55,9 @@ impl Engine {
                     return step.out.push(report(Verdict::Ignore));
                 }
                 let size = verified.checkpoint.checkpoint.size;
-                let verdict = if size > mirror.announced { Verdict::Accept } else { Verdict::Ignore };
+                // Newer hubs would blame this one for forwarding bytes that it could not check.
+                let forwards = size > mirror.announced && !verified.has_unchecked_inline();
+                let verdict = if forwards { Verdict::Accept } else { Verdict::Ignore };
                 mirror.announced = mirror.announced.max(size);
                 step.out.push(report(verdict));
                 self.note_peer_size(from, log, size);
