@@ -819,6 +819,9 @@ pub(crate) struct EvidenceArguments {
 pub(crate) struct ExportArguments {
     /// Directory that does not exist yet; the daemon writes it.
     pub(crate) directory: PathBuf,
+    /// Export the private records of this earlier generation of the hub's log instead of the current one.
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) generation: Option<u32>,
 }
 
 #[derive(Debug, Args)]

@@ -427,7 +427,7 @@ impl Hub {
         let has_auditor = associates.iter().any(|associate| associate.role.may_read(Matter::Openings));
         let scope = BundleScope {
             consortium: self.parts.consortium,
-            own: self.parts.log,
+            own: request.generation.map_or(Ok(self.parts.log), |generation| self.own_generation(generation))?,
             logs: LogSelection::All,
             openings: OpeningSelection::Private,
             backups: if has_auditor { BackupSelection::Kept } else { BackupSelection::LeftOut },
@@ -446,6 +446,21 @@ impl Hub {
             directory: request.directory,
             files: manifest.files.len() as u64,
             leaves: leaves.map(|size| size.0).sum(),
+        })
+    }
+
+    /// The log of one generation of this hub.
+    fn own_generation(&self, generation: u32) -> Result<LogId, HubError> {
+        let manifests = self
+            .parts
+            .store
+            .logs()?
+            .into_iter()
+            .filter_map(|log| Some((log.id, LogManifest::decode(&log.manifest).ok()?.into_value())));
+        let mut own = manifests.filter(|(_, manifest)| manifest.hub == self.parts.me);
+        own.find(|(_, manifest)| manifest.origin.generation() == generation).map(|(id, _)| id).ok_or_else(|| {
+            HubError::usage(format!("this hub holds no generation {generation} of its log"))
+                .hint(format!("its current log is {}", self.parts.origin))
         })
     }
 

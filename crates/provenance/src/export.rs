@@ -81,18 +81,16 @@ impl Store {
     /// [`StoreError::Foreign`] if `dir` is not empty, I/O errors, the database's.
     pub fn export_bundle(&self, dir: &Path, scope: &BundleScope) -> Result<BundleManifest> {
         let mut writer = BundleWriter::create(dir)?;
+        let mut records = self.logs()?;
+        if let LogSelection::Only(ids) = &scope.logs {
+            records.retain(|record| ids.contains(&record.id));
+        }
+        // All sizes are fixed before the first file is written. Logs grow during a long export, and a HEADS leaf that names
+        // more of another log than the bundle has makes the audit INCOMPLETE.
+        let sizes = records.iter().map(|record| self.log_size(&record.id)).collect::<Result<Vec<_>>>()?;
         let mut logs = Vec::new();
-        for record in self.logs()? {
-            let selected = match &scope.logs {
-                LogSelection::All => true,
-                LogSelection::Only(ids) => ids.contains(&record.id),
-            };
-            if !selected {
-                continue;
-            }
-            if let Some(log) = self.export_log(&mut writer, &record, scope)? {
-                logs.push(log);
-            }
+        for (record, stored) in records.iter().zip(sizes) {
+            logs.extend(self.export_log(&mut writer, record, stored, scope)?);
         }
         for of_version in scope.rosters.chunk_by(|(a, _), (b, _)| a == b) {
             for (number, (version, roster)) in of_version.iter().enumerate() {
@@ -113,9 +111,10 @@ impl Store {
         &self,
         writer: &mut BundleWriter,
         record: &LogRecord,
+        stored: TreeSize,
         scope: &BundleScope,
     ) -> Result<Option<BundledLog>> {
-        let heads = self.heads_over_stored_leaves(&record.id)?;
+        let heads = self.heads_over_stored_leaves(&record.id, stored)?;
         let Some(newest) = heads.last() else { return Ok(None) };
         let size = newest.head.size;
         let own = record.id == scope.own;
@@ -142,8 +141,7 @@ impl Store {
     }
 
     /// Heads whose leaves are all here, ascending. A mirror may hold a newer head than leaves.
-    fn heads_over_stored_leaves(&self, log: &LogId) -> Result<Vec<StoredHead>> {
-        let stored = self.log_size(log)?;
+    fn heads_over_stored_leaves(&self, log: &LogId, stored: TreeSize) -> Result<Vec<StoredHead>> {
         let mut heads = Vec::new();
         let mut from = TreeSize(0);
         loop {

@@ -562,6 +562,9 @@ pub(crate) struct GenerationAnswer {
 pub(crate) struct ExportRequest {
     /// Absolute path of a directory that does not exist yet.
     pub(crate) directory: String,
+    /// Generation of the own log whose private records are exported; the current one if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) generation: Option<u32>,
 }
 
 /// What was exported.

@@ -101,7 +101,7 @@ pub(crate) fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Recover(arguments) => recover::run(&Config::load(config)?, arguments, output),
         Command::Backup(arguments) => backup::backup(&Config::load(config)?, arguments, output),
         Command::Restore(arguments) => backup::restore(&Config::load(config)?, arguments, output),
-        Command::Export(arguments) => export(&client(config)?, &arguments.directory, output),
+        Command::Export(arguments) => export(&client(config)?, &arguments.directory, arguments.generation, output),
     }
 }
 
@@ -116,10 +116,10 @@ fn import(client: &Client, file: &Path, output: Output) -> Outcome {
     Ok(ExitCode::Ok)
 }
 
-fn export(client: &Client, directory: &Path, output: Output) -> Outcome {
+fn export(client: &Client, directory: &Path, generation: Option<u32>, output: Output) -> Outcome {
     // The daemon has another working directory than the person who asks.
     let absolute = std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?;
-    let request = ExportRequest { directory: absolute.to_string_lossy().into_owned() };
+    let request = ExportRequest { directory: absolute.to_string_lossy().into_owned(), generation };
     let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
     let answer: ExportAnswer = block_on(client.post("/v1/export", Query::default(), body))?;
     output.print(&answer, views::export);
