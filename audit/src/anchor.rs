@@ -6,6 +6,7 @@ use cresset_protocol::ids::LogId;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
+use crate::context::Owner;
 use crate::demand::{Demand, Fraction, WitnessPolicy};
 use crate::log::LogReplay;
 
@@ -103,7 +104,7 @@ fn by_policy(
 fn confirmations<'r>(
     log: &'r LogReplay,
     all: &'r BTreeMap<LogId, LogReplay>,
-) -> impl Iterator<Item = (&'r crate::log::Owner, u64)> {
+) -> impl Iterator<Item = (&'r Owner, u64)> {
     let others = all.values().filter(|other| other.listed.log != log.listed.log);
     others.filter_map(|other| Some((other.owner.as_ref()?, *other.records.confirmed.get(&log.listed.log)?)))
 }

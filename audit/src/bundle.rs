@@ -1,4 +1,4 @@
-//! An opened bundle: its manifest is sound, and exactly the files that it lists are there.
+//! An opened bundle: its manifest is sound, and every file that it lists is there.
 
 use cresset_policy::bundle::BUNDLE_BYTES_MAX as POLICY_BYTES_MAX;
 use cresset_protocol::ids::{LogId, PolicyDigest, TreeSize};
@@ -7,14 +7,15 @@ use cresset_protocol::limits::{
     ROSTER_FRAME_BYTES_MAX, SHARE_BYTES_MAX,
 };
 use cresset_protocol::log::bundle::{
-    BundleError, BundleManifest, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH, Sidecar,
-    file_digest,
+    BundleError, BundleManifest, BundledFile, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH,
+    Sidecar, file_digest,
 };
 use cresset_protocol::log::leaf::LEAF_BYTES;
 use cresset_protocol::log::tile::{TILE_WIDTH, TileId, parse_number_path};
 use thiserror::Error;
 
 use crate::source::{Source, SourceError};
+use crate::verdict::Verdict;
 
 /// A bundle whose every file is the one that its manifest digests.
 pub struct Bundle<'s> {
@@ -35,17 +36,46 @@ impl<'s> Bundle<'s> {
             return Err(BundleFault::TwoOwners);
         }
         let found = source.paths(BUNDLE_FILES_MAX + 1)?;
-        if let Some(surplus) = found.iter().find(|path| *path != MANIFEST_PATH && manifest.file(path).is_none()) {
-            return Err(BundleFault::Surplus(surplus.clone()));
-        }
         let bundle = Self { source, digest: file_digest(&bytes), manifest };
-        for file in &bundle.manifest.files {
-            if !found.contains(&file.path) {
-                return Err(BundleFault::Missing(file.path.clone()));
+        let mut missing = Vec::new();
+        for BundledFile { path, .. } in &bundle.manifest.files {
+            // A source lists a linked directory as one entry.
+            let mut parents = path.match_indices('/').filter_map(|(at, _)| path.get(..at));
+            if found.contains(path) {
+                bundle.read(path)?;
+            } else if let Some(link) = parents.find(|parent| found.contains(*parent)) {
+                return Err(SourceError::NotPlain(link.to_owned()).into());
+            } else {
+                missing.push(path.clone());
             }
-            bundle.read(&file.path)?;
         }
-        Ok(bundle)
+        match missing.as_slice() {
+            [] => {}
+            [only] => return Err(BundleFault::Missing(only.clone())),
+            [first, rest @ ..] => return Err(BundleFault::SeveralMissing { first: first.clone(), more: rest.len() }),
+        }
+        match found.iter().find(|path| bundle.is_withheld(path)) {
+            Some(path) => Err(BundleFault::Surplus(path.clone())),
+            None => Ok(bundle),
+        }
+    }
+
+    /// Whether a file belongs to the layout and the manifest leaves it out. Other unlisted files are never read, so harmless.
+    fn is_withheld(&self, path: &str) -> bool {
+        let log = path.strip_prefix("logs/").and_then(|rest| rest.strip_suffix("/checkpoint"));
+        let is_of_a_log = log.is_some_and(|id| LogId::from_hex(id).is_ok());
+        self.manifest.file(path).is_none() && (is_of_a_log || self.bytes_max(path).is_some())
+    }
+
+    /// The exporting hub's log, if the bundle proves it. The manifest is unsigned, so its `own` flag is a mere claim; an
+    /// audit part is a secret of the log's hub, and the replay verifies it against its leaf.
+    pub(crate) fn proven_own_log(&self) -> Option<&BundledLog> {
+        self.manifest.logs.iter().find(|listed| listed.own && self.has_audit_parts(&listed.log))
+    }
+
+    /// Whether any audit part of a log is listed.
+    pub(crate) fn has_audit_parts(&self, log: &LogId) -> bool {
+        self.below(&format!("logs/{log}/audit/")).next().is_some()
     }
 
     /// The manifest.
@@ -170,8 +200,16 @@ pub enum BundleFault {
     /// Listed, but not there.
     #[error("`{0}` is missing")]
     Missing(String),
-    /// There, but not listed.
-    #[error("`{0}` is not listed in the manifest")]
+    /// Several files are listed, but not there.
+    #[error("`{first}` is missing, and {more} more files")]
+    SeveralMissing {
+        /// The first of them.
+        first: String,
+        /// How many others.
+        more: usize,
+    },
+    /// Part of the layout, but not listed.
+    #[error("`{0}` is not listed in the manifest: it was left out, or two exports were copied into one directory")]
     Surplus(String),
     /// Listed, but no part of the layout, or not of a log of this size.
     #[error("`{0}` has no place in a bundle like this")]
@@ -182,4 +220,20 @@ pub enum BundleFault {
     /// One bundle is of one hub.
     #[error("two logs claim to be the exporting hub's own")]
     TwoOwners,
+}
+
+impl BundleFault {
+    /// Whether the cause is the auditor's copy or program, and not what the bundle contains.
+    pub fn is_unreadable(&self) -> bool {
+        matches!(
+            self,
+            Self::Source(SourceError::Io { .. } | SourceError::NotPlain(_)) | Self::Layout(BundleError::Layout(_))
+        )
+    }
+
+    /// INCOMPLETE for what is absent, INVALID for what is there and wrong.
+    pub(crate) fn verdict(&self) -> Verdict {
+        let is_absent = matches!(self, Self::Missing(_) | Self::SeveralMissing { .. } | Self::Surplus(_));
+        if is_absent || self.is_unreadable() { Verdict::Incomplete } else { Verdict::Invalid }
+    }
 }

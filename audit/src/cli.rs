@@ -9,13 +9,15 @@ use cresset_audit::demand::{Demand, Fraction, POLICY_FILE_BYTES_MAX, WitnessPoli
 use cresset_audit::evidence;
 use cresset_audit::flip::{POSITIONS_PER_FILE, Plan, flip_test};
 use cresset_audit::keys::policy_lines;
-use cresset_audit::replay::{Request, replay};
+use cresset_audit::replay::{Request, replay, try_replay};
 use cresset_audit::report::Report;
 use cresset_audit::source::{Directory, Source};
 use cresset_audit::verdict::Required;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::membership::spoken::read_consortium_id;
+
+use crate::locate::{Misuse, locate};
 
 /// "Something does not verify" in the table of exit codes that all programs share.
 const DOES_NOT_VERIFY: u8 = 9;
@@ -33,7 +35,7 @@ enum Command {
     /// Replay one or several bundles and give a verdict.
     ///
     /// Exit codes: 0 WITNESSED, 10 SIGNED-ONLY, 11 STALE, 12 INCOMPLETE, 13 RECOVERED, 20 UNANCHORED, 30 DIVERGED,
-    /// 40 INVALID; 1 if the replay itself fails, 2 for wrong usage.
+    /// 40 INVALID; 1 if the replay itself fails, 2 for wrong usage, such as a path that is not a readable bundle.
     Replay(Replay),
     /// Print the logs of a bundle's roster as lines for a policy file.
     Keys(Keys),
@@ -77,10 +79,10 @@ struct Terms {
     /// Audit the public part only: private openings are not expected.
     #[arg(long)]
     public_only: bool,
-    /// Leaves after this moment need no confirmation (RFC 3339, or POSIX seconds).
+    /// End of the period under audit: later leaves need no confirmation, and need not be in the hub's bundle (RFC 3339, or POSIX seconds).
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<UnixSeconds>,
-    /// Put the logs of this hub in scope (domain, country code or hub id) instead of the exporting hubs' own.
+    /// The hub under audit (domain, country code or hub id); its own bundle must be among those given. Default: the hubs that exported the bundles.
     #[arg(long, value_name = "HUB")]
     hub: Vec<String>,
 }
@@ -146,7 +148,7 @@ impl Cli {
         match self.command {
             Command::Replay(args) => args.run(),
             Command::Keys(args) => {
-                let lines = policy_lines(&Directory::new(&args.bundle), &args.consortium);
+                let lines = policy_lines(&locate(&args.bundle)?, &args.consortium);
                 print(&lines.map_err(anyhow::Error::msg)?)?;
                 Ok(0)
             }
@@ -158,9 +160,15 @@ impl Cli {
 
 impl Replay {
     fn run(self) -> Result<u8> {
-        let directories: Vec<Directory> = self.bundles.iter().map(|path| Directory::new(path)).collect();
+        let directories: Vec<Directory> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
         let sources = directories.iter().map(|directory| directory as &dyn Source).collect();
-        let report = replay(&self.terms.request(sources)?);
+        let report = try_replay(&self.terms.request(sources)?).map_err(|unreadable| {
+            let path = self.bundles.get(unreadable.position).map_or(Path::new(""), PathBuf::as_path);
+            Misuse::unreadable(path, &unreadable.fault)
+        })?;
+        if !report.bundles.is_empty() && report.bundles.len() < self.bundles.len() {
+            eprintln!("cresset-audit: note: the same bundle was named more than once, and counts once");
+        }
         if let Some(path) = &self.report {
             std::fs::write(path, report.to_text())
                 .with_context(|| format!("`{}` cannot be written", path.display()))?;
@@ -180,7 +188,7 @@ impl Replay {
 impl EvidenceVerify {
     fn run(self) -> Result<u8> {
         let chain = match (&self.bundle, &self.roster) {
-            (Some(bundle), _) => evidence::chain_of_bundle(&Directory::new(bundle), &self.consortium),
+            (Some(bundle), _) => evidence::chain_of_bundle(&locate(bundle)?, &self.consortium),
             (None, Some(file)) => evidence::chain_of_file(&read(file, ROSTER_CHAIN_BYTES_MAX)?, &self.consortium),
             (None, None) => bail!("name the rosters with --bundle or --roster"),
         };
@@ -205,7 +213,7 @@ impl FlipTest {
             })
         };
         let plan = Plan { flips: self.flips, per_file: self.per_file, seed: self.seed, resealed: self.resealed };
-        let report = flip_test(&Directory::new(&self.bundle), plan, &mut once)?;
+        let report = flip_test(&locate(&self.bundle)?, plan, &mut once)?;
         print(&(serde_json::to_string_pretty(&report)? + "\n"))?;
         Ok(u8::from(!report.unnoticed.is_empty()))
     }

@@ -51,6 +51,11 @@ impl Findings {
         self.push(verdict, Some(log), Some(index), what.into());
     }
 
+    /// Lets a finding about one log count even if that log is not in scope.
+    pub(crate) fn weigh_in_any_scope(&mut self, verdict: Verdict) {
+        self.bundles = self.bundles.max(Some(verdict));
+    }
+
     /// The worst about bundles.
     pub fn worst_of_bundles(&self) -> Option<Verdict> {
         self.bundles

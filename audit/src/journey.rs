@@ -94,3 +94,23 @@ impl Journey {
         }
     }
 }
+
+/// Statements about objects, kept until every log has been replayed.
+#[derive(Default)]
+pub(crate) struct Statements {
+    pub(crate) list: Vec<(LogId, u64, Step)>,
+    pub(crate) omitted: u64,
+}
+
+/// Statements kept for journeys.
+const STATEMENTS_MAX: usize = 200_000;
+
+impl Statements {
+    pub(crate) fn add(&mut self, log: LogId, index: u64, step: Step) {
+        if self.list.len() < STATEMENTS_MAX {
+            self.list.push((log, index, step));
+        } else {
+            self.omitted += 1;
+        }
+    }
+}

@@ -13,7 +13,10 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod anchor;
+mod audience;
 pub mod bundle;
+mod context;
+mod coverage;
 pub mod demand;
 pub mod departure;
 pub mod evidence;
@@ -24,13 +27,18 @@ pub mod keys;
 mod log;
 mod membership;
 pub mod policy;
+mod receipts;
 mod records;
 mod release;
 pub mod replay;
+mod replicas;
 pub mod report;
+mod request;
+mod scope;
 pub mod source;
 pub mod suspensions;
 mod tiles;
 pub mod verdict;
+mod views;
 mod vkey;
 mod words;

@@ -3,59 +3,27 @@
 use std::collections::BTreeMap;
 
 use cresset_crypto::Verifier;
-use cresset_policy::BundleSet;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, HubId, LogId, NodeHash, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{LogId, NodeHash, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::bundle::{BundleError, BundledLog, LogPaths, Sidecar, decode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::{NoteError, SignedCheckpoint};
 use cresset_protocol::log::key_period::LogKeyPeriod;
-use cresset_protocol::log::manifest::{LogManifest, log_id_of};
+use cresset_protocol::log::manifest::{LogManifest, Prologue, log_id_of};
 use cresset_protocol::log::public::GenesisShare;
 use cresset_protocol::log::tile::TILE_WIDTH;
 use cresset_protocol::membership::chain::RosterChain;
-use cresset_protocol::membership::roster::{HubStatus, LogEntry};
+use cresset_protocol::membership::roster::{HubEntry, HubStatus, LogEntry};
 use cresset_protocol::signing::LogKeys;
 use thiserror::Error;
 
 use crate::bundle::{Bundle, BundleFault};
-use crate::finding::Findings;
-use crate::journey::Journeys;
+use crate::context::{Context, Gathered, Owner};
 use crate::membership::log_entry;
-use crate::records::{Records, RecordsReplay, Statements};
-use crate::suspensions::Suspensions;
-use crate::tiles::{ReplayedTree, TreeBuilder, TreeFault, raw_leaves};
+use crate::records::{Records, RecordsReplay};
+use crate::tiles::{TreeBuilder, TreeFault, raw_leaves};
 use crate::verdict::Verdict;
 use crate::words::chain;
-
-/// What every log of a replay is judged by.
-pub(crate) struct Context<'a> {
-    pub(crate) consortium: ConsortiumId,
-    pub(crate) chain: Option<RosterChain>,
-    /// The replica of every log that other logs' statements are compared with.
-    pub(crate) trees: BTreeMap<LogId, ReplayedTree<'a>>,
-    pub(crate) policies: BundleSet,
-    pub(crate) suspensions: Suspensions,
-    pub(crate) public_only: bool,
-    pub(crate) until: Option<UnixSeconds>,
-}
-
-/// What all logs of a replay add to.
-#[derive(Default)]
-pub(crate) struct Gathered {
-    pub(crate) findings: Findings,
-    pub(crate) journeys: Journeys,
-    pub(crate) statements: Statements,
-}
-
-/// Whose log it is, as the roster says.
-#[derive(Clone, Debug)]
-pub(crate) struct Owner {
-    pub(crate) hub: HubId,
-    pub(crate) domain: String,
-    pub(crate) country: String,
-    pub(crate) active: bool,
-}
 
 /// A log that was replayed to its end.
 pub(crate) struct LogReplay {
@@ -66,7 +34,12 @@ pub(crate) struct LogReplay {
     pub(crate) checkpoints: u64,
     /// Time stamp of the newest checkpoint.
     pub(crate) newest: UnixSeconds,
-    pub(crate) continues: bool,
+    /// The same over all replicas of the log.
+    pub(crate) newest_anywhere: UnixSeconds,
+    /// Largest size of every other log that any replica of this log names.
+    pub(crate) named_anywhere: BTreeMap<LogId, u64>,
+    /// The generation that it continues.
+    pub(crate) prologue: Option<Prologue>,
     pub(crate) records: RecordsReplay,
 }
 
@@ -79,6 +52,11 @@ pub(crate) fn replay<'a>(
 ) -> Option<LogReplay> {
     match Replay::start(cx, bundle, listed, gathered).and_then(|replay| replay.run(gathered)) {
         Ok(replay) => Some(replay),
+        Err(LogFault::Bundle(fault) | LogFault::Tree(TreeFault::Bundle(fault))) => {
+            gathered.findings.of_log(fault.verdict(), &listed.log, chain(&fault));
+            gathered.findings.weigh_in_any_scope(fault.verdict());
+            None
+        }
         Err(fault) => {
             gathered.findings.of_log(Verdict::Invalid, &listed.log, chain(&fault));
             None
@@ -124,7 +102,10 @@ impl<'a, 'c> Replay<'a, 'c> {
                 return Err(LogFault::Genesis("roster and manifest do not agree on it"));
             }
             let current = cx.chain.as_ref().map(RosterChain::current);
-            let active = current.and_then(|roster| roster.hub(&hub.id).map(|hub| hub.status == HubStatus::Active));
+            let is_active = |hub: &HubEntry| {
+                hub.status == HubStatus::Active && hub.current_log().is_some_and(|log| log.id == listed.log)
+            };
+            let active = current.and_then(|roster| roster.hub(&hub.id).map(is_active));
             owner = Some(Owner {
                 hub: hub.id,
                 domain: hub.domain.clone(),
@@ -165,6 +146,9 @@ impl<'a, 'c> Replay<'a, 'c> {
                 let index = number * TILE_WIDTH + u64::from(position);
                 let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
                 records.take(index, leaf, item, &self.tree, gathered)?;
+                if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
+                    records.signed();
+                }
             }
         }
         if let Some(path) = checkpoints.next() {
@@ -189,7 +173,9 @@ impl<'a, 'c> Replay<'a, 'c> {
             root: self.tree.root()?,
             checkpoints: self.checkpoints,
             newest: checkpoint.timestamp,
-            continues: self.manifest.prologue.is_some(),
+            newest_anywhere: checkpoint.timestamp,
+            named_anywhere: records.named.clone(),
+            prologue: self.manifest.prologue,
             records,
         })
     }
@@ -262,11 +248,6 @@ fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogF
     }
     let manifest = LogManifest::decode(&share.manifest);
     Ok(manifest.map_err(|_| LogFault::Genesis("its manifest cannot be read"))?.into_value())
-}
-
-/// The tree of a log as its tiles give it, for statements of other logs.
-pub(crate) fn tree_of<'a>(bundle: &'a Bundle<'a>, log: LogId, size: TreeSize) -> ReplayedTree<'a> {
-    ReplayedTree::new(bundle, LogPaths(log), size)
 }
 
 /// Why a log cannot be followed to its end.

@@ -1,18 +1,17 @@
-//! Decisions: the table of a RELEASE evaluated again, its inputs compared with the roster, its views with the PUBLISH leaves.
+//! Decisions: the table of a RELEASE evaluated again, and its inputs compared with the roster.
 
 use cresset_policy::release::ReleaseError;
 use cresset_policy::replay::{Replayed, replay};
 use cresset_policy::{BundleSet, HubPrincipal, Lane, ReleaseAudit};
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
-use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
+use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::HubStatus;
-use cresset_protocol::object::marking::{Pap, Tlp};
-use cresset_protocol::object::publish_share::PublishShare;
 use sha2::{Digest, Sha256};
 
 use crate::verdict::Verdict;
+use crate::views::OpenRelease;
 
 /// How far a decision may be dated after its leaf, in seconds: both are the same hub's clock.
 const CLOCK_SECONDS_MAX: u64 = 300;
@@ -33,15 +32,6 @@ pub(crate) const CLAIMED_INPUTS: [&str; 4] = [
     "whom it was addressed to",
     "members of sharing groups",
 ];
-
-/// A RELEASE whose PUBLISH leaves are still to come.
-pub(crate) struct OpenRelease {
-    pub(crate) index: LeafIndex,
-    share: ReleaseShare,
-    /// TLP and PAP of the views that the table permits; `None` if the table is not shown.
-    views: Option<Vec<(Tlp, Pap)>>,
-    published: u32,
-}
 
 /// What the re-evaluation of one RELEASE came to.
 pub(crate) struct Judged {
@@ -65,9 +55,8 @@ pub(crate) fn judge(
     chain: Option<&RosterChain>,
     policies: &BundleSet,
 ) -> Judged {
-    let open = |share, views| OpenRelease { index, share, views, published: 0 };
     let failed = |share, verdict, what: String| Judged {
-        open: open(share, None),
+        open: OpenRelease::new(index, share, None),
         decisions: None,
         words: format!("release: {what}"),
         left_out: (Vec::new(), UnixSeconds(0)),
@@ -126,7 +115,7 @@ pub(crate) fn judge(
     };
     let left_out = table.recipients.iter().filter(is_left_out).map(|recipient| recipient.hub).collect();
     let left_out = (left_out, table.situation.now);
-    Judged { open: open(share, Some(views_of(&table))), decisions, faults, words, left_out }
+    Judged { open: OpenRelease::new(index, share, Some(&table)), decisions, faults, words, left_out }
 }
 
 /// `; published by user 1001, approved by user 1002`, where the record says so.
@@ -134,15 +123,6 @@ fn approved_by(table: &ReleaseAudit) -> String {
     let Some(approval) = &table.approval else { return String::new() };
     let users: Vec<String> = approval.approvers.iter().map(|approver| approver.user.to_string()).collect();
     format!("; published by user {}, approved by user {}", approval.publisher, users.join(", "))
-}
-
-/// Strictest TLP and PAP of every view that the table permits.
-fn views_of(table: &ReleaseAudit) -> Vec<(Tlp, Pap)> {
-    let strictest = |classes: Vec<u32>| {
-        let of = |class: u32| table.classes.get(class as usize).map(|class| (class.tlp, class.pap));
-        classes.into_iter().filter_map(of).reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))
-    };
-    table.groups_of_recipients().into_keys().filter_map(|group| strictest(group.into_keys().collect())).collect()
 }
 
 /// Inputs that the roster implies; group memberships are encrypted there, and stay claims.
@@ -188,30 +168,4 @@ fn compare_with_roster(
         }
     }
     faults
-}
-
-impl OpenRelease {
-    /// Takes one PUBLISH in; the fault, if it is not what was released.
-    pub(crate) fn publish(&mut self, share: &PublishShare, audit: &PublishAudit) -> Option<&'static str> {
-        self.published = self.published.saturating_add(1);
-        if (share.uuid, share.version) != (self.share.uuid, self.share.version) {
-            return Some("the RELEASE that it names is of another object");
-        }
-        if share.marking.tlp > audit.strictest.tlp || share.marking.pap > audit.strictest.pap {
-            return Some("the view is marked more strictly than its object");
-        }
-        let view = (share.marking.tlp, share.marking.pap);
-        let permitted = self.views.as_ref().is_none_or(|views| views.contains(&view));
-        (!permitted).then_some("its RELEASE permits no view of this marking")
-    }
-
-    /// Whether all views have come.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.published >= self.share.views
-    }
-
-    /// Views that are missing.
-    pub(crate) fn outstanding(&self) -> u32 {
-        self.share.views.saturating_sub(self.published)
-    }
 }

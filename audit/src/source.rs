@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
 /// Files by path with `/`. Every read is bounded by the caller.
 pub trait Source {
-    /// All paths, at most `max`.
+    /// All paths that could be part of a bundle, at most `max`.
     ///
     /// # Errors
-    /// [`SourceError`] for anything that is no plain file, for too many, or if the medium fails.
+    /// [`SourceError`] for too many, or if the medium fails.
     fn paths(&self, max: usize) -> Result<BTreeSet<String>, SourceError>;
 
     /// A whole file of at most `max` bytes.
@@ -35,22 +36,16 @@ impl Directory {
     }
 
     fn walk(&self, below: &str, depth: usize, max: usize, out: &mut BTreeSet<String>) -> Result<(), SourceError> {
-        if depth > DEPTH_MAX {
-            return Err(SourceError::NotPlain(below.to_owned()));
-        }
         for entry in std::fs::read_dir(self.0.join(below)).map_err(|e| io(below, &e))? {
             let entry = entry.map_err(|e| io(below, &e))?;
             let name = entry.file_name();
-            let name = name.to_str().ok_or_else(|| SourceError::NotPlain(below.to_owned()))?;
+            let Some(name) = name.to_str().filter(|name| may_be_in_bundle(name, depth)) else { continue };
             let path = if below.is_empty() { name.to_owned() } else { format!("{below}/{name}") };
-            // Of the entry itself: a link is refused, wherever it leads.
-            let kind = entry.file_type().map_err(|e| io(&path, &e))?;
-            if kind.is_dir() {
-                self.walk(&path, depth + 1, max, out)?;
-            } else if kind.is_file() {
+            // The type of the entry itself: a link is listed and never followed.
+            if !entry.file_type().map_err(|e| io(&path, &e))?.is_dir() {
                 out.insert(path);
-            } else {
-                return Err(SourceError::NotPlain(path));
+            } else if depth < DEPTH_MAX {
+                self.walk(&path, depth + 1, max, out)?;
             }
             if out.len() > max {
                 return Err(SourceError::TooMany(max));
@@ -58,6 +53,15 @@ impl Directory {
         }
         Ok(())
     }
+}
+
+/// False for what file managers, archivers and people leave in a directory: `.DS_Store`, `Thumbs.db`, `__MACOSX`, notes.
+fn may_be_in_bundle(name: &str, depth: usize) -> bool {
+    if depth == 0 {
+        return [MANIFEST_PATH, "logs", "officers", "policy", "roster"].contains(&name);
+    }
+    !name.starts_with('.')
+        && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.' || b == b'-')
 }
 
 impl Source for Directory {
@@ -68,6 +72,10 @@ impl Source for Directory {
     }
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
+        // Checked before opening, which would block on a FIFO.
+        if !std::fs::symlink_metadata(self.0.join(path)).map_err(|e| io(path, &e))?.is_file() {
+            return Err(SourceError::NotPlain(path.to_owned()));
+        }
         let file = std::fs::File::open(self.0.join(path)).map_err(|e| io(path, &e))?;
         let len = file.metadata().map_err(|e| io(path, &e))?.len();
         if len > max as u64 {
@@ -164,8 +172,8 @@ pub enum SourceError {
         /// The limit.
         max: usize,
     },
-    /// A link, a device, a name that is no text, or nested too deeply.
-    #[error("`{0}` is no plain file")]
+    /// A link or a device where the bundle has a file or a directory.
+    #[error("`{0}` is not a regular file or directory")]
     NotPlain(String),
     /// More files than a bundle may have.
     #[error("more than {0} files")]

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use cresset_protocol::ids::{LeafIndex, NodeHash, TreeSize};
+use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, TreeSize};
 use cresset_protocol::log::bundle::LogPaths;
 use cresset_protocol::log::leaf::LEAF_BYTES;
 use cresset_protocol::log::merkle::{Frontier, MerkleError, leaf_hash, root_of, root_over};
@@ -124,8 +124,8 @@ pub(crate) struct ReplayedTree<'a> {
 const TILES_CACHED_MAX: usize = 16;
 
 impl<'a> ReplayedTree<'a> {
-    pub(crate) fn new(bundle: &'a Bundle<'a>, paths: LogPaths, size: TreeSize) -> Self {
-        Self { bundle, paths, size, last: RefCell::default() }
+    pub(crate) fn new(bundle: &'a Bundle<'a>, log: LogId, size: TreeSize) -> Self {
+        Self { bundle, paths: LogPaths(log), size, last: RefCell::default() }
     }
 
     /// Root over the first leaves; `None` beyond the log.

@@ -71,7 +71,7 @@ impl Verdict {
             Self::Recovered => "as WITNESSED, over a history that continues after a recovery",
             Self::SignedOnly => "everything verifies, but not every leaf in scope is confirmed as demanded",
             Self::Stale => "everything verifies, but the log stood still before the bundle was made",
-            Self::Incomplete => "what is there verifies, but something is missing or could not be replayed",
+            Self::Incomplete => "something is missing or could not be replayed; the findings name it",
             Self::Unanchored => "consistent in itself, but tied to nothing that the auditor named",
             Self::Diverged => "there are two histories of one log",
             Self::Invalid => "something does not verify",

@@ -20,4 +20,10 @@ pub(crate) fn plain(text: &str) -> String {
     text.chars().filter(harmless).take(TEXT_CHARS_MAX).collect()
 }
 
+/// POSIX seconds in RFC 3339.
+pub(crate) fn when(seconds: u64) -> String {
+    let time = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+    time.map_or_else(|| seconds.to_string(), |time| time.to_string())
+}
+
 const TEXT_CHARS_MAX: usize = 1_000;

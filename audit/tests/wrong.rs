@@ -6,14 +6,14 @@ mod support;
 use std::collections::BTreeSet;
 use std::slice;
 
-use cresset_audit::demand::{Demand, Fraction, WitnessPolicy};
+use cresset_audit::demand::{Demand, WitnessPolicy};
 use cresset_audit::departure::Account;
 use cresset_audit::replay::{Request, replay};
 use cresset_audit::report::Report;
-use cresset_audit::source::{InMemory, Source};
+use cresset_audit::source::InMemory;
 use cresset_audit::verdict::Verdict;
 use cresset_policy::plan::approval::{Approval, Approver};
-use cresset_policy::{Carriage, Layer, PolicyBundle};
+use cresset_policy::{Layer, PolicyBundle};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Commitment, LeafIndex, NodeHash, RosterVersion, TreeSize, UnixSeconds};
 use cresset_protocol::log::bundle::{
@@ -38,27 +38,14 @@ use cresset_protocol::suite::Suite;
 
 use support::log::{Log, START};
 use support::story::{Story, policy};
-use support::{domain, hub_id, reseal, with_manifest};
+use support::{domain, expect, hub_id, reseal, with_manifest};
 
-fn request<'s>(story: &Story, bundle: &'s dyn Source) -> Request<'s> {
-    Request {
-        sources: vec![bundle],
-        consortium: Some(story.consortium.id),
-        demand: Demand::Fraction(Fraction::Majority),
-        public_only: false,
-        until: None,
-        hubs: Vec::new(),
-    }
+fn request<'s>(story: &Story, bundle: &'s InMemory) -> Request<'s> {
+    story.consortium.request(&[bundle])
 }
 
 fn audit(story: &Story, bundle: &InMemory) -> Report {
     replay(&request(story, bundle))
-}
-
-/// The verdict, and words that a finding has.
-fn expect(report: &Report, verdict: Verdict, words: &str) {
-    let found = report.findings.iter().any(|finding| finding.verdict == verdict.name() && finding.what.contains(words));
-    assert!(report.verdict() == verdict && found, "expected {verdict} with `{words}`:\n{}", report.to_text());
 }
 
 fn altered(story: &Story, change: impl FnOnce(&mut InMemory), verdict: Verdict, words: &str) {
@@ -71,9 +58,14 @@ fn altered(story: &Story, change: impl FnOnce(&mut InMemory), verdict: Verdict, 
 fn the_directory_is_what_the_manifest_says() {
     let story = Story::told();
     let paths = LogPaths(story.logs[0].id);
-    altered(&story, |b| drop(b.0.remove(&paths.checkpoint())), Verdict::Invalid, "is missing");
-    altered(&story, |b| drop(b.0.remove(MANIFEST_PATH)), Verdict::Invalid, "cannot be read");
-    altered(&story, |b| drop(b.0.insert("stray".to_owned(), vec![])), Verdict::Invalid, "not listed");
+    altered(&story, |b| drop(b.0.remove(&paths.checkpoint())), Verdict::Incomplete, "is missing");
+    altered(&story, |b| drop(b.0.remove(MANIFEST_PATH)), Verdict::Incomplete, "cannot be read");
+    altered(&story, |b| drop(b.0.insert(paths.evidence(0), vec![])), Verdict::Incomplete, "not listed");
+    let missing_and_changed = |b: &mut InMemory| {
+        b.0.remove(&paths.checkpoint());
+        b.0.get_mut(&roster_path(RosterVersion(1))).unwrap().push(0);
+    };
+    altered(&story, missing_and_changed, Verdict::Invalid, "manifest digests");
     altered(&story, |b| b.0.get_mut(&paths.checkpoint()).unwrap().push(0), Verdict::Invalid, "manifest digests");
     let listed = |b: &mut InMemory, path: &str| {
         b.0.insert(path.to_owned(), vec![]);
@@ -98,12 +90,12 @@ fn the_consortium_is_the_one_that_the_auditor_named() {
     let story = Story::told();
     let other = Story::told();
     let report = replay(&Request { consortium: Some(other.consortium.id), ..request(&story, &story.export(0)) });
-    assert_eq!(report.verdict(), Verdict::Invalid);
+    expect(&report, Verdict::Unanchored, "another consortium");
     let report = replay(&Request { consortium: None, ..request(&story, &story.export(0)) });
     expect(&report, Verdict::Unanchored, "named neither");
     let (ours, theirs) = (story.export(0), other.export(0));
     let report = replay(&Request { sources: vec![&ours, &theirs], consortium: None, ..request(&story, &ours) });
-    expect(&report, Verdict::Invalid, "another consortium");
+    expect(&report, Verdict::Unanchored, "another consortium");
 }
 
 #[test]
@@ -394,12 +386,13 @@ fn views_are_those_that_were_released() {
         expect(&audit(&story, &story.export(0)), verdict, words);
     };
     let one_more = |s: &mut Story| {
-        s.view(&Marking::new(Tlp::Green), Carriage::Audience);
+        let header = s.grant(&[hub_id(2), hub_id(3)]);
+        s.view(&Marking::new(Tlp::Green), Some(header));
     };
     with(one_more, Verdict::Invalid, "no RELEASE before it");
     let unknown = |s: &mut Story| {
         let audit = PublishAudit { release: Commitment([1; 32]), strictest: Marking::new(Tlp::Red) };
-        s.view_under(&Marking::new(Tlp::Green), Carriage::Audience, &audit.to_bytes());
+        s.view_under(&Marking::new(Tlp::Red), None, &audit.to_bytes());
     };
     with(unknown, Verdict::Invalid, "no RELEASE before it");
     let hidden = |s: &mut Story| {
@@ -412,7 +405,8 @@ fn views_are_those_that_were_released() {
     let table = plan.audit.to_bytes().unwrap();
     story.publish_as(&plan, &table, plan.views.len() as u32 + 1);
     expect(&audit(&story, &story.export(0)), Verdict::Incomplete, "no PUBLISH leaf");
-    story.view(&Marking::new(Tlp::Amber), Carriage::Audience);
+    let header = story.grant(&[hub_id(1)]);
+    story.view(&Marking::new(Tlp::Amber), Some(header));
     story.logs[0].checkpoint();
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "permits no view of this marking");
 }
@@ -448,7 +442,7 @@ fn targets_are_leaves_of_the_log() {
         withdraw: Some(cresset_protocol::log::leaf::WithdrawReason::Error),
         ..cresset_protocol::log::leaf::LeafFlags::default()
     };
-    let record = support::log::Record { kind: LeafKind::Withdraw, flags, share: b"", audit: b"" };
+    let record = support::log::Record { kind: LeafKind::Withdraw, flags, share: b"", audit: b"", header: None };
     let at = story.logs[0].private_bound(record, cresset_protocol::ids::Binding([9; 32]));
     story.logs[0].beside.remove(&at);
     story.logs[0].audits.remove(&at);
@@ -483,16 +477,12 @@ fn a_log_ends_with_its_close_and_stands_still_only_then() {
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "leaves follow the CLOSE");
 }
 
-/// Estonia took one object in. Its last word has to fit what its slots say of it.
+/// Luxembourg took one object in. Its last word has to fit what its slots say of it.
 #[test]
 fn a_hub_that_leaves_accounts_for_what_it_held() {
     let leave = |kept_on: Option<Option<&str>>, destruction: Destruction| {
         let mut story = Story::told();
-        let target = LeafRef {
-            log: story.logs[0].id,
-            index: LeafIndex(story.views[1]),
-            leaf: story.logs[0].hash(story.views[1]),
-        };
+        let target = story.leaf(story.views[0]);
         if let Some(kept_on) = kept_on {
             let (extent, cause, at) = (ErasedExtent::PayloadAndOpening, EraseCause::Leaving, UnixSeconds(START + 200));
             story.state(1, vec![Statement::Erase { target, extent, cause, at, kept_on: kept_on.map(Into::into) }]);
@@ -574,6 +564,15 @@ fn a_later_generation_is_recovered_if_a_roster_lists_it() {
     };
     let report = audit(&story, &all(&story, &next));
     assert_eq!(report.verdict(), Verdict::Recovered, "{}", report.to_text());
+    assert!(report.to_text().contains("The earlier generation hub.at.example/prov/1 is not in scope"));
+
+    // The whole hub is both generations, each from its own bundle. The ended log does not pass for the present one.
+    let (ended, present) = (story.export(0), all(&story, &next));
+    let of_hub =
+        |bundles: &[&InMemory]| replay(&Request { hubs: vec!["AT".to_owned()], ..story.consortium.request(bundles) });
+    expect(&of_hub(&[&present]), Verdict::Incomplete, "its own hub's bundle is not among these");
+    assert_eq!(of_hub(&[&ended, &present]).verdict(), Verdict::Recovered);
+    expect(&audit(&story, &ended), Verdict::Incomplete, "hub.at.example/prov/2 is in scope, and no bundle has it");
 }
 
 #[test]
@@ -603,7 +602,7 @@ fn scope_is_what_was_asked_for() {
         replay(&Request { hubs: hubs.iter().map(|hub| (*hub).to_owned()).collect(), ..request(&story, &bundle) })
     };
     assert_eq!(of(&["at"]).verdict(), Verdict::Witnessed);
-    assert_eq!(of(&["hub.lu.example"]).verdict(), Verdict::SignedOnly);
+    expect(&of(&["hub.lu.example"]), Verdict::Incomplete, "its own hub's bundle is not among these");
     expect(&of(&["SE"]), Verdict::Incomplete, "no log of hub");
     let mut unconfirmed = Story::told();
     unconfirmed.record(0, LeafKind::Private, &[0xa1, 0x00, 0x18, 0x25], &[]);

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec::{self, Canonical};
-use cresset_protocol::envelope::header_digest_of_wire;
+use cresset_protocol::envelope::{Addressing, HeaderTerms, Relay, header_digest_of_wire};
 use cresset_protocol::ids::{
-    Binding, Commitment, ConsortiumId, HubId, LeafIndex, LogId, NodeHash, TreeSize, UnixSeconds,
+    Binding, Commitment, ConsortiumId, HubId, KeyCommitment, LeafIndex, LogId, NodeHash, SegmentRoot, TreeSize,
+    UnixSeconds,
 };
 use cresset_protocol::log::bundle::{BundledLog, LogPaths, Sidecar, SidecarItem, encode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
@@ -35,6 +36,8 @@ pub struct Log {
     pub audits: BTreeMap<u64, AuditPart>,
     pub notes: BTreeMap<u64, String>,
     pub evidence: Vec<Vec<u8>>,
+    /// While set, no leaf is dated later.
+    pub stopped_clock: Option<UnixSeconds>,
     manifest: Vec<u8>,
     heads: HeadsTable,
 }
@@ -45,6 +48,7 @@ pub struct Record<'r> {
     pub flags: LeafFlags,
     pub share: &'r [u8],
     pub audit: &'r [u8],
+    pub header: Option<Vec<u8>>,
 }
 
 impl Log {
@@ -71,6 +75,7 @@ impl Log {
             audits: BTreeMap::new(),
             notes: BTreeMap::new(),
             evidence: Vec::new(),
+            stopped_clock: None,
             manifest: manifest.bytes().to_vec(),
             heads: HeadsTable::new(),
         }
@@ -108,7 +113,9 @@ impl Log {
 
     pub fn public_bound(&mut self, share: PublicShare, binding: Binding) -> u64 {
         let (kind, flags) = (share.leaf_kind(), LeafFlags::default());
-        let opening = self.opening(&share.to_bytes(), empty_audit(self.blinding(2)).inner_mac());
+        let audit = empty_audit(self.blinding(2));
+        let opening = self.opening(&share.to_bytes(), audit.inner_mac());
+        self.audits.insert(self.size(), audit);
         let commitment = opening.commitment(&self.consortium, &self.id, kind, flags);
         let leaf = Leaf { kind, flags, time: self.now(), commitment, binding };
         self.push(leaf, None, Some(opening))
@@ -120,7 +127,7 @@ impl Log {
     }
 
     pub fn private_bound(&mut self, record: Record<'_>, mut binding: Binding) -> u64 {
-        let header = record.flags.header_follows.then(|| vec![0xa1, 0x02, 0x18, 0x63]);
+        let header = record.header;
         if let Some(wire) = &header {
             binding = Binding(header_digest_of_wire(wire, &self.consortium, &self.id).unwrap().0);
         }
@@ -131,6 +138,13 @@ impl Log {
         let index = self.push(leaf, header, Some(opening));
         self.audits.insert(index, audit);
         index
+    }
+
+    /// An envelope header in wire form. No test opens the envelope.
+    pub fn header(&self, addressing: Addressing, relay: Relay) -> Vec<u8> {
+        let (consortium, log, suite) = (self.consortium, self.id, Suite::Hybrid2026.code());
+        let terms = HeaderTerms { consortium, log, suite, relay, addressing, salt: [3; 32], padded_bytes: 4_096 };
+        terms.complete(KeyCommitment([4; 32]), SegmentRoot([5; 32])).unwrap().to_wire()
     }
 
     /// Leaves that nobody opens.
@@ -233,12 +247,13 @@ impl Log {
     }
 
     fn blinding(&self, what: u8) -> Blinding {
-        let mut bytes = [what; 32];
+        let mut bytes = self.id.0;
+        bytes[8] = what;
         bytes[..8].copy_from_slice(&self.size().to_be_bytes());
         Blinding::new(bytes)
     }
 
     pub fn now(&self) -> UnixSeconds {
-        UnixSeconds(START + 10 + self.size())
+        UnixSeconds(START + 10 + self.size()).min(self.stopped_clock.unwrap_or(UnixSeconds(u64::MAX)))
     }
 }

@@ -13,7 +13,11 @@ pub mod story;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_audit::source::InMemory;
+use cresset_audit::demand::{Demand, Fraction};
+use cresset_audit::replay::Request;
+use cresset_audit::report::Report;
+use cresset_audit::source::{InMemory, Source};
+use cresset_audit::verdict::Verdict;
 use cresset_crypto::Verifier;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::codec;
@@ -75,6 +79,18 @@ impl Consortium {
         let mut consortium = Self { id, officers, rosters: Vec::new() };
         consortium.rosters.push(consortium.sign(&body, 3));
         consortium
+    }
+
+    /// The default demands on these bundles.
+    pub fn request<'s>(&self, bundles: &[&'s InMemory]) -> Request<'s> {
+        Request {
+            sources: bundles.iter().map(|bundle| *bundle as &dyn Source).collect(),
+            consortium: Some(self.id),
+            demand: Demand::Fraction(Fraction::Majority),
+            public_only: false,
+            until: None,
+            hubs: Vec::new(),
+        }
     }
 
     pub fn sign(&self, body: &RosterBody, officers: usize) -> SignedRoster {
@@ -146,6 +162,19 @@ impl Consortium {
         files.insert(MANIFEST_PATH.to_owned(), manifest.to_bytes());
         InMemory(files)
     }
+}
+
+/// Asserts the verdict, and words that a finding of that verdict has.
+#[track_caller]
+pub fn expect(report: &Report, verdict: Verdict, words: &str) {
+    let found = report.findings.iter().any(|finding| finding.verdict == verdict.name() && finding.what.contains(words));
+    assert!(report.verdict() == verdict && found, "expected {verdict} with `{words}`:\n{}", report.to_text());
+}
+
+/// Asserts a verdict without any finding.
+#[track_caller]
+pub fn expect_clean(report: &Report, verdict: Verdict) {
+    assert!(report.verdict() == verdict && report.findings.is_empty(), "expected {verdict}:\n{}", report.to_text());
 }
 
 pub fn hub_id(n: u8) -> HubId {

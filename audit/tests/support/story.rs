@@ -6,7 +6,12 @@ use std::collections::BTreeSet;
 use cresset_audit::source::InMemory;
 use cresset_policy::plan::{Origin, Recipient};
 use cresset_policy::{Addressing, Carriage, Engine, Lane, PolicyBundle, ReleasePlan, plan_release};
-use cresset_protocol::ids::{Binding, Country, LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::codec;
+use cresset_protocol::envelope::{self, KeyGrantShare, Relay, StanzaTerms};
+use cresset_protocol::ids::{
+    AudienceId, Binding, Country, GrantSerial, HubId, KeyPeriod, LeafIndex, ObjectRoot, ObjectUuid, ObjectVersion,
+    UnixSeconds,
+};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::{LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare, WithdrawCode, WithdrawShare};
@@ -85,7 +90,17 @@ impl Story {
     }
 
     pub fn publish_as(&mut self, plan: &ReleasePlan, table: &[u8], views: u32) {
-        let roster = self.roster();
+        self.decide(plan, table, views, &self.roster());
+        for view in &plan.views {
+            let audience = (view.carriage == Carriage::Audience).then(|| self.grant(&view.hubs));
+            let at = self.view(&view.marking, audience);
+            self.views.push(at);
+        }
+        self.logs[0].checkpoint();
+    }
+
+    /// The RELEASE alone.
+    pub fn decide(&mut self, plan: &ReleasePlan, table: &[u8], views: u32, roster: &VerifiedRoster) {
         let share = ReleaseShare {
             kind: KindTag,
             suite: Suite::Hybrid2026,
@@ -98,22 +113,47 @@ impl Story {
             audit_digest: Sha256::digest(table).into(),
         };
         self.release = self.record(0, LeafKind::Private, &share.to_bytes(), table);
-        for view in &plan.views {
-            let at = self.view(&view.marking.clone(), view.carriage);
-            self.views.push(at);
-        }
-        self.logs[0].checkpoint();
     }
 
-    pub fn view(&mut self, marking: &Marking, carriage: Carriage) -> u64 {
+    /// Grants these hubs a new audience key, and returns the header for views under it.
+    pub fn grant(&mut self, hubs: &[HubId]) -> Vec<u8> {
+        let audience = AudienceId([self.logs[0].size() as u8; 32]);
+        self.grant_as(audience, hubs);
+        self.logs[0].header(envelope::Addressing::Audience { audience }, Relay::Nobody)
+    }
+
+    pub fn grant_as(&mut self, audience: AudienceId, hubs: &[HubId]) {
+        let (roster, serial) = (self.roster(), GrantSerial(self.logs[0].size()));
+        let share = KeyGrantShare {
+            kind: KindTag,
+            suite: Suite::Hybrid2026.code(),
+            audience,
+            serial,
+            roster_version: roster.version(),
+            members: hubs.iter().copied().chain([hub_id(0)]).collect(),
+            use_until: UnixSeconds(START + 86_400),
+            replaces: None,
+        };
+        let stanzas = StanzaTerms {
+            roster_version: roster.version(),
+            roster_digest: roster.digest(),
+            period: KeyPeriod(1),
+            count: 4,
+        };
+        let header = self.logs[0].header(envelope::Addressing::Grant { audience, serial, stanzas }, Relay::Members);
+        self.announced(LeafKind::KeyGrant, &codec::encode(&share), &[], header);
+    }
+
+    /// A view of the last RELEASE: for an audience if it has a header, else for named hubs.
+    pub fn view(&mut self, marking: &Marking, header: Option<Vec<u8>>) -> u64 {
         let audit = PublishAudit {
             release: self.logs[0].leaves[self.release as usize].commitment,
             strictest: Marking::new(Tlp::Red),
         };
-        self.view_under(marking, carriage, &audit.to_bytes())
+        self.view_under(marking, header, &audit.to_bytes())
     }
 
-    pub fn view_under(&mut self, marking: &Marking, carriage: Carriage, audit: &[u8]) -> u64 {
+    pub fn view_under(&mut self, marking: &Marking, header: Option<Vec<u8>>, audit: &[u8]) -> u64 {
         let object = PublishedObject {
             uuid: UUID,
             version: ObjectVersion(1),
@@ -122,21 +162,30 @@ impl Story {
             media_type: "application/vnd.misp.event+json".to_owned(),
         };
         let share = PublishShare::new(Suite::Hybrid2026, object, marking.clone());
-        let kind = if carriage == Carriage::Direct { LeafKind::Private } else { LeafKind::Publish };
-        self.record(0, kind, &share.to_bytes(), audit)
+        match header {
+            Some(header) => self.announced(LeafKind::Publish, &share.to_bytes(), audit, header),
+            None => self.record(0, LeafKind::Private, &share.to_bytes(), audit),
+        }
+    }
+
+    fn announced(&mut self, kind: LeafKind, share: &[u8], audit: &[u8], header: Vec<u8>) -> u64 {
+        let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
+        self.logs[0].private(Record { kind, flags, share, audit, header: Some(header) })
     }
 
     pub fn record(&mut self, log: usize, kind: LeafKind, share: &[u8], audit: &[u8]) -> u64 {
-        let flags = LeafFlags { header_follows: kind.has_header(), ..LeafFlags::default() };
-        self.logs[log].private(Record { kind, flags, share, audit })
+        self.logs[log].private(Record { kind, flags: LeafFlags::default(), share, audit, header: None })
     }
 
-    /// Every other hub states what became of the view for an audience.
+    /// A leaf of the first log, for statements.
+    pub fn leaf(&self, index: u64) -> LeafRef {
+        LeafRef { log: self.logs[0].id, index: LeafIndex(index), leaf: self.logs[0].hash(index) }
+    }
+
+    /// Every other hub states what became of its view: Luxembourg has the one with TLP:RED.
     pub fn receive(&mut self) {
-        let index = self.views[1];
-        let target = LeafRef { log: self.logs[0].id, index: LeafIndex(index), leaf: self.logs[0].hash(index) };
         for n in 1..4 {
-            self.slot(n, target);
+            self.slot(n, self.leaf(self.views[usize::from(n > 1)]));
             self.logs[n].checkpoint();
         }
     }
@@ -150,7 +199,7 @@ impl Story {
     pub fn state(&mut self, log: usize, statements: Vec<Statement>) -> u64 {
         let part = SlotAudit { seed: Blinding::new([6; 32]), statements };
         let share = part.slot(UnixSeconds(START)).unwrap().share(Suite::Hybrid2026);
-        self.record(log, LeafKind::Private, &cresset_protocol::codec::encode(&share), &part.to_bytes())
+        self.record(log, LeafKind::Private, &codec::encode(&share), &part.to_bytes())
     }
 
     pub fn withdraw_and_erase(&mut self) {
@@ -165,7 +214,7 @@ impl Story {
             reason: WithdrawCode(WithdrawReason::Error),
         };
         let flags = LeafFlags { withdraw: Some(WithdrawReason::Error), ..LeafFlags::default() };
-        let record = Record { kind: LeafKind::Withdraw, flags, share: &share.to_bytes(), audit: &[] };
+        let record = Record { kind: LeafKind::Withdraw, flags, share: &share.to_bytes(), audit: &[], header: None };
         self.logs[0].private_bound(record, Binding(target_leaf.0));
         self.erase(self.views[0]);
         self.logs[0].checkpoint();

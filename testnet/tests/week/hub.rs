@@ -11,10 +11,11 @@ use cresset_crypto::random_bytes;
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::plan::{Carriage, Origin, Recipient};
 use cresset_policy::{Addressing, Engine, Lane, PolicyBundle, plan_release};
-use cresset_protocol::codec::Canonical;
-use cresset_protocol::envelope::header_digest_of_wire;
+use cresset_protocol::codec::{self, Canonical};
+use cresset_protocol::envelope::{self, EnvelopeHeader, HeaderTerms, KeyGrantShare, Relay, StanzaTerms};
 use cresset_protocol::ids::{
-    Binding, ConsortiumId, Country, HubId, KeyPeriod, LogId, ObjectRoot, SpkiDigest, UnixSeconds,
+    AudienceId, Binding, ConsortiumId, Country, GrantSerial, HubId, KeyCommitment, KeyPeriod, LogId, ObjectRoot,
+    SegmentRoot, SpkiDigest, UnixSeconds,
 };
 use cresset_protocol::log::checkpoint::Origin as LogOrigin;
 use cresset_protocol::log::entry::Entry;
@@ -145,10 +146,10 @@ impl Hub {
             views: plan.views.len() as u32,
             audit_digest: Sha256::digest(&table).into(),
         };
-        let release = self.private(LeafKind::Private, lane, share.to_bytes(), table);
+        let release = self.private(LeafKind::Private, lane, share.to_bytes(), table, None);
         let strictest = object.strictest_marking();
         let audit = PublishAudit { release: release.entry.leaf.commitment, strictest }.to_bytes();
-        let views = plan.views.iter().map(|view| {
+        let views = plan.views.iter().flat_map(|view| {
             let published = PublishedObject {
                 uuid: object.uuid,
                 version: object.version,
@@ -157,8 +158,13 @@ impl Hub {
                 media_type: object.media_type.clone(),
             };
             let share = PublishShare::new(SUITE, published, view.marking.clone());
-            let kind = if view.carriage == Carriage::Direct { LeafKind::Private } else { LeafKind::Publish };
-            self.private(kind, lane, share.to_bytes(), audit.clone())
+            if view.carriage == Carriage::Direct {
+                return vec![self.private(LeafKind::Private, lane, share.to_bytes(), audit.clone(), None)];
+            }
+            let audience = AudienceId(random_bytes().unwrap());
+            let header = self.header(envelope::Addressing::Audience { audience }, view.relay.into());
+            let publish = self.private(LeafKind::Publish, lane, share.to_bytes(), audit.clone(), Some(header));
+            vec![self.grant(audience, &view.hubs, lane, roster), publish]
         });
         let leaves = std::iter::once(release).chain(views).collect();
         self.append(leaves, if lane == Lane::Urgent { WriterLane::Urgent } else { WriterLane::Normal });
@@ -200,13 +206,41 @@ impl Hub {
         NewLeaf { audit: Some(audit), ..NewLeaf::bare(Entry { leaf, header: None, opening: Some(opening) }) }
     }
 
-    /// Nobody opens the envelopes of this week: their headers are as short as they may be.
-    fn private(&self, kind: LeafKind, lane: Lane, share: Vec<u8>, audit: Vec<u8>) -> NewLeaf {
-        let header = kind.has_header().then(|| vec![0xa1, 0x02, 0x18, 0x63]);
-        let binding = match &header {
-            Some(wire) => Binding(header_digest_of_wire(wire, &self.consortium, &self.log).unwrap().0),
-            None => Binding(random_bytes().unwrap()),
+    fn grant(&self, audience: AudienceId, hubs: &[HubId], lane: Lane, roster: &VerifiedRoster) -> NewLeaf {
+        let (serial, roster_version) = (GrantSerial(self.now().0), roster.version());
+        let share = KeyGrantShare {
+            kind: KindTag,
+            suite: SUITE.code(),
+            audience,
+            serial,
+            roster_version,
+            members: hubs.iter().copied().chain([self.entry.id]).collect(),
+            use_until: UnixSeconds(self.now().0 + 86_400),
+            replaces: None,
         };
+        let count = COUNTRIES.len() as u16;
+        let stanzas = StanzaTerms { roster_version, roster_digest: roster.digest(), period: KeyPeriod(1), count };
+        let header = self.header(envelope::Addressing::Grant { audience, serial, stanzas }, Relay::Members);
+        self.private(LeafKind::KeyGrant, lane, codec::encode(&share), Vec::new(), Some(header))
+    }
+
+    /// Nobody opens the envelopes of this week, so their headers have no bodies.
+    fn header(&self, addressing: envelope::Addressing, relay: Relay) -> EnvelopeHeader {
+        let (consortium, log, salt) = (self.consortium, self.log, random_bytes().unwrap());
+        let terms = HeaderTerms { consortium, log, suite: SUITE.code(), relay, addressing, salt, padded_bytes: 4_096 };
+        terms.complete(KeyCommitment([4; 32]), SegmentRoot([5; 32])).unwrap()
+    }
+
+    fn private(
+        &self,
+        kind: LeafKind,
+        lane: Lane,
+        share: Vec<u8>,
+        audit: Vec<u8>,
+        header: Option<EnvelopeHeader>,
+    ) -> NewLeaf {
+        let binding = Binding(header.as_ref().map_or_else(|| random_bytes().unwrap(), |header| header.digest().0));
+        let header = header.map(|header| header.to_wire());
         let flags =
             LeafFlags { header_follows: header.is_some(), urgent: lane == Lane::Urgent, ..LeafFlags::default() };
         let (leaf, opening, audit) = self.leaf(kind, flags, share, audit, binding);

@@ -47,6 +47,7 @@ fn a_week_of_decisions_comes_out_as_logged_and_a_flipped_byte_does_not() {
     assert_eq!((confirmed, not_confirmed), (week.releases, 0));
     let decisions: u64 = report.logs.iter().map(|log| log.records.decisions).sum();
     assert!(decisions >= 9 * week.releases, "{decisions} decisions");
+    assert!(report.logs.iter().all(|log| log.records.audiences_confirmed > 0), "{}", report.to_text());
     let policies: Vec<usize> = report.logs.iter().map(|log| log.policies.len()).collect();
     assert_eq!(policies.iter().sum::<usize>(), week.policy_leaves, "{policies:?}");
     eprintln!("{} releases, {decisions} decisions, {} POLICY leaves", week.releases, week.policy_leaves);

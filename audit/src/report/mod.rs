@@ -1,8 +1,9 @@
 //! The result: deterministic JSON, whose digest is its name, and a text for people.
 
-use std::fmt::Write as _;
+mod limits;
+mod text;
 
-use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::bundle::BundledLog;
 use cresset_protocol::membership::chain::RosterChain;
 use data_encoding::HEXLOWER;
@@ -10,14 +11,17 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::anchor::Anchoring;
+use crate::bundle::Bundle;
+use crate::context::Gathered;
 use crate::departure::Departure;
 use crate::finding::Finding;
 use crate::journey::Journey;
-use crate::log::{Gathered, LogReplay};
+use crate::log::LogReplay;
 use crate::policy::PolicyInForce;
 use crate::records::RecordCounts;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
-use crate::replay::Request;
+use crate::request::Request;
+pub use crate::scope::ChosenBy;
 use crate::suspensions::{SuspensionReport, Suspensions};
 use crate::verdict::Verdict;
 
@@ -39,6 +43,8 @@ pub struct Report {
     pub consortium_named: bool,
     /// End of the period in scope, where one was named.
     pub until: Option<u64>,
+    /// Who chose the logs in scope; none if no bundle could be opened.
+    pub scope_chosen_by: Option<ChosenBy>,
     /// Bundles in ascending digest.
     pub bundles: Vec<BundleReport>,
     /// The roster chain.
@@ -145,6 +151,18 @@ pub struct LogReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Limits(pub Vec<String>);
 
+impl BundleReport {
+    pub(crate) fn of(bundle: &Bundle<'_>) -> Self {
+        let manifest = bundle.manifest();
+        Self {
+            digest: HEXLOWER.encode(&bundle.digest()),
+            files: manifest.files.len() as u64,
+            bytes: manifest.files.iter().map(|file| file.bytes).fold(0, u64::saturating_add),
+            own_log: manifest.logs.iter().find(|log| log.own).map(|log| log.log.to_string()),
+        }
+    }
+}
+
 impl RosterReport {
     pub(crate) fn of(chain: &RosterChain, suspensions: &Suspensions) -> Self {
         let current = chain.current();
@@ -162,9 +180,9 @@ impl RosterReport {
 }
 
 impl LogReport {
-    pub(crate) fn of(replay: &LogReplay, confirmations: Anchoring, worst: Option<Verdict>) -> Self {
+    pub(crate) fn of(replay: &LogReplay, in_scope: bool, confirmations: Anchoring, worst: Option<Verdict>) -> Self {
         let witnessed = confirmations.confirmed_size >= replay.records.scope_end;
-        let base = match (witnessed, replay.continues) {
+        let base = match (witnessed, replay.prologue.is_some()) {
             (true, false) => Verdict::Witnessed,
             (true, true) => Verdict::Recovered,
             (false, _) => Verdict::SignedOnly,
@@ -176,7 +194,7 @@ impl LogReport {
             hub: replay.owner.as_ref().map(|owner| owner.hub.to_string()),
             country: replay.owner.as_ref().map(|owner| owner.country.clone()),
             own: replay.listed.own,
-            in_scope: false,
+            in_scope,
             verdict: judged.name(),
             size: replay.listed.size.0,
             root: Some(replay.root.to_string()),
@@ -192,15 +210,16 @@ impl LogReport {
         }
     }
 
-    pub(crate) fn failed(listed: &BundledLog) -> Self {
+    pub(crate) fn failed(listed: &BundledLog, in_scope: bool, worst: Option<Verdict>) -> Self {
+        let judged = worst.unwrap_or(Verdict::Invalid);
         Self {
             log: listed.log.to_string(),
             origin: listed.origin.to_string(),
             hub: None,
             country: None,
             own: listed.own,
-            in_scope: false,
-            verdict: Verdict::Invalid.name(),
+            in_scope,
+            verdict: judged.name(),
             size: listed.size.0,
             root: None,
             checkpoints: 0,
@@ -211,14 +230,8 @@ impl LogReport {
             policies: Vec::new(),
             policies_omitted: 0,
             records: RecordCounts::default(),
-            judged: Verdict::Invalid,
+            judged,
         }
-    }
-
-    fn is_of(&self, hub: &str) -> bool {
-        let domain = self.origin.split('/').next().unwrap_or_default();
-        let country = self.country.as_deref().is_some_and(|country| country.eq_ignore_ascii_case(hub));
-        country || domain == hub || self.hub.as_deref() == Some(hub)
     }
 }
 
@@ -228,20 +241,11 @@ impl Report {
         request: &Request<'_>,
         consortium: Option<ConsortiumId>,
         bundles: Vec<BundleReport>,
-        mut logs: Vec<LogReport>,
+        scope_chosen_by: Option<ChosenBy>,
+        logs: Vec<LogReport>,
         rosters: Option<RosterReport>,
         mut gathered: Gathered,
     ) -> Self {
-        let any_own = logs.iter().any(|log| log.own);
-        for log in &mut logs {
-            log.in_scope = match request.hubs.as_slice() {
-                [] => log.own || !any_own,
-                hubs => hubs.iter().any(|hub| log.is_of(hub)),
-            };
-        }
-        for hub in request.hubs.iter().filter(|hub| !logs.iter().any(|log| log.is_of(hub))) {
-            gathered.findings.of_bundle(Verdict::Incomplete, format!("no log of hub `{}`", crate::words::plain(hub)));
-        }
         if logs.is_empty() && gathered.findings.worst_of_bundles().is_none() {
             gathered.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
@@ -260,6 +264,7 @@ impl Report {
             consortium: consortium.map(|id| id.to_string()),
             consortium_named: request.consortium.is_some(),
             until: request.until.map(|until| until.0),
+            scope_chosen_by,
             bundles,
             rosters,
             logs,
@@ -290,141 +295,4 @@ impl Report {
     pub fn digest(&self) -> String {
         HEXLOWER.encode(&Sha256::digest(self.to_json()))
     }
-
-    /// The report for people.
-    pub fn to_text(&self) -> String {
-        let mut out = String::new();
-        // Writing to a String cannot fail.
-        let _ = self.write_text(&mut out);
-        out
-    }
-
-    fn write_text(&self, out: &mut String) -> std::fmt::Result {
-        writeln!(out, "{}: {}", self.verdict, self.worst.words())?;
-        writeln!(out, "result sha256:{}", self.digest())?;
-        let named =
-            if self.consortium_named { "named by the auditor" } else { "as the bundle says, NOT named by the auditor" };
-        if let Some(consortium) = &self.consortium {
-            writeln!(out, "consortium {consortium} ({named})")?;
-        }
-        if let Some(rosters) = &self.rosters {
-            writeln!(out, "roster version {}, {} active hubs", rosters.version, rosters.active_hubs)?;
-            for version in &rosters.rescued {
-                writeln!(
-                    out,
-                    "roster version {version} came without a quorum of officers: hubs and root key agreed to it"
-                )?;
-            }
-        }
-        for version in self.rosters.iter().flat_map(|rosters| &rosters.twins) {
-            writeln!(
-                out,
-                "officers signed several rosters of version {version}: keys were misused, or a mistake was made"
-            )?;
-        }
-        for SuspensionReport { hub, officer, from, until, reason } in
-            self.rosters.iter().flat_map(|rosters| &rosters.suspensions)
-        {
-            writeln!(out, "`{officer}` suspended {hub} from {} until {}: {reason}", when(*from), when(*until))?;
-        }
-        for bundle in &self.bundles {
-            writeln!(out, "bundle {}: {} files, {} bytes", bundle.digest, bundle.files, bundle.bytes)?;
-        }
-        self.write_findings(out)?;
-        self.logs.iter().try_for_each(|log| log.write_text(out))?;
-        self.write_objects(out)?;
-        writeln!(out, "\nLimits of this evidence")?;
-        self.limits.0.iter().try_for_each(|limit| writeln!(out, "  * {limit}"))
-    }
-
-    fn write_findings(&self, out: &mut String) -> std::fmt::Result {
-        if self.findings.is_empty() {
-            return writeln!(out, "\nNo findings.");
-        }
-        writeln!(out, "\nFindings")?;
-        for finding in &self.findings {
-            let log = finding.log.as_deref().map_or(String::new(), |log| format!(" {}", self.name_of(log)));
-            let index = finding.index.map_or(String::new(), |index| format!(" leaf {index}"));
-            writeln!(out, "  {}{log}{index}: {}", finding.verdict, finding.what)?;
-        }
-        if self.findings_omitted > 0 {
-            writeln!(out, "  and {} more", self.findings_omitted)?;
-        }
-        Ok(())
-    }
-
-    fn write_objects(&self, out: &mut String) -> std::fmt::Result {
-        for journey in &self.objects {
-            writeln!(out, "\nObject {} version {} of {}", journey.object, journey.version, self.name_of(&journey.log))?;
-            for step in &journey.steps {
-                writeln!(out, "  {}  {} leaf {}: {}", when(step.time), step.by, step.index, step.what)?;
-            }
-            if journey.steps_omitted > 0 {
-                writeln!(out, "  and {} more steps", journey.steps_omitted)?;
-            }
-        }
-        if self.objects_omitted > 0 {
-            writeln!(out, "\nand {} more leaves of further objects", self.objects_omitted)?;
-        }
-        Ok(())
-    }
-
-    fn name_of<'r>(&'r self, log: &'r str) -> &'r str {
-        self.logs.iter().find(|known| known.log == log).map_or(log, |known| known.origin.as_str())
-    }
-}
-
-impl LogReport {
-    fn write_text(&self, out: &mut String) -> std::fmt::Result {
-        let country = self.country.as_deref().unwrap_or("??");
-        let role = match (self.own, self.in_scope) {
-            (true, true) => "own log, in scope",
-            (true, false) => "own log",
-            (false, true) => "in scope",
-            (false, false) => "replica",
-        };
-        writeln!(out, "\nLog {} ({country}, {role}): {}", self.origin, self.verdict)?;
-        writeln!(out, "  {} leaves, {} checkpoints with both signatures", self.size, self.checkpoints)?;
-        if let (Some(root), Some(newest)) = (&self.root, self.newest) {
-            writeln!(out, "  root {root}, newest checkpoint {}", when(newest))?;
-        }
-        let kinds: Vec<String> = self.records.leaves.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-        writeln!(out, "  leaves: {}", kinds.join(", "))?;
-        if !self.records.private_openings.is_empty() {
-            let kinds: Vec<String> =
-                self.records.private_openings.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-            writeln!(out, "  private openings: {}", kinds.join(", "))?;
-        }
-        // What another hub's policy says is not in the bundle; its digests are in the JSON.
-        for policy in self.policies.iter().filter(|_| self.own) {
-            writeln!(out, "  policy from leaf {} on ({}): {policy}", policy.from, when(policy.time))?;
-        }
-        let RecordCounts { releases_confirmed, releases_not_confirmed, decisions, .. } = self.records;
-        if releases_confirmed + releases_not_confirmed > 0 {
-            let total = releases_confirmed + releases_not_confirmed;
-            writeln!(
-                out,
-                "  decisions: {releases_confirmed} of {total} releases confirmed, {decisions} decisions evaluated anew"
-            )?;
-        }
-        if let Some(departure) = &self.departure {
-            writeln!(out, "  {}", departure.words())?;
-        }
-        let Some(confirmed) = &self.confirmations else { return Ok(()) };
-        let votes: Vec<String> =
-            confirmed.votes.iter().map(|vote| format!("{} up to {}", vote.by, vote.size)).collect();
-        let votes = if votes.is_empty() { "nobody".to_owned() } else { votes.join(", ") };
-        writeln!(
-            out,
-            "  confirmed by {votes}; as demanded ({}) up to {} of the {} leaves in scope",
-            confirmed.demand,
-            confirmed.confirmed_size.min(self.scope_end),
-            self.scope_end
-        )
-    }
-}
-
-fn when(seconds: u64) -> String {
-    let time = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
-    time.map_or_else(|| UnixSeconds(seconds).to_string(), |time| time.to_string())
 }

@@ -1,0 +1,147 @@
+//! Audiences: the hubs that were granted the key of a view, against the hubs that its decision table gives it to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, KeyGrantShare, Relay};
+use cresset_protocol::ids::{AudienceId, ConsortiumId, HubId, LogId};
+
+use crate::finding::Findings;
+use crate::verdict::Verdict;
+use crate::views::PermittedView;
+use crate::words::chain;
+
+/// By leaf index, the hubs that may have a view; `None` where another finding says why that is unknown.
+pub(crate) type Recipients = BTreeMap<u64, Option<Rc<BTreeSet<HubId>>>>;
+
+/// Key grants and views of one log.
+pub(crate) struct Audiences {
+    consortium: ConsortiumId,
+    log: LogId,
+    /// `None` if no roster lists the log.
+    origin: Option<HubId>,
+    /// Members other than the origin.
+    grants: BTreeMap<AudienceId, Rc<BTreeSet<HubId>>>,
+    /// An urgent view can overtake its grant in the writer's queue.
+    before_grant: Vec<Announced>,
+    recipients: Recipients,
+    /// A million views have a handful of distinct audiences.
+    interned: BTreeSet<Rc<BTreeSet<HubId>>>,
+    confirmed: u64,
+}
+
+/// A view under an audience key.
+struct Announced {
+    index: u64,
+    audience: AudienceId,
+    relay: Relay,
+    permitted: Vec<PermittedView>,
+}
+
+impl Audiences {
+    pub(crate) fn new(consortium: ConsortiumId, log: LogId, origin: Option<HubId>) -> Self {
+        Self {
+            consortium,
+            log,
+            origin,
+            grants: BTreeMap::new(),
+            before_grant: Vec::new(),
+            recipients: Recipients::new(),
+            interned: BTreeSet::new(),
+            confirmed: 0,
+        }
+    }
+
+    /// Takes an opened KEYGRANT.
+    pub(crate) fn grant(&mut self, index: u64, header: Option<&[u8]>, share: KeyGrantShare, findings: &mut Findings) {
+        let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
+        if !matches!(header.terms().addressing, Addressing::Grant { audience, .. } if audience == share.audience) {
+            return findings.of_leaf(
+                Verdict::Invalid,
+                &self.log,
+                index,
+                "KEYGRANT and its header name different audiences",
+            );
+        }
+        let members = self.intern(share.members.into_iter().filter(|hub| Some(*hub) != self.origin).collect());
+        if *self.grants.entry(share.audience).or_insert_with(|| members.clone()) != members {
+            findings.of_leaf(Verdict::Invalid, &self.log, index, "an audience key is granted again, to other hubs");
+        }
+    }
+
+    /// Records that a leaf is a view, before anything is known of its recipients.
+    pub(crate) fn note_view(&mut self, index: u64) {
+        self.recipients.insert(index, None);
+    }
+
+    /// Takes a view that can be any of `permitted`. A TLP:RED view has no header in the log: only receipts show where it went.
+    pub(crate) fn view(
+        &mut self,
+        index: u64,
+        header: Option<&[u8]>,
+        permitted: Vec<PermittedView>,
+        findings: &mut Findings,
+    ) {
+        if permitted.is_empty() || self.origin.is_none() {
+            return;
+        }
+        let anyone = self.intern(permitted.iter().flat_map(|view| &view.hubs).copied().collect());
+        self.recipients.insert(index, Some(anyone));
+        let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
+        let Addressing::Audience { audience } = header.terms().addressing else {
+            return findings.of_leaf(
+                Verdict::Invalid,
+                &self.log,
+                index,
+                "the header of this PUBLISH is not that of a view for an audience",
+            );
+        };
+        let view = Announced { index, audience, relay: header.terms().relay, permitted };
+        if self.grants.contains_key(&audience) { self.check(&view, findings) } else { self.before_grant.push(view) }
+    }
+
+    /// Checks what is left. Returns the recipients of every view, and how many audiences were as decided.
+    pub(crate) fn finish(&mut self, findings: &mut Findings) -> (Recipients, u64) {
+        for view in std::mem::take(&mut self.before_grant) {
+            self.check(&view, findings);
+        }
+        (std::mem::take(&mut self.recipients), self.confirmed)
+    }
+
+    fn check(&mut self, view: &Announced, findings: &mut Findings) {
+        let mut report = |verdict, what: &str| findings.of_leaf(verdict, &self.log, view.index, what);
+        let Some(members) = self.grants.get(&view.audience) else {
+            return report(Verdict::Incomplete, "the KEYGRANT of this view is not shown, so its audience is unknown");
+        };
+        let Some(decided) = view.permitted.iter().find(|permitted| permitted.hubs == **members) else {
+            let surplus = members.iter().find(|hub| !view.permitted.iter().any(|view| view.hubs.contains(hub)));
+            let what = match surplus {
+                Some(hub) => format!("its audience includes hub {hub}, to which its RELEASE does not give this view"),
+                None => "its audience is not the set of hubs to which its RELEASE gives this view".to_owned(),
+            };
+            return report(Verdict::Invalid, &what);
+        };
+        if view.relay > decided.relay {
+            return report(Verdict::Invalid, "its header lets more hubs relay it than its RELEASE permits");
+        }
+        self.recipients.insert(view.index, Some(members.clone()));
+        self.confirmed += 1;
+    }
+
+    fn header(&self, index: u64, wire: &[u8], findings: &mut Findings) -> Option<EnvelopeHeader> {
+        let header = EnvelopeHeader::from_wire(wire, &self.consortium, &self.log);
+        let report = |error: &HeaderError| {
+            let what = format!("NOT-REPLAYED: its audience cannot be checked: {}", chain(error));
+            findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
+        };
+        header.inspect_err(report).ok()
+    }
+
+    fn intern(&mut self, hubs: BTreeSet<HubId>) -> Rc<BTreeSet<HubId>> {
+        self.interned.get(&hubs).cloned().unwrap_or_else(|| {
+            let hubs = Rc::new(hubs);
+            self.interned.insert(hubs.clone());
+            hubs
+        })
+    }
+}

@@ -1,0 +1,46 @@
+//! State that all logs of one replay share.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_policy::BundleSet;
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
+use cresset_protocol::membership::chain::RosterChain;
+
+use crate::finding::Findings;
+use crate::journey::{Journeys, Statements};
+use crate::scope::Scope;
+use crate::suspensions::Suspensions;
+use crate::tiles::ReplayedTree;
+
+/// What every log of a replay is judged by.
+pub(crate) struct Context<'a> {
+    pub(crate) consortium: ConsortiumId,
+    pub(crate) chain: Option<RosterChain>,
+    pub(crate) scope: Scope,
+    /// Logs whose own hub's bundle is at hand.
+    pub(crate) opened: BTreeSet<LogId>,
+    /// The longest replica of every log, which other logs' statements are compared with.
+    pub(crate) trees: BTreeMap<LogId, ReplayedTree<'a>>,
+    pub(crate) policies: BundleSet,
+    pub(crate) suspensions: Suspensions,
+    pub(crate) public_only: bool,
+    pub(crate) until: Option<UnixSeconds>,
+}
+
+/// What all logs of a replay add to.
+#[derive(Default)]
+pub(crate) struct Gathered {
+    pub(crate) findings: Findings,
+    pub(crate) journeys: Journeys,
+    pub(crate) statements: Statements,
+}
+
+/// Whose log it is, as the roster says.
+#[derive(Clone, Debug)]
+pub(crate) struct Owner {
+    pub(crate) hub: HubId,
+    pub(crate) domain: String,
+    pub(crate) country: String,
+    /// Whether the log should still grow: its hub is active and has no later generation.
+    pub(crate) active: bool,
+}

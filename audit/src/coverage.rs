@@ -1,0 +1,147 @@
+//! Whether the bundles show everything in scope that signed data prove to exist.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::{LogId, UnixSeconds};
+use cresset_protocol::log::bundle::{LogPaths, decode_leaves, leaf_bundles};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::tile::TILE_WIDTH;
+
+use crate::context::Context;
+use crate::finding::Findings;
+use crate::log::LogReplay;
+use crate::membership::log_entry;
+use crate::replicas::{Replica, Replicas};
+use crate::verdict::Verdict;
+use crate::words::when;
+
+/// A log that grows no more for so long before the bundle was made is stale, in seconds.
+pub const STALE_SECONDS: u64 = 30 * 60;
+
+type Replays = BTreeMap<LogId, LogReplay>;
+
+/// Names what is missing of the logs in scope, and the logs that stood still.
+pub(crate) fn check(cx: &Context<'_>, replicas: &Replicas<'_>, replays: &mut Replays, findings: &mut Findings) {
+    for (log, origin) in &cx.scope.logs {
+        let Some(longest) = replicas.longest(log) else {
+            findings.of_bundle(Verdict::Incomplete, format!("log {origin} is in scope, and no bundle has it"));
+            continue;
+        };
+        if let Some(replay) = replays.get_mut(log).filter(|_| !cx.public_only && !cx.opened.contains(log)) {
+            let counts = &mut replay.records.counts;
+            counts.openings_missing = replay.records.unopened_count - counts.erased;
+            findings.of_log(Verdict::Incomplete, log, only_a_replica(replay));
+        }
+        let Some(replay) = replays.get(log) else { continue };
+        let faults = [
+            later_leaves(cx, replay, longest),
+            later_heads(replay, longest, replays),
+            later_receipts(cx, replay, replays),
+            ends_before_period(cx, replay),
+        ];
+        for what in faults.into_iter().flatten().chain(short_replicas(cx, replay, replicas, replays)) {
+            findings.of_log(Verdict::Incomplete, log, what);
+        }
+    }
+    // The manifest's time is unsigned; a checkpoint of any log proves that the time had come.
+    let signed = replays.values().map(|replay| replay.newest_anywhere).max().unwrap_or_default();
+    let signed = cx.until.map_or(signed, |until| signed.min(until));
+    for primary in replicas.primaries() {
+        let Some(replay) = replays.get(&primary.listed.log).filter(|replay| should_grow(replay)) else { continue };
+        let age = primary.bundle.manifest().created.max(signed).0.saturating_sub(replay.newest_anywhere.0);
+        if age > STALE_SECONDS {
+            let what = format!("its newest checkpoint is {} min older than the bundle", age / 60);
+            findings.of_log(Verdict::Stale, &replay.listed.log, what);
+        }
+    }
+}
+
+fn should_grow(replay: &LogReplay) -> bool {
+    !replay.records.closed && replay.owner.as_ref().is_none_or(|owner| owner.active)
+}
+
+fn only_a_replica(replay: &LogReplay) -> String {
+    let missing = match replay.records.counts.openings_missing {
+        0 => String::new(),
+        count => format!(" and {count} private openings are missing (leaves {})", replay.records.unopened),
+    };
+    format!(
+        "its own hub's bundle is not among these, so no decision was replayed{missing}: ask that hub for the bundle \
+         of this log, or audit the public part with `--public-only`"
+    )
+}
+
+/// Leaves that another bundle has and the hub's own lacks. HEADS leaves hide nothing: a running hub adds one every few minutes.
+fn later_leaves(cx: &Context<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
+    let (end, paths) = (replay.listed.size.0, LogPaths(replay.listed.log));
+    let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut earliest = UnixSeconds(u64::MAX);
+    for (number, width) in leaf_bundles(longest.listed.size).filter(|(n, width)| n * TILE_WIDTH + width > end) {
+        // What cannot be read has a finding from the replay of that replica.
+        let leaves = decode_leaves(&longest.bundle.require(&paths.leaves(number, width)).ok()?).ok()?;
+        for (_, leaf) in (number * TILE_WIDTH..).zip(leaves).filter(|(index, _)| *index >= end) {
+            let harmless = leaf.kind == LeafKind::Heads || (cx.public_only && leaf.kind == LeafKind::Private);
+            if !harmless && cx.until.is_none_or(|until| leaf.time <= until) {
+                *kinds.entry(leaf.kind.name()).or_default() += 1;
+                earliest = earliest.min(leaf.time);
+            }
+        }
+    }
+    let kinds: Vec<String> = kinds.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+    (!kinds.is_empty()).then(|| {
+        format!(
+            "its own bundle ends at size {end}, another has it at size {}, with {}: ask for a newer bundle, or audit \
+             the period that this one covers with `--until {}`",
+            longest.listed.size,
+            kinds.join(", "),
+            when(earliest.0.saturating_sub(1))
+        )
+    })
+}
+
+/// Another hub confirmed more of the log than any bundle has.
+fn later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &Replays) -> Option<String> {
+    let named = replays.values().filter_map(|other| Some((*other.named_anywhere.get(&replay.listed.log)?, other)));
+    let (size, other) = named.max_by_key(|(size, _)| *size).filter(|(size, _)| *size > longest.listed.size.0)?;
+    let (by, end) = (other.listed.origin.domain(), longest.listed.size);
+    Some(format!("{by} knows it at size {size}, the bundle ends before, at size {end}: ask for a newer bundle"))
+}
+
+/// Other hubs received leaves beyond the hub's own bundle. Their clocks count here, so a hub gains nothing by post-dating leaves.
+fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Option<String> {
+    let all = replays.values().flat_map(|other| other.records.receipts.iter().map(move |receipt| (other, receipt)));
+    let mut later = all.filter(|(_, receipt)| {
+        let is_later = receipt.log == replay.listed.log && receipt.index >= replay.listed.size.0;
+        is_later && cx.until.is_none_or(|until| receipt.time <= until)
+    });
+    let (other, first) = later.next()?;
+    Some(format!(
+        "{} receipts are of leaves that its bundle lacks; {} received leaf {} at {}: ask for a newer bundle",
+        later.count() + 1,
+        other.listed.origin.domain(),
+        first.index,
+        when(first.time.0)
+    ))
+}
+
+fn ends_before_period(cx: &Context<'_>, replay: &LogReplay) -> Option<String> {
+    let (until, newest) = (cx.until?.0, replay.newest_anywhere.0);
+    (should_grow(replay) && until.saturating_sub(newest) > STALE_SECONDS)
+        .then(|| format!("it is shown up to {}, and the period under audit ends at {}", when(newest), when(until)))
+}
+
+/// A hub holds what its HEADS leaves name. A replica that is absent or shorter could hide a conflicting head or evidence.
+fn short_replicas(cx: &Context<'_>, replay: &LogReplay, replicas: &Replicas<'_>, replays: &Replays) -> Vec<String> {
+    let fault = |(log, named): (&LogId, &u64)| {
+        // Hubs cut a log back to where its next generation continues it.
+        let cut = replays.values().filter_map(|other| other.prologue.as_ref()).find(|before| before.log == *log);
+        let needed = cut.map_or(*named, |before| before.size.0.min(*named));
+        let shown = replicas.longest(log).map_or(0, |replica| replica.listed.size.0);
+        let entry = cx.chain.as_ref().and_then(|chain| log_entry(chain, log));
+        let name = entry.map_or_else(|| log.to_string(), |(_, entry)| entry.origin.clone());
+        (shown < needed).then(|| {
+            format!("it confirms {needed} leaves of log {name}, and the bundles have {shown}: add another hub's bundle")
+        })
+    };
+    replay.records.named.iter().filter(|_| replay.listed.own).filter_map(fault).collect()
+}

@@ -1,0 +1,38 @@
+//! What hubs logged as received, against what the sender's decisions give them.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::LogId;
+
+use crate::finding::Findings;
+use crate::log::LogReplay;
+use crate::verdict::Verdict;
+
+/// Checks every receipt whose sender's own bundle is at hand. Receipts of leaves beyond that bundle are [`crate::coverage`]'s.
+pub(crate) fn check(replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Findings) {
+    let mut confirmed: BTreeMap<LogId, u64> = BTreeMap::new();
+    for receiver in replays.values() {
+        let Some(owner) = &receiver.owner else { continue };
+        for receipt in &receiver.records.receipts {
+            let sender = replays.get(&receipt.log).filter(|sender| receipt.index < sender.listed.size.0);
+            let Some(sender) = sender.filter(|sender| sender.listed.own) else { continue };
+            let fault = match sender.records.recipients.get(&receipt.index) {
+                Some(Some(hubs)) if hubs.contains(&owner.hub) => {
+                    *confirmed.entry(receipt.log).or_default() += 1;
+                    continue;
+                }
+                Some(Some(_)) => "its RELEASE does not give this view to that hub",
+                // With openings missing, any of them could be the view.
+                None if receipt.accepted && sender.records.unopened_count == 0 => {
+                    "this leaf is not a view of any RELEASE"
+                }
+                _ => continue,
+            };
+            let what = format!("{} logged it as received (its leaf {}), but {fault}", owner.domain, receipt.slot);
+            findings.of_leaf(Verdict::Invalid, &receipt.log, receipt.index, what);
+        }
+    }
+    for (log, replay) in replays {
+        replay.records.counts.receipts_confirmed = confirmed.get(log).copied().unwrap_or(0);
+    }
+}

@@ -1,0 +1,143 @@
+//! RELEASE, KEYGRANT and PUBLISH records: each decision, and the leaves that carry it out.
+
+use cresset_protocol::codec;
+use cresset_protocol::envelope::KeyGrantShare;
+use cresset_protocol::ids::{Commitment, LeafIndex};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::object::publish_share::PublishShare;
+
+use super::{Place, Records};
+use crate::context::Gathered;
+use crate::release::judge;
+use crate::verdict::Verdict;
+use crate::views::OpenRelease;
+use crate::words::{chain, plain};
+
+impl Records<'_, '_> {
+    pub(super) fn release(&mut self, at: &Place<'_>, opening: &Opening, audit: Option<&[u8]>, gathered: &mut Gathered) {
+        let share = match ReleaseShare::decode(&opening.share) {
+            Ok(share) => share,
+            Err(error) => return self.invalid(at, gathered, chain(&error)),
+        };
+        if let Some(fault) = self.out.policies.fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
+            self.invalid(at, gathered, fault.to_owned());
+        }
+        if let Some(fault) = self.roster_order.check_release(share.roster_version, at.leaf.time) {
+            self.invalid(at, gathered, fault);
+        }
+        self.roster_order.note(share.roster_version, share.roster_digest, at.index, at.leaf.time);
+        let key = (self.log, share.uuid, share.version);
+        let origin = self.owner.as_ref().map(|owner| owner.hub);
+        let (roster, policies) = (self.cx.chain.as_ref(), &self.cx.policies);
+        let judged = judge(LeafIndex(at.index), at.leaf, share, audit, origin.as_ref(), roster, policies);
+        for (verdict, what) in judged.faults {
+            gathered.findings.of_leaf(verdict, &self.log, at.index, plain(&what));
+        }
+        match judged.decisions {
+            Some(count) => {
+                self.out.counts.releases_confirmed += 1;
+                self.out.counts.decisions += count;
+            }
+            None => self.out.counts.releases_not_confirmed += 1,
+        }
+        let (left_out, decided) = &judged.left_out;
+        let mut words = plain(&judged.words);
+        for hub in left_out {
+            let name = roster.and_then(|chain| chain.current().hub(hub).map(|hub| hub.domain.clone()));
+            let name = name.unwrap_or_else(|| hub.to_string());
+            words.push_str(&format!("; {name} left out, {}", self.cx.suspensions.reason(hub, *decided)));
+        }
+        gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, words);
+        self.releases.insert(at.leaf.commitment, judged.open);
+        self.current_release = Some(at.leaf.commitment);
+        self.close_if_complete(&at.leaf.commitment);
+    }
+
+    pub(super) fn publish(&mut self, at: &Place<'_>, opening: &Opening, audit: Option<&[u8]>, gathered: &mut Gathered) {
+        let share = match PublishShare::from_bytes(&opening.share) {
+            Ok(share) => share,
+            Err(error) => return self.invalid(at, gathered, chain(&error)),
+        };
+        let key = (self.log, share.uuid, share.version);
+        let how = if at.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
+        let what = format!("view published {how}, {} {}", share.marking.tlp, share.marking.pap);
+        gathered.journeys.leaf(key, &self.by, at.index, at.leaf.time, what);
+        self.audiences.note_view(at.index);
+        let Some(audit) = audit else {
+            self.unopened_view(at, gathered);
+            let what = "the audit part of this PUBLISH, which names its RELEASE, is not shown";
+            return gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+        };
+        let audit = match PublishAudit::decode(audit) {
+            Ok(audit) => audit,
+            Err(error) => return self.invalid(at, gathered, chain(&error)),
+        };
+        let Some(release) = self.releases.get_mut(&audit.release) else {
+            // The RELEASE may be one of the leaves without opening: then this is no proof of anything.
+            let (verdict, what) = if self.openings.all_shown() {
+                (Verdict::Invalid, "no RELEASE before it permits this PUBLISH")
+            } else {
+                (Verdict::Incomplete, "the RELEASE of this PUBLISH is not shown")
+            };
+            return gathered.findings.of_leaf(verdict, &self.log, at.index, what);
+        };
+        let permitted = release.publish(&share, &audit, at.leaf.kind);
+        self.close_if_complete(&audit.release);
+        match permitted {
+            Ok(permitted) => self.audiences.view(at.index, at.header, permitted, &mut gathered.findings),
+            Err(fault) => self.invalid(at, gathered, fault.to_owned()),
+        }
+    }
+
+    /// Counts a leaf that does not name its RELEASE as a view if it stands where the current RELEASE still expects one.
+    pub(super) fn unopened_view(&mut self, at: &Place<'_>, gathered: &mut Gathered) {
+        if at.leaf.kind == LeafKind::KeyGrant {
+            return;
+        }
+        let Some(commitment) = self.current_release else { return };
+        let Some(permitted) = self.releases.get_mut(&commitment).and_then(|release| release.unopened(at.leaf.kind))
+        else {
+            self.current_release = None;
+            return;
+        };
+        if let Some((uuid, version)) = self.releases.get(&commitment).map(OpenRelease::object)
+            && gathered.journeys.object_of(&self.log, at.index).is_none()
+        {
+            let what = "view published, its opening is not shown".to_owned();
+            gathered.journeys.leaf((self.log, uuid, version), &self.by, at.index, at.leaf.time, what);
+        }
+        self.close_if_complete(&commitment);
+        self.openings.note_view(at.index);
+        self.audiences.view(at.index, at.header, permitted, &mut gathered.findings);
+    }
+
+    pub(super) fn key_grant(&mut self, at: &Place<'_>, opening: &Opening, gathered: &mut Gathered) {
+        match codec::decode(&opening.share, KeyGrantShare::BYTES_MAX) {
+            Ok(share) => self.audiences.grant(at.index, at.header, share, &mut gathered.findings),
+            Err(error) => self.invalid(at, gathered, chain(&error)),
+        }
+    }
+
+    /// Reports views that never came, and checks those that stand before their key grant.
+    pub(super) fn finish_views(&mut self, gathered: &mut Gathered) {
+        (self.out.recipients, self.out.counts.audiences_confirmed) = self.audiences.finish(&mut gathered.findings);
+        if !self.shown {
+            return;
+        }
+        let mut open: Vec<_> = self.releases.values().map(|release| (release.index.0, release.outstanding())).collect();
+        open.sort_unstable();
+        for (index, outstanding) in open.into_iter().filter(|(_, outstanding)| *outstanding > 0) {
+            let what = format!("{outstanding} released views have no PUBLISH leaf in the log");
+            gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
+        }
+    }
+
+    /// Forgets a RELEASE whose views have all come, so that one view more finds no RELEASE.
+    fn close_if_complete(&mut self, commitment: &Commitment) {
+        if self.releases.get(commitment).is_some_and(|release| release.outstanding() == 0) {
+            self.releases.remove(commitment);
+        }
+    }
+}

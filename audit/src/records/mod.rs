@@ -1,0 +1,330 @@
+//! Replay of records: entries against leaves, public shares against log and roster, private openings where they are shown.
+
+mod decisions;
+mod openings;
+mod public;
+mod roster_order;
+mod slots;
+mod targets;
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash};
+use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
+use cresset_protocol::log::bundle::{BundledLog, LogPaths, SidecarItem};
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::heads::HeadsTable;
+use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::manifest::Prologue;
+use cresset_protocol::log::public::Destruction;
+use cresset_protocol::log::record::{AuditPart, Opening};
+use serde::Serialize;
+
+use self::openings::Openings;
+use self::roster_order::RosterOrder;
+pub(crate) use self::slots::Receipt;
+use crate::audience::{Audiences, Recipients};
+use crate::bundle::{AUDIT_FRAME_BYTES, Bundle, BundleFault};
+use crate::context::{Context, Gathered, Owner};
+use crate::departure::{Accounts, Departure};
+use crate::policy::Policies;
+use crate::tiles::TreeBuilder;
+use crate::verdict::Verdict;
+use crate::views::OpenRelease;
+use crate::words::{chain, plain};
+
+/// What a log's records came to.
+#[derive(Default)]
+pub(crate) struct RecordsReplay {
+    pub(crate) counts: RecordCounts,
+    /// Largest size of every other log that this log has confirmed with the right root.
+    pub(crate) confirmed: BTreeMap<LogId, u64>,
+    /// Largest size of every other log that this log names, whether or not a bundle reaches it.
+    pub(crate) named: BTreeMap<LogId, u64>,
+    /// Who may have each view, by the decision tables.
+    pub(crate) recipients: Recipients,
+    /// What the hub says it received, of logs that are in scope or opened.
+    pub(crate) receipts: Vec<Receipt>,
+    /// Leaves whose private opening is neither shown nor erased, as ranges for a message.
+    pub(crate) unopened: String,
+    /// Leaves whose private opening is not shown, erased or not.
+    pub(crate) unopened_count: u64,
+    /// End of the leaves whose confirmation is demanded.
+    pub(crate) scope_end: u64,
+    pub(crate) closed: bool,
+    pub(crate) departure: Option<Departure>,
+    /// What was in force, and from where on.
+    pub(crate) policies: Policies,
+}
+
+/// Figures of a log for the report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct RecordCounts {
+    /// Leaves by kind.
+    pub leaves: BTreeMap<&'static str, u64>,
+    /// Private openings shown, by record kind; each opens its leaf.
+    pub private_openings: BTreeMap<String, u64>,
+    /// Private openings that are not shown and not erased either.
+    pub openings_missing: u64,
+    /// Leaves whose opening was erased, as an ERASE leaf says.
+    pub erased: u64,
+    /// RELEASE records whose every decision came out as logged.
+    pub releases_confirmed: u64,
+    /// RELEASE records that did not, or could not be evaluated.
+    pub releases_not_confirmed: u64,
+    /// Decisions evaluated again.
+    pub decisions: u64,
+    /// Heads of other logs that this log names and that agree with the bundle's replicas.
+    pub heads_compared: u64,
+    /// Heads beyond the replicas at hand, or of logs that are not.
+    pub heads_not_compared: u64,
+    /// Statements about other logs' leaves.
+    pub statements: u64,
+    /// Views whose audience key went to exactly the hubs that their RELEASE permits.
+    pub audiences_confirmed: u64,
+    /// Other hubs' receipts of this log's views that its decisions permit.
+    pub receipts_confirmed: u64,
+}
+
+pub(crate) struct Records<'a, 'c> {
+    cx: &'c Context<'a>,
+    bundle: &'a Bundle<'a>,
+    log: LogId,
+    size: u64,
+    /// Whether private openings are expected.
+    shown: bool,
+    own: bool,
+    /// Whether the bundle has any audit part of this log.
+    has_audit: bool,
+    by: String,
+    owner: Option<Owner>,
+    prologue: Option<Prologue>,
+    heads: HeadsTable,
+    releases: BTreeMap<Commitment, OpenRelease>,
+    /// The RELEASE whose grants and views are being read: a hub appends them in one run.
+    current_release: Option<Commitment>,
+    audiences: Audiences,
+    roster_order: RosterOrder,
+    openings: Openings,
+    /// Confirmations in leaves that no valid checkpoint covers yet.
+    unsigned: BTreeMap<LogId, u64>,
+    withdrawn: BTreeMap<NodeHash, u64>,
+    closed_at: Option<u64>,
+    left: Option<Destruction>,
+    accounts: Accounts,
+    out: RecordsReplay,
+}
+
+/// One leaf with its place.
+struct Place<'l> {
+    index: u64,
+    leaf: &'l Leaf,
+    /// Envelope header in wire form, for the kinds that carry one.
+    header: Option<&'l [u8]>,
+}
+
+impl<'a, 'c> Records<'a, 'c> {
+    pub(crate) fn new(
+        cx: &'c Context<'a>,
+        bundle: &'a Bundle<'a>,
+        listed: &BundledLog,
+        by: String,
+        owner: Option<Owner>,
+        prologue: Option<Prologue>,
+    ) -> Self {
+        Self {
+            cx,
+            bundle,
+            log: listed.log,
+            size: listed.size.0,
+            shown: listed.own && !cx.public_only,
+            own: listed.own,
+            has_audit: bundle.has_audit_parts(&listed.log),
+            audiences: Audiences::new(cx.consortium, listed.log, owner.as_ref().map(|owner| owner.hub)),
+            by,
+            owner,
+            prologue,
+            heads: HeadsTable::new(),
+            releases: BTreeMap::new(),
+            current_release: None,
+            roster_order: RosterOrder::new(cx.chain.as_ref()),
+            openings: Openings::default(),
+            unsigned: BTreeMap::new(),
+            withdrawn: BTreeMap::new(),
+            closed_at: None,
+            left: None,
+            accounts: Accounts::default(),
+            out: RecordsReplay::default(),
+        }
+    }
+
+    /// Takes the next leaf with what stands beside it.
+    pub(crate) fn take(
+        &mut self,
+        index: u64,
+        leaf: &Leaf,
+        item: Option<&SidecarItem>,
+        tree: &TreeBuilder<'_>,
+        gathered: &mut Gathered,
+    ) -> Result<(), BundleFault> {
+        *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
+        let place = Place { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
+        let invalid = |gathered: &mut Gathered, what: String| {
+            gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, what);
+        };
+        if let Some(kind) = misplaced(index, leaf.kind, self.prologue.is_some()) {
+            invalid(gathered, format!("leaf {index} must be {kind}, and only there"));
+        }
+        let public = leaf.kind.opening_is_public();
+        if public || leaf.flags.header_follows || item.is_some() {
+            let opening = item.and_then(|item| item.opening.clone()).filter(|_| public);
+            let entry = Entry { leaf: *leaf, header: item.and_then(|item| item.header.clone()), opening };
+            if let Err(error) = entry.check(&self.cx.consortium, &self.log) {
+                invalid(gathered, chain(&error));
+                return Ok(());
+            }
+        }
+        let opening = item.and_then(|item| item.opening.as_ref());
+        let mut heartbeat = leaf.kind == LeafKind::Heads;
+        match opening {
+            Some(opening) if public => {
+                if self.has_audit
+                    && let Err(what) = self.audit_part(&place, opening)?
+                {
+                    self.invalid(&place, gathered, what);
+                }
+                self.current_release = None;
+                self.public(&place, opening, tree, gathered);
+            }
+            Some(opening) => heartbeat |= self.private(&place, opening, tree, gathered)? == Some(RecordKind::Slot),
+            None => {
+                self.openings.note_missing(index);
+                self.unopened_view(&place, gathered);
+                // Of a foreign log nobody can tell which PRIVATE leaves are slots.
+                heartbeat |= leaf.kind == LeafKind::Private && !self.shown;
+                if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(index))).is_some()
+                {
+                    gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, "an audit part without its opening");
+                }
+            }
+        }
+        if leaf.kind == LeafKind::Withdraw {
+            self.withdrawn.insert(NodeHash(leaf.binding.0), index);
+        }
+        if !heartbeat && self.cx.until.is_none_or(|until| leaf.time <= until) {
+            self.out.scope_end = index + 1;
+        }
+        Ok(())
+    }
+
+    /// A valid checkpoint covers all leaves so far: the confirmations in them count from now on.
+    pub(crate) fn signed(&mut self) {
+        self.out.confirmed.append(&mut self.unsigned);
+    }
+
+    /// What only the whole log shows.
+    pub(crate) fn finish(mut self, gathered: &mut Gathered) -> Result<RecordsReplay, BundleFault> {
+        let log = self.log;
+        if let Some(at) = self.closed_at {
+            self.out.closed = true;
+            if at + 1 != self.size {
+                gathered.findings.of_leaf(Verdict::Invalid, &log, at, "leaves follow the CLOSE of the log");
+            }
+        }
+        self.account_for_openings(gathered);
+        self.finish_views(gathered);
+        self.out.departure = self.departure(gathered);
+        self.check_withdrawals(gathered);
+        self.check_evidence_files(gathered)?;
+        Ok(self.out)
+    }
+
+    fn account_for_openings(&mut self, gathered: &mut Gathered) {
+        let account = self.openings.account();
+        self.out.counts.erased = account.erased;
+        self.out.unopened_count = account.missing + account.erased;
+        if self.shown {
+            self.out.counts.openings_missing = account.missing;
+            if account.missing > 0 {
+                let (count, leaves) = (account.missing, &account.ranges);
+                let what = format!("{count} private openings are neither shown nor erased: leaves {leaves}");
+                gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
+            }
+            for index in account.unexcused {
+                let what = "its opening was erased, and it is not a view of a RELEASE that is shown: \
+                            the decision, key grant, withdrawal or receipts in it cannot be replayed";
+                gathered.findings.of_leaf(Verdict::Incomplete, &self.log, index, what);
+            }
+        }
+        self.out.unopened = account.ranges;
+    }
+
+    fn private(
+        &mut self,
+        at: &Place<'_>,
+        opening: &Opening,
+        tree: &TreeBuilder<'_>,
+        gathered: &mut Gathered,
+    ) -> Result<Option<RecordKind>, BundleFault> {
+        if !self.own {
+            self.invalid(at, gathered, "a private opening beside a foreign log".to_owned());
+            return Ok(None);
+        }
+        if let Err(error) = opening.check(&self.cx.consortium, &self.log, at.leaf) {
+            self.invalid(at, gathered, chain(&error));
+            return Ok(None);
+        }
+        let Some(kind) = RecordKind::of_share(&opening.share).filter(|kind| kind.rule(at.leaf.kind).is_some()) else {
+            self.invalid(at, gathered, format!("the record cannot stand behind a {} leaf", at.leaf.kind));
+            return Ok(None);
+        };
+        *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
+        let audit = match self.audit_part(at, opening)? {
+            Ok(audit) => audit,
+            Err(what) => {
+                self.invalid(at, gathered, what);
+                return Ok(Some(kind));
+            }
+        };
+        let audit = audit.as_ref().map(|part| part.audit.as_slice());
+        if !matches!(kind, RecordKind::Publish | RecordKind::KeyGrant) {
+            self.current_release = None;
+        }
+        match kind {
+            RecordKind::Publish => self.publish(at, opening, audit, gathered),
+            RecordKind::Release => self.release(at, opening, audit, gathered),
+            RecordKind::KeyGrant => self.key_grant(at, opening, gathered),
+            RecordKind::Withdraw => self.withdraw(at, opening, tree, gathered),
+            RecordKind::Slot => self.slot(at, opening, audit, gathered),
+            _ => {}
+        }
+        // The three kinds above that need their audit part say so themselves.
+        if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
+            let what = format!("the audit part of this {kind:?} record is not shown");
+            gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+        }
+        Ok(Some(kind))
+    }
+
+    fn audit_part(&self, at: &Place<'_>, opening: &Opening) -> Result<Result<Option<AuditPart>, String>, BundleFault> {
+        let path = LogPaths(self.log).audit(LeafIndex(at.index));
+        let Some(bytes) = self.bundle.read(&path)? else { return Ok(Ok(None)) };
+        let part: Result<AuditPart, _> = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES);
+        Ok(part.map_err(|e| chain(&e)).and_then(|part| {
+            part.check(opening).map_err(|e| chain(&e))?;
+            Ok(Some(part))
+        }))
+    }
+
+    fn invalid(&self, at: &Place<'_>, gathered: &mut Gathered, what: String) {
+        gathered.findings.of_leaf(Verdict::Invalid, &self.log, at.index, plain(&what));
+    }
+}
+
+/// The kind that must stand at this place and nowhere else, if this leaf breaks the rule.
+fn misplaced(index: u64, kind: LeafKind, continues: bool) -> Option<LeafKind> {
+    let rule = |expected: LeafKind, here: bool| (here != (kind == expected)).then_some(expected);
+    rule(LeafKind::Genesis, index < 2).or_else(|| rule(LeafKind::Continues, continues && index == 2))
+}

@@ -1,0 +1,100 @@
+//! Private openings that a bundle does not show, and which of them an ERASE excuses.
+
+use std::collections::BTreeSet;
+
+/// Runs of leaves without opening that are kept apart; beyond that they count as missing whatever was erased.
+const RUNS_MAX: usize = 1 << 18;
+/// Ranges that a finding lists.
+const RANGES_NAMED: usize = 12;
+
+/// The leaves of one log whose private opening is absent.
+#[derive(Default)]
+pub(super) struct Openings {
+    /// Ascending half-open ranges.
+    runs: Vec<(u64, u64)>,
+    overflow: u64,
+    /// Those that stand where a RELEASE that is shown has a view.
+    views: BTreeSet<u64>,
+    /// Leaves whose opening an ERASE declares destroyed.
+    erased: BTreeSet<u64>,
+}
+
+/// The absent openings by cause.
+pub(super) struct Account {
+    /// Absent without an ERASE.
+    pub(super) missing: u64,
+    /// The first of them, as `4-6, 9`.
+    pub(super) ranges: String,
+    /// Absent with an ERASE.
+    pub(super) erased: u64,
+    /// Erased leaves that are not known to be views. An ERASE is the hub's own word, so it must not hide a decision.
+    pub(super) unexcused: Vec<u64>,
+}
+
+impl Openings {
+    /// Indexes must ascend.
+    pub(super) fn note_missing(&mut self, index: u64) {
+        if let Some((_, end)) = self.runs.last_mut().filter(|(_, end)| *end == index) {
+            *end = index + 1;
+        } else if self.runs.len() < RUNS_MAX {
+            self.runs.push((index, index + 1));
+        } else {
+            self.overflow += 1;
+        }
+    }
+
+    pub(super) fn note_view(&mut self, index: u64) {
+        self.views.insert(index);
+    }
+
+    /// An ERASE of a leaf whose opening is shown has erased nothing.
+    pub(super) fn note_erased(&mut self, index: u64) {
+        let run = self.runs.get(self.runs.partition_point(|(_, end)| *end <= index));
+        if run.is_some_and(|(start, _)| *start <= index) {
+            self.erased.insert(index);
+        }
+    }
+
+    pub(super) fn all_shown(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    pub(super) fn account(&self) -> Account {
+        let absent: u64 = self.runs.iter().map(|(start, end)| end - start).sum();
+        let erased = self.erased.len() as u64;
+        let unexcused = self.erased.difference(&self.views).copied().collect();
+        Account { missing: absent - erased + self.overflow, ranges: self.ranges(), erased, unexcused }
+    }
+
+    fn ranges(&self) -> String {
+        let mut ranges = Vec::new();
+        for &(mut start, end) in &self.runs {
+            for stop in self.erased.range(start..end).copied().chain([end]) {
+                match stop - start {
+                    0 => {}
+                    _ if ranges.len() == RANGES_NAMED => return ranges.join(", ") + " and more",
+                    1 => ranges.push(start.to_string()),
+                    _ => ranges.push(format!("{start}-{}", stop - 1)),
+                }
+                start = stop + 1;
+            }
+        }
+        ranges.join(", ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_erase_counts_only_for_an_absent_opening_and_excuses_only_a_view() {
+        let mut openings = Openings::default();
+        [4, 5, 6, 7, 9, 12].into_iter().for_each(|index| openings.note_missing(index));
+        openings.note_view(6);
+        [6, 8, 12, 13].into_iter().for_each(|index| openings.note_erased(index));
+        let account = openings.account();
+        assert_eq!((account.missing, account.ranges.as_str()), (4, "4-5, 7, 9"));
+        assert_eq!((account.erased, account.unexcused), (2, vec![12]));
+    }
+}

@@ -1,0 +1,154 @@
+//! Public shares: rosters, keys, heads, evidence and succession against the roster chain and the other logs.
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LogId, NodeHash, RosterDigest, RosterVersion, TreeSize};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::log::evidence::EvidenceShare;
+use cresset_protocol::log::heads::LogHead;
+use cresset_protocol::log::public::PublicShare;
+use cresset_protocol::log::record::Opening;
+
+use super::{Place, Records};
+use crate::bundle::BundleFault;
+use crate::context::Gathered;
+use crate::tiles::TreeBuilder;
+use crate::verdict::Verdict;
+use crate::words::chain;
+
+impl Records<'_, '_> {
+    pub(super) fn public(
+        &mut self,
+        at: &Place<'_>,
+        opening: &Opening,
+        tree: &TreeBuilder<'_>,
+        gathered: &mut Gathered,
+    ) {
+        let share = match PublicShare::decode(at.leaf, &self.log, &opening.share) {
+            Ok(share) => share,
+            Err(error) => return self.invalid(at, gathered, chain(&error)),
+        };
+        match share {
+            PublicShare::Genesis(share) if u64::from(share.copy) != at.index => {
+                self.invalid(at, gathered, "GENESIS is not the copy for its place".to_owned());
+            }
+            PublicShare::KeyEpoch(share) => {
+                self.roster(at, share.roster_version, share.roster_digest, gathered);
+                let lists = |rosters| crate::membership::lists_epoch(rosters, &self.log, &share, at.leaf.time);
+                if self.cx.chain.as_ref().is_some_and(|rosters| !lists(rosters)) {
+                    self.invalid(
+                        at,
+                        gathered,
+                        "KEY_EPOCH names a key that its roster does not list for this time".to_owned(),
+                    );
+                }
+            }
+            PublicShare::Policy(share) => {
+                self.out.policies.take(at.index, at.leaf.time.0, share, &self.cx.policies);
+            }
+            PublicShare::Roster(share) => self.roster(at, share.version, share.digest, gathered),
+            PublicShare::Heads(share) => {
+                self.roster(at, share.roster_version, share.roster_digest, gathered);
+                self.roster_order.note_heads();
+                self.heads(at, &share.heads, gathered);
+            }
+            PublicShare::Evidence(share) => self.evidence(Some(at.index), &share, gathered),
+            PublicShare::Close(share) => (self.closed_at, self.left) = (Some(at.index), share.destruction),
+            PublicShare::Continues(share) => {
+                self.roster(at, share.roster_version, share.roster_digest, gathered);
+                let same = self.prologue.as_ref().is_some_and(|before| {
+                    (before.log, before.size, before.root) == (share.log, share.size, share.root)
+                        && before.origin == share.origin
+                });
+                if !same {
+                    self.invalid(at, gathered, "CONTINUES is not what the manifest says".to_owned());
+                }
+                self.predecessor(at, &share.log, share.size, share.root, gathered);
+            }
+            PublicShare::Erase(share) => self.erase(at, &share, tree, gathered),
+            _ => {}
+        }
+    }
+
+    fn heads(&mut self, at: &Place<'_>, heads: &[LogHead], gathered: &mut Gathered) {
+        for head in heads {
+            if self.heads.get(&head.log).is_some_and(|known| known.size > head.size) {
+                self.invalid(at, gathered, format!("HEADS goes back on log {}", head.log));
+            }
+            self.heads.advance(*head);
+            self.compare_head(at, head, gathered);
+        }
+        if self.heads.root() != at.leaf.binding {
+            self.invalid(at, gathered, "HEADS and its leaf name different heads".to_owned());
+        }
+    }
+
+    /// What this log confirms of another one, which it has mirrored and verified up to here.
+    fn compare_head(&mut self, at: &Place<'_>, head: &LogHead, gathered: &mut Gathered) {
+        self.out.named.insert(head.log, head.size.0);
+        let Some(root) = self.cx.trees.get(&head.log).and_then(|tree| tree.root_at(head.size)) else {
+            self.out.counts.heads_not_compared += 1;
+            return;
+        };
+        if root == head.root {
+            self.out.counts.heads_compared += 1;
+            self.unsigned.insert(head.log, head.size.0);
+        } else {
+            let what = format!("leaf {} of {} confirms another root of it at size {}", at.index, self.by, head.size);
+            gathered.findings.of_log(Verdict::Diverged, &head.log, what);
+        }
+    }
+
+    fn roster(&mut self, at: &Place<'_>, version: RosterVersion, digest: RosterDigest, gathered: &mut Gathered) {
+        let Some(rosters) = self.cx.chain.as_ref() else { return };
+        self.roster_order.note(version, digest, at.index, at.leaf.time);
+        if let Err((verdict, what)) = crate::membership::named(rosters, version, digest) {
+            gathered.findings.of_leaf(verdict, &self.log, at.index, what);
+        }
+        // The newest roster says who must confirm, so it is needed whichever log reveals it.
+        if version > rosters.current().version() {
+            gathered.findings.weigh_in_any_scope(Verdict::Incomplete);
+        }
+    }
+
+    /// Evidence convicts the log that it names, wherever it is found.
+    fn evidence(&mut self, index: Option<u64>, share: &EvidenceShare, gathered: &mut Gathered) {
+        let rosters = self.cx.chain.as_ref().ok_or_else(|| "there is no roster to judge it by".to_owned());
+        match rosters.and_then(|rosters| crate::membership::judge(rosters, share)) {
+            Ok(fork) => {
+                let (a, b) = (fork.older.checkpoint.size, fork.newer.checkpoint.size);
+                let what = format!("evidence proves two histories, at sizes {a} and {b}");
+                gathered.findings.of_log(Verdict::Diverged, &share.log, what);
+            }
+            Err(why) => {
+                let what = format!("evidence that proves nothing: {why}");
+                match index {
+                    Some(index) => gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, what),
+                    None => gathered.findings.of_log(Verdict::Invalid, &self.log, what),
+                }
+            }
+        }
+    }
+
+    pub(super) fn check_evidence_files(&mut self, gathered: &mut Gathered) -> Result<(), BundleFault> {
+        let prefix = format!("logs/{}/evidence/", self.log);
+        for path in self.bundle.below(&prefix) {
+            let bytes = self.bundle.require(path)?;
+            match codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) {
+                Ok(share) => self.evidence(None, &share, gathered),
+                Err(error) => {
+                    let what = format!("`{path}` is no evidence: {}", chain(&error));
+                    gathered.findings.of_log(Verdict::Invalid, &self.log, what);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn predecessor(&mut self, at: &Place<'_>, log: &LogId, size: TreeSize, root: NodeHash, gathered: &mut Gathered) {
+        let known = self.cx.trees.get(log).and_then(|tree| tree.root_at(size));
+        if known.is_some_and(|known| known != root) {
+            let what = format!("leaf {} of its successor continues another root at size {size}", at.index);
+            gathered.findings.of_log(Verdict::Diverged, log, what);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Slots: what a hub states about the objects of other hubs.
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LogId, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::log::public::Destruction;
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::log::slot::{Outcome, SlotAudit, SlotShare, Statement};
+
+use super::{Place, Records};
+use crate::context::Gathered;
+use crate::departure::Departure;
+use crate::journey::Step;
+use crate::verdict::Verdict;
+use crate::words::{chain, plain};
+
+/// A hub's statement that it decrypted a leaf of another log.
+pub(crate) struct Receipt {
+    /// The log of the received leaf.
+    pub(crate) log: LogId,
+    /// Index of the received leaf.
+    pub(crate) index: u64,
+    /// Index of the slot leaf in the receiver's log.
+    pub(crate) slot: u64,
+    /// When, by the receiver's clock.
+    pub(crate) time: UnixSeconds,
+    /// Whether the receiver stored it as an object.
+    pub(crate) accepted: bool,
+}
+
+impl Records<'_, '_> {
+    pub(super) fn slot(&mut self, at: &Place<'_>, opening: &Opening, audit: Option<&[u8]>, gathered: &mut Gathered) {
+        let share: SlotShare = match codec::decode(&opening.share, SHARE_BYTES_MAX) {
+            Ok(share) => share,
+            Err(error) => return self.invalid(at, gathered, chain(&error)),
+        };
+        let Some(audit) = audit else {
+            let what = "the statements of this slot are not shown";
+            return gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+        };
+        let rebuilt = SlotAudit::decode(audit).and_then(|part| Ok((part.slot(share.start)?, part)));
+        let (slot, part) = match rebuilt {
+            Ok(rebuilt) => rebuilt,
+            Err(error) => return self.invalid(at, gathered, chain(&error)),
+        };
+        if slot.share(share.suite) != share {
+            return self.invalid(at, gathered, "the statements are not those that the slot commits to".to_owned());
+        }
+        for statement in &part.statements {
+            self.statement(at, statement, gathered);
+        }
+    }
+
+    /// A statement about a leaf of another log: RECEIVE against PUBLISH, as far as that log is at hand.
+    fn statement(&mut self, at: &Place<'_>, statement: &Statement, gathered: &mut Gathered) {
+        self.out.counts.statements += 1;
+        self.accounts.note(statement);
+        let target = *statement.target();
+        if let Some(found) = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf(target.index))
+            && found != target.leaf
+        {
+            let what = format!("its statement is about another leaf {} than log {} has", target.index.0, target.log);
+            gathered.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, what);
+        }
+        if let Statement::Receive { outcome, at: time, .. } = statement
+            && (self.cx.scope.contains(&target.log) || self.cx.opened.contains(&target.log))
+        {
+            let accepted = matches!(outcome, Outcome::Admitted | Outcome::Held);
+            let (log, index) = (target.log, target.index.0);
+            self.out.receipts.push(Receipt { log, index, slot: at.index, time: *time, accepted });
+        }
+        let (what, time) = match statement {
+            Statement::Receive { outcome, at, reason, .. } => {
+                let reason = reason.as_deref().map_or(String::new(), |reason| format!(" ({})", plain(reason)));
+                (format!("received: {outcome:?}{reason}"), at)
+            }
+            Statement::Erase { extent, cause, at, kept_on, .. } => {
+                let kept = kept_on.as_deref().map_or(String::new(), |on| format!(", kept on {}", plain(on)));
+                (format!("erased: {extent:?}, {cause:?}{kept}"), at)
+            }
+            Statement::Ack { at, .. } => ("acknowledged".to_owned(), at),
+        };
+        let step = Step { by: self.by.clone(), index: at.index, time: time.0, what };
+        gathered.statements.add(target.log, target.index.0, step);
+    }
+
+    /// What the hub declares as it leaves, judged by its own statements.
+    pub(super) fn departure(&self, gathered: &mut Gathered) -> Option<Departure> {
+        let (index, declared) = self.closed_at.zip(self.left)?;
+        let account = self.shown.then(|| {
+            let (account, faults) = self.accounts.judge(declared, self.out.counts.openings_missing > 0);
+            for (verdict, what) in faults {
+                gathered.findings.of_leaf(verdict, &self.log, index, what);
+            }
+            account
+        });
+        Some(Departure { index, some_kept: declared == Destruction::SomeKept, account })
+    }
+}

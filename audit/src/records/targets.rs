@@ -1,0 +1,102 @@
+//! Leaves that name an earlier leaf: WITHDRAW and ERASE.
+
+use cresset_protocol::ids::{LogId, NodeHash, TreeSize};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::private::WithdrawShare;
+use cresset_protocol::log::public::{EraseShare, ErasedExtent};
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::log::slot::LeafRef;
+
+use super::{Place, Records};
+use crate::context::Gathered;
+use crate::journey::Step;
+use crate::tiles::{ReplayedTree, TreeBuilder};
+use crate::verdict::Verdict;
+use crate::words::chain;
+
+impl Records<'_, '_> {
+    pub(super) fn withdraw(
+        &mut self,
+        at: &Place<'_>,
+        opening: &Opening,
+        tree: &TreeBuilder<'_>,
+        gathered: &mut Gathered,
+    ) {
+        let share = match WithdrawShare::decode(&opening.share) {
+            Ok(share) => share,
+            Err(error) => return self.invalid(at, gathered, chain(&error)),
+        };
+        let shown = at.leaf.kind == LeafKind::Withdraw;
+        if shown && (at.leaf.binding.0 != share.target_leaf.0 || at.leaf.flags.withdraw != Some(share.reason.0)) {
+            self.invalid(at, gathered, "WITHDRAW and its leaf name different targets or reasons".to_owned());
+        }
+        let target = LeafRef { log: self.log, index: share.target, leaf: share.target_leaf };
+        if self.target(at, &target, share.target_log, tree, gathered) && share.target_log.is_none() {
+            self.about_own(at, share.target.0, format!("withdrawn ({:?})", share.reason.0), gathered);
+        }
+    }
+
+    pub(super) fn erase(
+        &mut self,
+        at: &Place<'_>,
+        share: &EraseShare,
+        tree: &TreeBuilder<'_>,
+        gathered: &mut Gathered,
+    ) {
+        let target = LeafRef { log: self.log, index: share.target, leaf: NodeHash(at.leaf.binding.0) };
+        if self.target(at, &target, share.target_log, tree, gathered) && share.target_log.is_none() {
+            if share.extent == ErasedExtent::PayloadAndOpening {
+                self.openings.note_erased(share.target.0);
+            }
+            self.about_own(at, share.target.0, format!("erased ({:?}, {:?})", share.extent, share.cause), gathered);
+        }
+    }
+
+    /// Whether X of an ERASE or WITHDRAW is the hash of the leaf that it names, earlier in this log or in the one before.
+    fn target(
+        &mut self,
+        at: &Place<'_>,
+        target: &LeafRef,
+        elsewhere: Option<LogId>,
+        tree: &TreeBuilder<'_>,
+        gathered: &mut Gathered,
+    ) -> bool {
+        let fits = match elsewhere {
+            None => target.index.0 < at.index && tree.earlier(target.index) == Some(target.leaf),
+            Some(log) => {
+                let continues = self.prologue.as_ref().is_some_and(|before| before.log == log);
+                let there = self.cx.trees.get(&log).map(|tree| tree.leaf(target.index) == Some(target.leaf));
+                continues && there.unwrap_or(true)
+            }
+        };
+        if !fits {
+            self.invalid(at, gathered, format!("its target is not leaf {} of this log", target.index.0));
+        }
+        fits
+    }
+
+    /// WITHDRAW leaves show their target's hash to everyone, and it must be in the log.
+    pub(super) fn check_withdrawals(&mut self, gathered: &mut Gathered) {
+        // In a later generation the target may be in the one before.
+        if self.withdrawn.is_empty() || self.prologue.is_some() {
+            return;
+        }
+        let tree = ReplayedTree::new(self.bundle, self.log, TreeSize(self.size));
+        let found = tree.find(&self.withdrawn.keys().copied().collect());
+        for (hash, index) in &self.withdrawn {
+            if found.get(hash).is_none_or(|target| target >= index) {
+                gathered.findings.of_leaf(
+                    Verdict::Invalid,
+                    &self.log,
+                    *index,
+                    "WITHDRAW of a leaf that is not before it",
+                );
+            }
+        }
+    }
+
+    fn about_own(&self, at: &Place<'_>, target: u64, what: String, gathered: &mut Gathered) {
+        let step = Step { by: self.by.clone(), index: at.index, time: at.leaf.time.0, what };
+        gathered.journeys.about(&self.log, target, step);
+    }
+}

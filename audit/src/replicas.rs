@@ -1,0 +1,101 @@
+//! The copies of each log in all bundles: which one counts, which one reaches furthest, and whether they agree.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::LogId;
+use cresset_protocol::log::bundle::BundledLog;
+
+use crate::bundle::Bundle;
+use crate::context::{Context, Gathered};
+use crate::log::LogReplay;
+use crate::tiles::ReplayedTree;
+use crate::verdict::Verdict;
+
+/// One log in one bundle.
+#[derive(Clone, Copy)]
+pub(crate) struct Replica<'b> {
+    pub(crate) bundle: &'b Bundle<'b>,
+    pub(crate) listed: &'b BundledLog,
+}
+
+impl<'b> Replica<'b> {
+    fn tree(&self) -> ReplayedTree<'b> {
+        ReplayedTree::new(self.bundle, self.listed.log, self.listed.size)
+    }
+
+    /// Its own hub's bundle comes first, for the private openings; then the longest.
+    fn rank(&self) -> (bool, u64) {
+        (self.listed.own && self.bundle.has_audit_parts(&self.listed.log), self.listed.size.0)
+    }
+}
+
+/// The replicas of each log, the one that counts first.
+pub(crate) struct Replicas<'b>(BTreeMap<LogId, Vec<Replica<'b>>>);
+
+impl<'b> Replicas<'b> {
+    pub(crate) fn of(bundles: &'b [Bundle<'b>]) -> Self {
+        let mut logs: BTreeMap<LogId, Vec<Replica<'b>>> = BTreeMap::new();
+        for bundle in bundles {
+            for listed in &bundle.manifest().logs {
+                logs.entry(listed.log).or_default().push(Replica { bundle, listed });
+            }
+        }
+        logs.values_mut().for_each(|replicas| replicas.sort_by_key(|replica| std::cmp::Reverse(replica.rank())));
+        Self(logs)
+    }
+
+    /// The replica that counts of every log, in ascending log id.
+    pub(crate) fn primaries(&self) -> impl Iterator<Item = &Replica<'b>> {
+        self.0.values().filter_map(|replicas| replicas.first())
+    }
+
+    pub(crate) fn longest(&self, log: &LogId) -> Option<&Replica<'b>> {
+        self.0.get(log)?.iter().max_by_key(|replica| replica.listed.size)
+    }
+
+    /// The longest tree of every log.
+    pub(crate) fn trees(&self) -> BTreeMap<LogId, ReplayedTree<'b>> {
+        self.0.keys().filter_map(|log| Some((*log, self.longest(log)?.tree()))).collect()
+    }
+
+    /// Replays every replica, and returns those that count with what the others add to them.
+    pub(crate) fn replay(&self, cx: &Context<'b>, gathered: &mut Gathered) -> BTreeMap<LogId, LogReplay> {
+        let mut replays = BTreeMap::new();
+        for (log, replicas) in &self.0 {
+            let Some((primary, others)) = replicas.split_first() else { continue };
+            let mut counting = replay_one(cx, primary, gathered);
+            for other in others {
+                // Journeys and statements of a further replica would count twice.
+                let mut again = Gathered { findings: std::mem::take(&mut gathered.findings), ..Gathered::default() };
+                let replay = replay_one(cx, other, &mut again);
+                gathered.findings = again.findings;
+                if let Some((counting, replay)) = counting.as_mut().zip(replay) {
+                    // A longer replica has later HEADS leaves than its hub's own bundle.
+                    keep_larger(&mut counting.records.confirmed, replay.records.confirmed);
+                    keep_larger(&mut counting.named_anywhere, replay.named_anywhere);
+                    counting.newest_anywhere = counting.newest_anywhere.max(replay.newest);
+                }
+            }
+            replays.extend(counting.map(|replay| (*log, replay)));
+        }
+        replays
+    }
+}
+
+fn replay_one<'b>(cx: &Context<'b>, replica: &Replica<'b>, gathered: &mut Gathered) -> Option<LogReplay> {
+    let BundledLog { log, size, .. } = replica.listed;
+    let replay = crate::log::replay(cx, replica.bundle, replica.listed, gathered)?;
+    // A longest replica that lacks tiles has a finding of its own.
+    if cx.trees.get(log).and_then(|tree| tree.root_at(*size)).is_some_and(|root| root != replay.root) {
+        let what = format!("two bundles have different roots of it at size {size}, both signed");
+        gathered.findings.of_log(Verdict::Diverged, log, what);
+    }
+    Some(replay)
+}
+
+fn keep_larger(sizes: &mut BTreeMap<LogId, u64>, others: BTreeMap<LogId, u64>) {
+    for (log, size) in others {
+        let known = sizes.entry(log).or_default();
+        *known = size.max(*known);
+    }
+}

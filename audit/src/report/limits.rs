@@ -1,0 +1,68 @@
+//! What the evidence of a replay cannot show.
+
+use super::{Limits, LogReport};
+use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
+use crate::request::Request;
+use crate::words::when;
+
+impl Limits {
+    /// What the evidence cannot show, in sentences.
+    pub(crate) fn of(request: &Request<'_>, logs: &[LogReport]) -> Self {
+        let mut list = vec![
+            "Times are the clocks of the hubs that wrote them; only the order within a log is proved.".to_owned(),
+            "Payloads were not seen: a commitment shows that a record was not changed, not that it is true.".to_owned(),
+            format!(
+                "Decisions were evaluated on inputs that the deciding hub claims: {}. Compared with roster and log were: {}.",
+                CLAIMED_INPUTS.join("; "),
+                VERIFIED_INPUTS.join("; ")
+            ),
+            "A hub that logs nothing of what it does outside this system leaves no trace here.".to_owned(),
+        ];
+        let in_scope = || logs.iter().filter(|log| log.in_scope);
+        if let Some(newest) = in_scope().filter_map(|log| log.newest).min() {
+            list.push(format!(
+                "The logs in scope are shown up to {}. Only a fresher bundle of another hub can show that they went on.",
+                when(newest)
+            ));
+        }
+        if in_scope().any(|log| log.records.releases_confirmed > 0) {
+            list.push(
+                "Who got a key or a TLP:RED view is the sender's own record. Only the receipts in other hubs' own \
+                 bundles test it."
+                    .to_owned(),
+            );
+        }
+        let erased: u64 = in_scope().map(|log| log.records.erased).sum();
+        if erased > 0 {
+            list.push(format!("The openings of {erased} leaves were erased: their markings could not be compared."));
+        }
+        let is_earlier =
+            |log: &&LogReport| !log.in_scope && log.hub.is_some() && in_scope().any(|other| other.hub == log.hub);
+        for log in logs.iter().filter(is_earlier) {
+            list.push(format!(
+                "The earlier generation {} is not in scope. `--hub` includes it, and `cresset export --generation` \
+                 exports its private records.",
+                log.origin
+            ));
+        }
+        if request.public_only {
+            list.push("Private openings were not asked for: decisions and reception were not replayed.".to_owned());
+        }
+        if logs
+            .iter()
+            .any(|log| log.confirmations.as_ref().is_some_and(|c| c.needed.is_none() && c.demand != "policy file"))
+        {
+            list.push(
+                "There are fewer than three other Member States with an active hub: no quorum can confirm.".to_owned(),
+            );
+        }
+        if logs.iter().any(|log| log.scope_end < log.size) {
+            list.push(
+                "Heads, slots and private leaves at the end of a log, and leaves after the period asked for, need no \
+                 confirmation: nothing comes after them that could carry one."
+                    .to_owned(),
+            );
+        }
+        Self(list)
+    }
+}

@@ -1,0 +1,163 @@
+//! The report as text for people.
+
+use std::fmt::Write as _;
+
+use super::{ChosenBy, LogReport, Report};
+use crate::records::RecordCounts;
+use crate::suspensions::SuspensionReport;
+use crate::words::when;
+
+impl Report {
+    /// The report for people.
+    pub fn to_text(&self) -> String {
+        let mut out = String::new();
+        // Writing to a String cannot fail.
+        let _ = self.write_text(&mut out);
+        out
+    }
+
+    fn write_text(&self, out: &mut String) -> std::fmt::Result {
+        writeln!(out, "{}: {}", self.verdict, self.worst.words())?;
+        writeln!(out, "result sha256:{}", self.digest())?;
+        let named =
+            if self.consortium_named { "named by the auditor" } else { "as the bundle says, NOT named by the auditor" };
+        if let Some(consortium) = &self.consortium {
+            writeln!(out, "consortium {consortium} ({named})")?;
+        }
+        if let Some(rosters) = &self.rosters {
+            writeln!(out, "roster version {}, {} active hubs", rosters.version, rosters.active_hubs)?;
+            for version in &rosters.rescued {
+                writeln!(
+                    out,
+                    "roster version {version} came without a quorum of officers: hubs and root key agreed to it"
+                )?;
+            }
+        }
+        for version in self.rosters.iter().flat_map(|rosters| &rosters.twins) {
+            writeln!(
+                out,
+                "officers signed several rosters of version {version}: keys were misused, or a mistake was made"
+            )?;
+        }
+        for SuspensionReport { hub, officer, from, until, reason } in
+            self.rosters.iter().flat_map(|rosters| &rosters.suspensions)
+        {
+            writeln!(out, "`{officer}` suspended {hub} from {} until {}: {reason}", when(*from), when(*until))?;
+        }
+        for bundle in &self.bundles {
+            writeln!(out, "bundle {}: {} files, {} bytes", bundle.digest, bundle.files, bundle.bytes)?;
+        }
+        self.write_scope(out)?;
+        self.write_findings(out)?;
+        self.logs.iter().try_for_each(|log| log.write_text(out))?;
+        self.write_objects(out)?;
+        writeln!(out, "\nLimits of this evidence")?;
+        self.limits.0.iter().try_for_each(|limit| writeln!(out, "  * {limit}"))
+    }
+
+    fn write_scope(&self, out: &mut String) -> std::fmt::Result {
+        let Some(chosen_by) = self.scope_chosen_by else { return Ok(()) };
+        let how = match chosen_by {
+            ChosenBy::Auditor => "named by the auditor",
+            ChosenBy::Bundles => "the hubs that exported the bundles; if you expected another, name it with --hub",
+            ChosenBy::Default => "every log, because a bundle does not prove which hub exported it",
+        };
+        writeln!(out, "\nScope ({how})")?;
+        for log in self.logs.iter().filter(|log| log.in_scope) {
+            let end = log.newest.map_or("not replayed".to_owned(), |newest| format!("up to {}", when(newest)));
+            writeln!(out, "  {}, {} leaves, {end}", log.origin, log.size)?;
+        }
+        Ok(())
+    }
+
+    fn write_findings(&self, out: &mut String) -> std::fmt::Result {
+        if self.findings.is_empty() {
+            return writeln!(out, "\nNo findings.");
+        }
+        writeln!(out, "\nFindings")?;
+        for finding in &self.findings {
+            let log = finding.log.as_deref().map_or(String::new(), |log| format!(" {}", self.name_of(log)));
+            let index = finding.index.map_or(String::new(), |index| format!(" leaf {index}"));
+            writeln!(out, "  {}{log}{index}: {}", finding.verdict, finding.what)?;
+        }
+        if self.findings_omitted > 0 {
+            writeln!(out, "  and {} more", self.findings_omitted)?;
+        }
+        Ok(())
+    }
+
+    fn write_objects(&self, out: &mut String) -> std::fmt::Result {
+        for journey in &self.objects {
+            writeln!(out, "\nObject {} version {} of {}", journey.object, journey.version, self.name_of(&journey.log))?;
+            for step in &journey.steps {
+                writeln!(out, "  {}  {} leaf {}: {}", when(step.time), step.by, step.index, step.what)?;
+            }
+            if journey.steps_omitted > 0 {
+                writeln!(out, "  and {} more steps", journey.steps_omitted)?;
+            }
+        }
+        if self.objects_omitted > 0 {
+            writeln!(out, "\nand {} more leaves of further objects", self.objects_omitted)?;
+        }
+        Ok(())
+    }
+
+    fn name_of<'r>(&'r self, log: &'r str) -> &'r str {
+        self.logs.iter().find(|known| known.log == log).map_or(log, |known| known.origin.as_str())
+    }
+}
+
+impl LogReport {
+    fn write_text(&self, out: &mut String) -> std::fmt::Result {
+        let country = self.country.as_deref().unwrap_or("??");
+        let role = match (self.own, self.in_scope) {
+            (true, true) => "own log, in scope",
+            (true, false) => "own log",
+            (false, true) => "in scope",
+            (false, false) => "replica",
+        };
+        writeln!(out, "\nLog {} ({country}, {role}): {}", self.origin, self.verdict)?;
+        writeln!(out, "  {} leaves, {} checkpoints with both signatures", self.size, self.checkpoints)?;
+        if let (Some(root), Some(newest)) = (&self.root, self.newest) {
+            writeln!(out, "  root {root}, newest checkpoint {}", when(newest))?;
+        }
+        let kinds: Vec<String> = self.records.leaves.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+        writeln!(out, "  leaves: {}", kinds.join(", "))?;
+        if !self.records.private_openings.is_empty() {
+            let kinds: Vec<String> =
+                self.records.private_openings.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+            writeln!(out, "  private openings: {}", kinds.join(", "))?;
+        }
+        // What another hub's policy says is not in the bundle; its digests are in the JSON.
+        for policy in self.policies.iter().filter(|_| self.own) {
+            writeln!(out, "  policy from leaf {} on ({}): {policy}", policy.from, when(policy.time))?;
+        }
+        let RecordCounts { releases_confirmed, releases_not_confirmed, decisions, .. } = self.records;
+        if releases_confirmed + releases_not_confirmed > 0 {
+            let total = releases_confirmed + releases_not_confirmed;
+            writeln!(
+                out,
+                "  decisions: {releases_confirmed} of {total} releases confirmed, {decisions} decisions evaluated anew"
+            )?;
+            let RecordCounts { audiences_confirmed, receipts_confirmed, .. } = self.records;
+            writeln!(
+                out,
+                "  as decided: {audiences_confirmed} audiences, {receipts_confirmed} receipts of other hubs"
+            )?;
+        }
+        if let Some(departure) = &self.departure {
+            writeln!(out, "  {}", departure.words())?;
+        }
+        let Some(confirmed) = &self.confirmations else { return Ok(()) };
+        let votes: Vec<String> =
+            confirmed.votes.iter().map(|vote| format!("{} up to {}", vote.by, vote.size)).collect();
+        let votes = if votes.is_empty() { "nobody".to_owned() } else { votes.join(", ") };
+        writeln!(
+            out,
+            "  confirmed by {votes}; as demanded ({}) up to {} of the {} leaves in scope",
+            confirmed.demand,
+            confirmed.confirmed_size.min(self.scope_end),
+            self.scope_end
+        )
+    }
+}

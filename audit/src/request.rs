@@ -1,0 +1,22 @@
+//! What the auditor asks of a replay.
+
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+
+use crate::demand::Demand;
+use crate::source::Source;
+
+/// What to replay and what to demand.
+pub struct Request<'s> {
+    /// The bundles.
+    pub sources: Vec<&'s dyn Source>,
+    /// The consortium, as the auditor knows it from elsewhere.
+    pub consortium: Option<ConsortiumId>,
+    /// When a leaf counts as witnessed.
+    pub demand: Demand,
+    /// Private openings are not expected.
+    pub public_only: bool,
+    /// Leaves dated later need no confirmation.
+    pub until: Option<UnixSeconds>,
+    /// Hubs in scope, by domain, country code or hub id; empty: those that exported the bundles.
+    pub hubs: Vec<String>,
+}

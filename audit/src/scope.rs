@@ -1,0 +1,113 @@
+//! Which logs weigh on the verdict in full. The auditor or signed data decide that, never the manifest alone.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::LogId;
+use cresset_protocol::log::bundle::BundledLog;
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::HubEntry;
+use data_encoding::HEXLOWER;
+use serde::Serialize;
+
+use crate::bundle::Bundle;
+use crate::finding::Findings;
+use crate::membership::log_entry;
+use crate::request::Request;
+use crate::verdict::Verdict;
+use crate::words::plain;
+
+/// Who chose the logs in scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum ChosenBy {
+    /// The auditor named hubs: all their logs.
+    Auditor,
+    /// Every bundle proves which log it was exported for: those logs, and their later generations.
+    Bundles,
+    /// Neither: every log at hand.
+    Default,
+}
+
+/// The logs in scope, whether or not a bundle has them.
+pub(crate) struct Scope {
+    pub(crate) chosen_by: ChosenBy,
+    /// Their origins.
+    pub(crate) logs: BTreeMap<LogId, String>,
+}
+
+impl Scope {
+    pub(crate) fn of(
+        request: &Request<'_>,
+        bundles: &[Bundle<'_>],
+        chain: Option<&RosterChain>,
+        findings: &mut Findings,
+    ) -> Self {
+        let listed = || bundles.iter().flat_map(|bundle| &bundle.manifest().logs);
+        let mut logs = BTreeMap::new();
+        if !request.hubs.is_empty() {
+            for name in &request.hubs {
+                let of_domain = listed().filter(|log| log.origin.domain().eq_ignore_ascii_case(name)).map(entry);
+                let named: Vec<_> = rostered(chain, |hub| is_named(hub, name)).into_iter().chain(of_domain).collect();
+                if named.is_empty() {
+                    findings.of_bundle(Verdict::Incomplete, unknown_hub(name, chain));
+                }
+                logs.extend(named);
+            }
+            return Self { chosen_by: ChosenBy::Auditor, logs };
+        }
+        let mut chosen_by = ChosenBy::Bundles;
+        for bundle in bundles {
+            if let Some(own) = bundle.proven_own_log() {
+                logs.extend(successors(own, chain).into_iter().chain([entry(own)]));
+                continue;
+            }
+            chosen_by = ChosenBy::Default;
+            logs.extend(listed().map(entry));
+            if !request.public_only {
+                let what = format!(
+                    "bundle {} has no private records of the hub that exported it: ask that hub for a whole export, \
+                     or audit the public part with `--public-only`",
+                    HEXLOWER.encode(&bundle.digest())
+                );
+                findings.of_bundle(Verdict::Incomplete, what);
+            }
+        }
+        Self { chosen_by, logs }
+    }
+
+    pub(crate) fn contains(&self, log: &LogId) -> bool {
+        self.logs.contains_key(log)
+    }
+}
+
+fn entry(listed: &BundledLog) -> (LogId, String) {
+    (listed.log, listed.origin.to_string())
+}
+
+fn is_named(hub: &HubEntry, name: &str) -> bool {
+    [&hub.country.to_string(), &hub.domain, &hub.id.to_string()].iter().any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Every log that any roster in force lists for these hubs.
+fn rostered(chain: Option<&RosterChain>, wanted: impl Fn(&HubEntry) -> bool) -> BTreeMap<LogId, String> {
+    let rosters = chain.map(RosterChain::in_force).unwrap_or_default();
+    let hubs = rosters.into_iter().flat_map(|roster| roster.hubs()).filter(|hub| wanted(hub));
+    hubs.flat_map(|hub| &hub.logs).map(|log| (log.id, log.origin.clone())).collect()
+}
+
+/// Later generations of a log: a hub must not pass off a log that it has ended as its present one.
+fn successors(own: &BundledLog, chain: Option<&RosterChain>) -> BTreeMap<LogId, String> {
+    let owner = chain.and_then(|chain| log_entry(chain, &own.log)).map(|(hub, _)| hub.id);
+    let mut logs = rostered(chain, |hub| Some(hub.id) == owner);
+    logs.retain(|_, origin| Origin::parse(origin).is_ok_and(|origin| origin.generation() > own.origin.generation()));
+    logs
+}
+
+fn unknown_hub(name: &str, chain: Option<&RosterChain>) -> String {
+    let roster = chain.map(RosterChain::current);
+    let hubs = roster.iter().flat_map(|roster| roster.hubs());
+    let known: Vec<String> = hubs.map(|hub| format!("{} ({})", hub.country, hub.domain)).collect();
+    format!("no log of hub `{}`; the roster lists: {}", plain(name), known.join(", "))
+}

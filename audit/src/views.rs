@@ -1,0 +1,109 @@
+//! The views that a decision table permits, against the PUBLISH leaves that follow it.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::envelope::Relay;
+use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
+use cresset_protocol::object::marking::{Pap, Tlp};
+use cresset_protocol::object::publish_share::PublishShare;
+
+/// One view of a decision table.
+#[derive(Clone)]
+pub(crate) struct PermittedView {
+    tlp: Tlp,
+    pap: Pap,
+    /// The widest circle that may carry its ciphertext.
+    pub(crate) relay: Relay,
+    /// The hubs that get it.
+    pub(crate) hubs: BTreeSet<HubId>,
+}
+
+impl PermittedView {
+    fn all_of(table: &ReleaseAudit) -> Vec<Self> {
+        let view = |classes: Vec<u32>, hubs: Vec<HubId>| {
+            let markings = classes.iter().filter_map(|class| table.classes.get(*class as usize));
+            let (tlp, pap) =
+                markings.map(|class| (class.tlp, class.pap)).reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))?;
+            let relay = classes.iter().filter_map(|class| table.relay.get(*class as usize)).min()?;
+            Some(Self { tlp, pap, relay: (*relay).into(), hubs: hubs.into_iter().collect() })
+        };
+        let groups = table.groups_of_recipients().into_iter();
+        groups.filter_map(|(classes, hubs)| view(classes.into_keys().collect(), hubs)).collect()
+    }
+
+    /// TLP:RED goes to named hubs behind a PRIVATE leaf; everything else under an audience key.
+    fn leaf_kind(&self) -> LeafKind {
+        if self.tlp == Tlp::Red { LeafKind::Private } else { LeafKind::Publish }
+    }
+}
+
+/// A RELEASE whose PUBLISH leaves are still to come.
+pub(crate) struct OpenRelease {
+    pub(crate) index: LeafIndex,
+    share: ReleaseShare,
+    /// `None` if the table is not shown.
+    views: Option<Vec<PermittedView>>,
+    /// Views so far.
+    published: u32,
+    /// Those of them behind PRIVATE leaves.
+    direct: u32,
+}
+
+impl OpenRelease {
+    pub(crate) fn new(index: LeafIndex, share: ReleaseShare, table: Option<&ReleaseAudit>) -> Self {
+        Self { index, share, views: table.map(PermittedView::all_of), published: 0, direct: 0 }
+    }
+
+    /// Counts one PUBLISH and returns the views that it can be; none if the table is not shown.
+    pub(crate) fn publish(
+        &mut self,
+        share: &PublishShare,
+        audit: &PublishAudit,
+        kind: LeafKind,
+    ) -> Result<Vec<PermittedView>, &'static str> {
+        self.count(kind);
+        if (share.uuid, share.version) != (self.share.uuid, self.share.version) {
+            return Err("the RELEASE that it names is of another object");
+        }
+        if share.marking.tlp > audit.strictest.tlp || share.marking.pap > audit.strictest.pap {
+            return Err("the view is marked more strictly than its object");
+        }
+        let Some(views) = &self.views else { return Ok(Vec::new()) };
+        let fits = |view: &&PermittedView| (view.tlp, view.pap) == (share.marking.tlp, share.marking.pap);
+        let permitted: Vec<PermittedView> = views.iter().filter(fits).cloned().collect();
+        match permitted.first() {
+            None => Err("its RELEASE permits no view of this marking"),
+            Some(view) if view.leaf_kind() == kind => Ok(permitted),
+            Some(_) if kind == LeafKind::Publish => Err("a TLP:RED view was published under an audience key"),
+            Some(_) => Err("a view below TLP:RED stands behind a PRIVATE leaf, which hides its audience"),
+        }
+    }
+
+    /// Counts a leaf without opening as a view, if one of this leaf kind is still expected, and returns the views that it can be.
+    pub(crate) fn unopened(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
+        let views = self.views.as_ref().filter(|_| self.outstanding() > 0)?;
+        let permitted: Vec<PermittedView> = views.iter().filter(|view| view.leaf_kind() == kind).cloned().collect();
+        let seen = if kind == LeafKind::Private { self.direct } else { self.published - self.direct };
+        (permitted.len() > seen as usize).then(|| {
+            self.count(kind);
+            permitted
+        })
+    }
+
+    pub(crate) fn object(&self) -> (ObjectUuid, ObjectVersion) {
+        (self.share.uuid, self.share.version)
+    }
+
+    /// Views that are missing.
+    pub(crate) fn outstanding(&self) -> u32 {
+        self.share.views.saturating_sub(self.published)
+    }
+
+    fn count(&mut self, kind: LeafKind) {
+        self.published = self.published.saturating_add(1);
+        self.direct = self.direct.saturating_add(u32::from(kind == LeafKind::Private));
+    }
+}
