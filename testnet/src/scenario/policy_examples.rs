@@ -41,18 +41,20 @@ macro_rules! example {
 }
 
 /// Name, rules, and the check of their effect.
-const EXAMPLES: [(&str, &str, Check); 10] = [
+const EXAMPLES: [(&str, &str, Check); 8] = [
     example!("contribution", contribution),
     example!("country-caveat", country_caveat),
     example!("embargo", embargo),
     example!("exercise", exercise),
     example!("feed-licence", feed_licence),
-    example!("four-eyes", four_eyes),
-    example!("health-victims", health_victims),
     example!("sector-constituents", sector_constituents),
     example!("telemetry", telemetry),
     example!("block-lists", block_lists),
 ];
+
+/// It takes two people to replace a policy that asks for a second person, so each of these is the last one of its hub.
+const LAST_EXAMPLES: [(&str, &str, Check); 2] =
+    [example!("four-eyes", four_eyes), example!("health-victims", health_victims)];
 
 /// A rule on the kind of an object, asked when it is served.
 const NOTIFICATIONS: &str = r#"@id("notifications-stay-here")
@@ -93,7 +95,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     };
     let group = founded.group.context("the group was not founded")?;
     let on_kind: (&str, &str, Check) = ("notifications", NOTIFICATIONS, notifications);
-    for (name, rules, check) in EXAMPLES.into_iter().chain([on_kind]) {
+    let at_austria = EXAMPLES.into_iter().chain([on_kind]).map(|example| (hub, example));
+    for (hub, (name, rules, check)) in at_austria.chain([hub, peer].into_iter().zip(LAST_EXAMPLES)) {
         story.step(name, || {
             let file = directory.join(format!("{name}.cedar"));
             std::fs::write(&file, rules.replace(EXAMPLE_GROUP, &group))?;
@@ -149,8 +152,8 @@ impl Examples<'_> {
         Ok(())
     }
 
-    fn needs_second_person(&self, tags: &[&str], options: &[&str]) -> Result<bool> {
-        let answer = output(self.hub.command(&["publish"]).arg(self.event(tags)?.file).args(options))?;
+    fn needs_second_person(&self, hub: Hub<'_>, tags: &[&str], options: &[&str]) -> Result<bool> {
+        let answer = output(hub.command(&["publish"]).arg(self.event(tags)?.file).args(options))?;
         let refused = String::from_utf8_lossy(&answer.stderr).contains("second person");
         ensure!(refused != answer.status.success(), "publish failed: {}", String::from_utf8_lossy(&answer.stderr));
         Ok(refused)
@@ -214,15 +217,15 @@ fn feed_licence(at: &Examples<'_>) -> Result<()> {
 }
 
 fn four_eyes(at: &Examples<'_>) -> Result<()> {
-    ensure!(at.needs_second_person(&["tlp:red"], &["--to", "EE"])?, "TLP:RED left without a second person");
-    ensure!(!at.needs_second_person(&["tlp:amber"], &["--to", "EE"])?, "TLP:AMBER needs a second person");
+    ensure!(at.needs_second_person(at.hub, &["tlp:red"], &["--to", "EE"])?, "TLP:RED left without a second person");
+    ensure!(!at.needs_second_person(at.hub, &["tlp:amber"], &["--to", "EE"])?, "TLP:AMBER needs a second person");
     Ok(())
 }
 
 fn health_victims(at: &Examples<'_>) -> Result<()> {
     let (health, banking) = (r#"nis2:impact-sectors-impacted="health""#, r#"nis2:impact-sectors-impacted="banking""#);
-    ensure!(at.needs_second_person(&[GREEN, health], &[])?, "it left without a second person");
-    ensure!(!at.needs_second_person(&[GREEN, banking], &[])?, "another sector needs a second person");
+    ensure!(at.needs_second_person(at.peer, &[GREEN, health], &[])?, "it left without a second person");
+    ensure!(!at.needs_second_person(at.peer, &[GREEN, banking], &[])?, "another sector needs a second person");
     Ok(())
 }
 
@@ -260,6 +263,6 @@ mod tests {
         let shipped = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/policies")).unwrap();
         let shipped: BTreeSet<String> =
             shipped.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-        assert_eq!(shipped, EXAMPLES.iter().map(|(name, ..)| (*name).to_owned()).collect());
+        assert_eq!(shipped, EXAMPLES.iter().chain(&LAST_EXAMPLES).map(|(name, ..)| (*name).to_owned()).collect());
     }
 }
