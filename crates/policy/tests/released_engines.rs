@@ -127,6 +127,7 @@ fn table(engine: &Engine, inputs: &[DecisionInput]) -> ReleaseAudit {
         answers,
         decisions,
         approval: None,
+        overrides: Default::default(),
         detectors: DETECTORS_VERSION.to_owned(),
     }
 }
