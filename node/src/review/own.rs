@@ -175,7 +175,9 @@ pub(crate) fn note(
         // A member's distribution is the member's decision, and a MISP server has many such events.
         let distribution = planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution);
         let distribution = match distribution.filter(|_| publisher.is_some()) {
-            Some(level) if parts.contributions.about(&parts.store, &uuid)?.is_empty() => Some(level),
+            Some(level) if parts.contributions.about(&parts.store, &uuid).is_ok_and(|known| known.is_empty()) => {
+                Some(level)
+            }
             _ => None,
         };
         let case = case(parts, planned, order, distribution, before.as_ref().map(|(_, case)| case.since));
