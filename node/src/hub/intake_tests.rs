@@ -191,7 +191,7 @@ async fn what_its_distribution_holds_waits_in_review() {
 async fn the_suggested_command_releases_it() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.node.hub;
-    for tag in ["osint", "tlp:clear", "tlp:green", "tlp:amber", "tlp:amber+strict", "tlp:red"] {
+    for tag in ["osint", "tlp:clear", "tlp:green", "tlp:amber", "tlp:amber+strict", "tlp:red", "marking:TLP=\"RED\""] {
         for distribution in 0..=3 {
             let tried = publish(hub, event(1, tag, distribution), "--dry-run").await;
             assert_eq!(tried.not_released.is_none(), is_released(&tried));

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use cresset_crypto::random_bytes;
 use cresset_interop::Warning;
-use cresset_interop::misp::intake::{self, Amendment, EventSummary, StatedLabel};
+use cresset_interop::misp::intake::{self, Amendment, EventSummary, Normalised, StatedLabel};
 use cresset_policy::Overrides;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -13,8 +13,8 @@ use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
 
-use super::PublishError;
 use super::ownership::{own_versions, release_table};
+use super::{PublishError, group_ids};
 use crate::parts::Parts;
 
 /// Largest document, unpacked.
@@ -61,7 +61,7 @@ pub(crate) fn take_in(
     user: Option<u32>,
 ) -> Result<(Vec<u8>, Amendments), PublishError> {
     let secret = secret(parts)?;
-    let normalised = intake::normalise(intake::decode(bytes, DOCUMENT_BYTES_MAX)?, Some(&secret))?;
+    let normalised = normalise_with(parts, bytes, &secret)?;
     if options == Options::default() && !normalised.lacks_timestamp {
         return Ok((normalised.document, Amendments::new()));
     }
@@ -91,7 +91,13 @@ pub(crate) fn take_in(
 
 /// The same for a connector, which sets versions itself.
 pub(crate) fn normalise(parts: &Parts, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
-    Ok(intake::normalise(intake::decode(bytes, DOCUMENT_BYTES_MAX)?, Some(&secret(parts)?))?.document)
+    Ok(normalise_with(parts, bytes, &secret(parts)?)?.document)
+}
+
+fn normalise_with(parts: &Parts, bytes: Vec<u8>, secret: &[u8; 32]) -> Result<Normalised, PublishError> {
+    let mut text = intake::decode(bytes, DOCUMENT_BYTES_MAX)?;
+    group_ids::resolve(parts, &mut text);
+    Ok(intake::normalise(text, Some(secret))?)
 }
 
 fn unapplied(event: &EventSummary, options: Options) -> Option<Warning> {

@@ -33,9 +33,16 @@ pub(crate) struct Obstacle {
 
 /// For a plan that releases nothing.
 pub(super) fn of(planned: &Planned, event: &EventSummary, order: &PublishOrder) -> Obstacle {
-    let stated = if let StatedLabel::Tag(tlp) = event.label { Some(tlp) } else { None };
-    let plain = |reason: String, command: Option<String>| Obstacle { reason, command, distribution: None, stated };
     let marking = &planned.parsed.object.marking;
+    // A colour inside another tag restricts too. Level 1 alone makes the marking TLP:AMBER+STRICT, and that is no label.
+    let is_from_tags = !marking.tlp_is_default && (event.distribution != Some(1) || marking.tlp == Tlp::Red);
+    let stated = match event.label {
+        StatedLabel::Unreadable => None,
+        _ if is_from_tags => Some(marking.tlp),
+        StatedLabel::Tag(tlp) => Some(tlp),
+        StatedLabel::Absent | StatedLabel::InTitle(_) => None,
+    };
+    let plain = |reason: String, command: Option<String>| Obstacle { reason, command, distribution: None, stated };
     if planned.plan.hubs.is_empty() {
         return plain("there is no other hub".to_owned(), None);
     }
@@ -57,12 +64,12 @@ pub(super) fn of(planned: &Planned, event: &EventSummary, order: &PublishOrder) 
             reasons.push("it has a label that cannot be read".to_owned());
             options.push("--label green".to_owned());
         }
-        StatedLabel::InTitle(tlp) if !is_addressed => {
+        StatedLabel::InTitle(tlp) if stated.is_none() && !is_addressed => {
             reasons.push(format!("only its title says {tlp}"));
             options.push(format!("--label {}", option_name(tlp)));
             label = Some(tlp);
         }
-        StatedLabel::Absent if !is_addressed && marking.tlp > Tlp::Green => {
+        StatedLabel::Absent if stated.is_none() && !is_addressed && marking.tlp > Tlp::Green => {
             reasons.push("it has no TLP label".to_owned());
             options.push("--label green".to_owned());
         }

@@ -27,3 +27,8 @@ pub(super) fn release_table(parts: &Parts, record: &ObjectRecord) -> Result<Opti
     let audit = parts.store.audit_part(&record.object.log, record.object.index)?;
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
 }
+
+/// Whether an own copy was stored without going to any other hub.
+pub(crate) fn was_kept_at_home(parts: &Parts, record: &ObjectRecord) -> Result<bool, StoreError> {
+    Ok(release_table(parts, record)?.is_some_and(|table| table.groups_of_recipients().is_empty()))
+}

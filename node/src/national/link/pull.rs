@@ -233,7 +233,12 @@ fn settled(parts: &Parts, event: &ObjectUuid, waiting: &Entry) -> Result<Option<
         let owner = snapshot.roster.hub(&foreign.origin).map(|hub| hub.country.to_string()).unwrap_or_default();
         return Ok(Some((Outcome::NotOurs, format!("the hub of {owner} shares it"))));
     }
-    if versions.iter().any(|record| record.object.version.0 >= waiting.version) {
+    // What stayed at home is tried again: under other rules it may go out.
+    if let Some(newest) = versions.last().filter(|record| record.object.version.0 >= waiting.version)
+        && (newest.object.version.0 > waiting.version
+            || !waiting.is_theirs
+            || !publish::was_kept_at_home(parts, newest)?)
+    {
         return Ok(Some((Outcome::Unchanged, String::new())));
     }
     // A mere draft reserves nothing.
