@@ -59,16 +59,16 @@ def new_event(title, *tags):
 
 
 def refusals(plan, here, event):
-    """What is not published says why, and is nowhere."""
+    """What is refused says why, and is nowhere. What no other hub may get stays here, with a warning."""
     again = refused(here, event, 404)
     assert again["message"] == "Event already exists.", again
     unlabelled = new_event("Nobody said who may see this (fictional)")
-    assert "no TLP stated" in refused(here, unlabelled, 403)["message"]
+    release = here.add_event(unlabelled)["Release"]
+    assert release["to"] == [] and "no TLP stated" in release["warning"], release
     reader = PyMISP(plan["url"], plan["reading_key"], ssl=plan["ca"])
     unasked = new_event("From somebody who reads (fictional)", "tlp:green")
     refused(reader, unasked, 403)
-    for event in (unlabelled, unasked):
-        assert not here.event_exists(event.uuid), event.info
+    assert here.event_exists(unlabelled.uuid) and not here.event_exists(unasked.uuid)
 
 
 def refused(misp, event, status):

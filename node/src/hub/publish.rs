@@ -92,10 +92,11 @@ impl Hub {
         }
     }
 
-    /// Publishes a document of the national side as it is. No Unix user asks: whoever hands events in can approve nothing.
+    /// Publishes a document of the national side as it is. No Unix user asks: whoever hands events in can approve nothing. What no
+    /// other hub may get is published at this one.
     pub(crate) async fn publish_handed_in(&self, native: Arc<Vec<u8>>) -> Result<PublishAnswer, HubError> {
         let terms = Terms::Order(PublishOrder::default());
-        self.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: false }).await
+        self.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
     }
 
     /// Passes a file through the intake, and notes in the order what the options did to it.

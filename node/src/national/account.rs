@@ -229,6 +229,14 @@ impl Account {
             && groups.is_subset(&other.groups)
     }
 
+    /// Its organisation, as the creator of what it writes.
+    pub(crate) fn as_creator(&self) -> cresset_interop::misp::server::Organisation {
+        cresset_interop::misp::server::Organisation {
+            uuid: self.organisation.uuid,
+            name: self.organisation.name.clone(),
+        }
+    }
+
     /// Whether it may hand anything in, for the hub or for its operators to publish.
     pub(crate) fn may_write(&self) -> bool {
         self.publishes || self.contributes

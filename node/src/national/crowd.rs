@@ -70,7 +70,9 @@ impl<S> Accept<TcpStream, S> for Crowd {
     type Future = Ready<io::Result<(TcpStream, Self::Service)>>;
 
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
-        let place = stream.peer_addr().and_then(|address| self.enter(address.ip()));
+        // With Nagle's algorithm the first response waits some 40 ms for the client to acknowledge the TLS session tickets.
+        let address = stream.set_nodelay(true).and_then(|()| stream.peer_addr());
+        let place = address.and_then(|address| self.enter(address.ip()));
         // The service lives as long as its connection, and the place with it.
         ready(place.map(|place| (stream, AddExtension::new(service, Arc::new(place)))))
     }
@@ -94,6 +96,14 @@ mod tests {
         drop(other);
         assert_eq!(crowd.from.lock().unwrap().len(), 2, "an address and its site");
         assert_eq!(crowd.places.available_permits(), CONNECTIONS_MAX - 1);
+    }
+
+    #[tokio::test]
+    async fn accepted_connections_send_without_delay() {
+        let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, _) = Crowd::new(1).accept(listener.accept().await.unwrap().0, ()).await.unwrap();
+        assert!(stream.nodelay().unwrap());
     }
 
     #[test]

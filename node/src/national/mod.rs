@@ -16,6 +16,7 @@ mod budget;
 mod certificate;
 pub(crate) mod contributions;
 mod crowd;
+mod drain;
 pub(crate) mod link;
 mod listener;
 pub(crate) mod local_tags;
@@ -24,6 +25,7 @@ mod neighbourhood;
 pub(crate) mod openapi;
 mod pace;
 mod places;
+mod pushed_clusters;
 mod reader;
 mod records;
 mod refused;
@@ -47,6 +49,7 @@ use accounts::Accounts;
 use budget::Budget;
 use local_tags::LocalTags;
 use places::Places;
+use pushed_clusters::PushedClusters;
 use shelf::Shelf;
 use tokens::{Tokens, TokensError};
 
@@ -79,6 +82,7 @@ pub(crate) struct Side {
     shelf: Shelf,
     drafts: Shelf,
     retired: reader::RetiredCache,
+    clusters: PushedClusters,
     readers: Arc<Semaphore>,
     uploads: Arc<Semaphore>,
     /// Documents on their way in, for each organisation: whoever sends slowly holds up their own.
@@ -100,6 +104,7 @@ impl Side {
             shelf: Shelf::default(),
             drafts: Shelf::default(),
             retired: reader::RetiredCache::default(),
+            clusters: PushedClusters::default(),
             readers: Arc::new(readers),
             uploads: Arc::new(uploads),
             arriving: Places::new(1),

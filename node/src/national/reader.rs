@@ -3,6 +3,8 @@
 //! Nothing outside this module opens a stored object for the national side.
 
 mod ahead;
+mod annotations;
+mod current;
 mod extent;
 mod history;
 mod holders;
@@ -36,6 +38,7 @@ use crate::publish;
 use crate::stored_view::{self, StoredViewError};
 
 pub(crate) use ahead::look_ahead;
+pub(super) use current::{ALL_EVENTS, Listing};
 pub(super) use extent::{Closed, Extent, Known};
 pub(super) use history::{RetiredCache, stored_uuid};
 pub(super) use shown::Shown;
@@ -52,6 +55,7 @@ pub(super) type Opened = (VerifiedView, Arc<Card>);
 type Step = Result<ControlFlow<()>, StoreError>;
 
 /// Reads for one account, under one state of the policy.
+#[derive(Clone)]
 pub(super) struct Reader<'a> {
     side: &'a Side,
     account: &'a Account,
@@ -59,9 +63,13 @@ pub(super) struct Reader<'a> {
     surface: Surface,
     engine: Arc<Engine>,
     local_tags: Arc<OwnTags>,
-    confirmations: Mutex<BTreeMap<LogId, Option<Confirmations>>>,
+    confirmations: Arc<Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
     /// Gone when nobody waits for the answer any more.
     asker: Weak<()>,
+    /// Reads annotation events in place of ordinary ones: see [`Reader::for_event`].
+    of_annotations: bool,
+    /// Reads one document for its author: see [`Reader::for_document`].
+    shows_all: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -74,8 +82,10 @@ impl<'a> Reader<'a> {
             surface,
             engine: side.parts.policy.current(),
             local_tags,
-            confirmations: Mutex::default(),
+            confirmations: Arc::default(),
             asker,
+            of_annotations: false,
+            shows_all: false,
         }
     }
 
@@ -92,6 +102,11 @@ impl<'a> Reader<'a> {
     /// What the node's tasks share.
     pub(super) fn parts(&self) -> &'a Parts {
         &self.side.parts
+    }
+
+    /// What the routes share.
+    pub(super) fn side(&self) -> &'a Side {
+        self.side
     }
 
     /// Where it is remembered what drafts take.
@@ -222,6 +237,9 @@ impl<'a> Reader<'a> {
 
     /// Asks the engine; `None` if the caller may not see the container, and so nothing.
     fn verdict(&self, record: &ObjectRecord, card: &Card) -> Option<Verdict> {
+        if self.shows_all {
+            return Some(Verdict(vec![Some(BTreeSet::new()); card.classes.len()]));
+        }
         let mut situation = self.situation(&record.origin, record.stored)?;
         situation.object.kind = card.kind;
         situation.object.anchoring = self.anchoring(record);
@@ -333,8 +351,11 @@ impl<'a> Reader<'a> {
         let mut newest: Option<ObjectRecord> = None;
         for record in self.side.parts.store.objects_from(from) {
             let record = record?;
+            if self.is_past(&record.object.uuid) {
+                break;
+            }
             let counts = !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped);
-            if !counts || record.format != MISP_MEDIA_TYPE {
+            if !counts || record.format != MISP_MEDIA_TYPE || !self.covers(&record.object.uuid) {
                 continue;
             }
             match &newest {

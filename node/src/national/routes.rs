@@ -15,6 +15,7 @@ use tower_http::timeout::TimeoutLayer;
 use utoipa_axum::routes;
 
 use super::authenticate::{Doorkeeper, authenticate, hang_up};
+use super::drain::drain_body;
 use super::openapi::{self, Routes};
 use super::{Side, administration, misp, records};
 
@@ -37,6 +38,7 @@ pub(crate) fn router(side: Arc<Side>) -> Router {
         .layer(RequestDecompressionLayer::new())
         .layer(TimeoutLayer::with_status_code(StatusCode::SERVICE_UNAVAILABLE, ANSWER_TIMEOUT))
         .layer(CatchPanicLayer::new())
+        .layer(from_fn(drain_body))
         .with_state(side)
 }
 

@@ -1,7 +1,11 @@
 //! Every endpoint as every kind of caller, with a whole node behind it: nobody learns of more than policy serves.
 
+mod annotations;
+mod authors;
 mod canary;
+mod clusters;
 mod described;
+mod elements;
 mod feed;
 mod find;
 mod formats;
@@ -90,7 +94,7 @@ impl Bench {
     }
 
     /// Adds an account and gives its key.
-    fn account(&self, kind: AccountKind, rights: &[&str]) -> String {
+    pub(super) fn account(&self, kind: AccountKind, rights: &[&str]) -> String {
         self.add("CERT Example", kind, rights, None).key.unwrap()
     }
 
@@ -152,6 +156,30 @@ impl Bench {
         let (parts, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
         let body = axum::body::to_bytes(body, 1 << 24).await.unwrap();
         (parts, String::from_utf8(body.to_vec()).unwrap())
+    }
+}
+
+impl Bench {
+    /// What a MISP server is told that posts something.
+    async fn push(&self, key: &str, target: &str, body: Value) -> (StatusCode, Value) {
+        let request = Request::post(target).header("authorization", key).header("user-agent", "MISP 2.5.1");
+        let response = self.router.clone().oneshot(request.body(Body::from(body.to_string())).unwrap()).await.unwrap();
+        let status = response.status();
+        (status, serde_json::from_slice(&axum::body::to_bytes(response.into_body(), 1 << 24).await.unwrap()).unwrap())
+    }
+
+    /// The same where it has to work.
+    async fn pushed(&self, key: &str, target: &str, body: Value) -> Value {
+        let (status, answer) = self.push(key, target, body).await;
+        assert_eq!(status, StatusCode::OK, "{target}: {answer}");
+        answer
+    }
+
+    /// What there is at a path; `None` if it is not found.
+    async fn get(&self, key: &str, target: &str) -> Option<Value> {
+        let (status, answer) = self.call(key, "GET", target, Value::Null).await;
+        assert!([StatusCode::OK, StatusCode::NOT_FOUND].contains(&status), "{target}: {answer}");
+        (status == StatusCode::OK).then_some(answer)
     }
 }
 
@@ -284,8 +312,6 @@ async fn an_event_is_published_for_those_who_may_and_refused_with_the_reason() {
 
     for (key, refused, status, reason) in [
         (&reader, event(2, "tlp:green"), StatusCode::FORBIDDEN, "reads"),
-        (&writer, event(2, "tlp:amber+strict"), StatusCode::FORBIDDEN, "TLP:AMBER+STRICT"),
-        (&writer, event(2, "x"), StatusCode::FORBIDDEN, "no TLP stated"),
         (&writer, json!({ "value": "x" }), StatusCode::BAD_REQUEST, "cannot be read"),
     ] {
         let (parts, answer) = add(key, refused).await;
@@ -294,4 +320,15 @@ async fn an_event_is_published_for_those_who_may_and_refused_with_the_reason() {
     }
     let taken = bench.alone.node.parts.store.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
     assert_eq!(taken.len(), 1, "what was refused is kept");
+
+    // What no other hub may get is published here, for those whom its label allows.
+    let colleague = bench.account(AccountKind::Person, &[]);
+    for (number, label, reason) in [(3, "tlp:amber+strict", "TLP:AMBER+STRICT"), (4, "x", "no TLP stated")] {
+        let (parts, answer) = add(&writer, event(number, label)).await;
+        assert_eq!((parts.status, &answer["Release"]["to"]), (StatusCode::OK, &json!([])), "{answer}");
+        assert!(answer["Release"]["warning"].as_str().unwrap().contains(reason), "{answer}");
+        let target = format!("/events/view/{}", answer["Event"]["uuid"].as_str().unwrap());
+        assert_eq!(bench.get(&colleague, &target).await.unwrap()["Event"]["published"], true);
+        assert!(bench.get(&reader, &target).await.is_none());
+    }
 }

@@ -239,8 +239,8 @@ fn change_entry(store: &Store, book: &mut Book, entry: Entry) -> Result<Entry, C
 }
 
 fn close(store: &Store, book: &mut Book, contribution: Contribution) -> Result<Entry, ContributionError> {
-    let out = Some(contribution.version);
-    let of = Contribution { bytes: 0, state: State::Published, out, ..with_short_title(contribution) };
+    let (out, out_authors) = (Some(contribution.version), contribution.authors.clone());
+    let of = Contribution { bytes: 0, state: State::Published, out, out_authors, ..with_short_title(contribution) };
     let bytes = codec::encode(&of);
     let number = match book.get(&key(&of)) {
         Some(before) => {
@@ -332,6 +332,9 @@ mod tests {
             since: UnixSeconds(1),
             state: State::Draft,
             out: None,
+            authors: None,
+            source_version: None,
+            out_authors: None,
         }
     }
 

@@ -5,9 +5,9 @@
 //! [`document`] gives the text that the next version begins with, and [`shown`] what a reader may see of it. [`overtaken`] is about those
 //! whose UUID somebody else published.
 
+mod authors;
 mod book;
 mod document;
-mod elements;
 mod overtaken;
 mod shown;
 
@@ -27,6 +27,7 @@ use crate::parts::Parts;
 use crate::publish;
 use crate::publish::hold::{self, HeldPublish, HoldError};
 
+pub(in crate::national) use authors::authors_after;
 pub(crate) use book::{Contributions, Entry, Turn};
 pub(crate) use document::{draft, published, published_by};
 pub(crate) use overtaken::OVERTAKEN;
@@ -63,6 +64,15 @@ pub(crate) struct Contribution {
     /// The newest version with which its organisation went out, or is about to.
     #[n(8)]
     pub(crate) out: Option<ObjectVersion>,
+    /// The accounts that see all of it: see [`authors`]. The first release stored none.
+    #[n(9)]
+    pub(crate) authors: Option<Vec<AccountId>>,
+    /// The version that its MISP server gave it, where notes, proposals or clusters of that server have made a later one here.
+    #[n(10)]
+    pub(crate) source_version: Option<ObjectVersion>,
+    /// The authors of the version that is out, for when the draft of the next one is deleted.
+    #[n(11)]
+    pub(crate) out_authors: Option<Vec<AccountId>>,
 }
 
 /// How far a contribution has come.
@@ -107,6 +117,10 @@ impl State {
 }
 
 impl Contribution {
+    pub(crate) fn authors(&self) -> &[AccountId] {
+        self.authors.as_deref().unwrap_or_default()
+    }
+
     /// What its organisation is told of it, beside the event.
     pub(crate) fn standing(&self) -> Value {
         json!({ "state": self.state.name(), "since": self.since.0.to_string(), "reason": self.state.reason() })

@@ -1,7 +1,8 @@
 //! What a caller sees of drafts and contributions: those of the own organisation, and of these what policy serves to the caller, as
-//! of everything else.
+//! of everything else. Only [authors](super::authors) see more.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{EventName, IndexEntry, ServedEvent, first_uuid};
@@ -12,7 +13,7 @@ use serde_json::Value;
 
 use super::document::{draft, view_of};
 use super::{Contribution, ContributionError, Entry, State, settle, settle_with_document};
-use crate::national::reader::{Opened, Reader, Shown};
+use crate::national::reader::{ALL_EVENTS, Opened, Reader, Shown};
 use crate::national::shelf::Card;
 use crate::parts::Parts;
 
@@ -37,23 +38,14 @@ impl Reader<'_> {
             EventName::Number(number) if first_uuid(number).is_none() => None,
             EventName::Number(_) => parts.contributions.list(&parts.store, is_it)?.into_iter().next(),
         };
-        entry.map_or(Ok(None), |entry| settle_with_document(parts, entry))
+        entry.filter(|entry| self.is_own(&entry.of)).map_or(Ok(None), |entry| settle_with_document(parts, entry))
     }
 
     /// Everything that the caller's organisation works on.
     pub(in crate::national) fn drafts(&self) -> Result<Drafts, ContributionError> {
-        let parts = self.parts();
         let mut drafts = Drafts::default();
-        for entry in parts.contributions.open(&parts.store, |of| self.is_own(of))? {
-            let Some(entry) = settle(parts, entry)?.filter(|entry| entry.of.state != State::Published) else {
-                continue;
-            };
-            let line = self.entry_on(self.drafts_shelf(), &stand_in(parts, &entry), || self.open_draft(&entry))?;
-            let line = match line {
-                Some(line) => Some(line.to_draft(entry.of.standing())),
-                None => self.undisclosed(&entry).as_ref().map(IndexEntry::from),
-            };
-            let Some(line) = line else { continue };
+        for entry in self.open_contributions(&ALL_EVENTS)? {
+            let Some(line) = self.draft_line(&entry)? else { continue };
             match self.is_overtaken(&entry)? {
                 true => drop(drafts.overtaken.insert(entry.of.event, entry.of.standing_overtaken())),
                 false => drop(drafts.lines.insert(entry.of.event, line)),
@@ -62,11 +54,49 @@ impl Reader<'_> {
         Ok(drafts)
     }
 
-    /// What the caller sees of a contribution that has a document. Its author hears how far it has come, also where policy shows the
-    /// event to others only.
+    /// Its entries with a document in a range of UUIDs, in the order in which they were saved.
+    pub(in crate::national) fn open_contributions(
+        &self,
+        range: &RangeInclusive<ObjectUuid>,
+    ) -> Result<Vec<Entry>, ContributionError> {
+        let (parts, mut open) = (self.parts(), Vec::new());
+        for entry in parts.contributions.open(&parts.store, |of| range.contains(&of.event) && self.is_own(of))? {
+            open.extend(settle(parts, entry)?.filter(|entry| entry.of.state != State::Published));
+        }
+        open.sort_by_key(|entry| entry.number);
+        Ok(open)
+    }
+
+    /// The index line of one of them.
+    pub(in crate::national) fn draft_line(&self, entry: &Entry) -> Result<Option<IndexEntry>, StoreError> {
+        let record = entry.stand_in(self.parts());
+        Ok(match self.for_document(entry).entry_on(self.drafts_shelf(), &record, || self.open_draft(entry))? {
+            Some(line) => Some(line.to_draft(entry.of.standing())),
+            None => self.undisclosed(entry).as_ref().map(IndexEntry::from),
+        })
+    }
+
+    /// Versions of all events that the caller's organisation changes, as their source has them.
+    pub(in crate::national) fn own_versions(&self) -> Result<HashMap<ObjectUuid, u64>, ContributionError> {
+        let (parts, mut own) = (self.parts(), HashMap::new());
+        let drafts = self.drafts()?.lines;
+        for entry in parts.contributions.list(&parts.store, |of| self.is_own(of))? {
+            let Contribution { event, version, source_version, .. } = entry.of;
+            // How new a colleague's event is that the caller does not see is not for the caller.
+            if (drafts.contains_key(&event) || self.is_author(&entry) || self.sees(&event)?)
+                && !self.is_overtaken(&entry)?
+            {
+                own.insert(event, source_version.unwrap_or(version).0);
+            }
+        }
+        Ok(own)
+    }
+
+    /// What the caller sees of a contribution that has a document. Whoever changed it last hears how far it has come, also where
+    /// policy shows the event to others only.
     pub(in crate::national) fn draft(&self, entry: &Entry) -> Result<Option<Shown>, StoreError> {
         let shown = match self.open_draft(entry)? {
-            Some((view, card)) => self.show(&stand_in(self.parts(), entry), view, &card)?,
+            Some((view, card)) => self.for_document(entry).show(&entry.stand_in(self.parts()), view, &card)?,
             None => None,
         };
         let shown = shown.map(|event| event.into_draft(entry.of.standing()));
@@ -81,8 +111,10 @@ impl Reader<'_> {
 
     /// An event as the caller may see it now: with what its own organisation is changing in it, or as it is out.
     pub(in crate::national) fn current(&self, name: EventName) -> Result<Option<Shown>, ContributionError> {
-        let Some(entry) = self.own_contribution(name)?.filter(|entry| entry.of.state != State::Published) else {
-            return Ok(self.event(name)?);
+        let entry = match self.own_contribution(name)? {
+            Some(entry) if entry.of.state == State::Published => return Ok(self.own_published(&entry)?),
+            Some(entry) => entry,
+            None => return Ok(self.event(name)?),
         };
         let draft = self.draft(&entry)?;
         if draft.is_some() && !self.is_overtaken(&entry)? {
@@ -96,7 +128,7 @@ impl Reader<'_> {
     }
 
     fn is_own(&self, of: &Contribution) -> bool {
-        of.organisation == self.account().organisation.uuid
+        of.organisation == self.account().organisation.uuid && self.covers(&of.event)
     }
 
     fn open_draft(&self, entry: &Entry) -> Result<Option<Opened>, StoreError> {
@@ -104,7 +136,7 @@ impl Reader<'_> {
         let Some(document) = draft(parts, entry)? else { return Ok(None) };
         match view_of(parts, &document) {
             Ok(view) => {
-                let object = stand_in(parts, entry).object;
+                let object = entry.stand_in(parts).object;
                 Ok(Card::of(&view, &parts.detectors.sources).map(|card| (view, self.drafts_shelf().keep(object, card))))
             }
             Err(error) => {
@@ -115,23 +147,25 @@ impl Reader<'_> {
     }
 }
 
-/// The record that an own event gets when it is published, as far as readers look at it.
-fn stand_in(parts: &Parts, entry: &Entry) -> ObjectRecord {
-    let Contribution { event, version, since, .. } = entry.of;
-    ObjectRecord {
-        // Each document has a number of its own.
-        object: ObjectRef { uuid: event, version, log: parts.log, index: LeafIndex(entry.number.0) },
-        origin: parts.me,
-        standing: ObjectStanding::Own,
-        stored: since,
-        object_root: ObjectRoot([0; 32]),
-        header: None,
-        format: MISP_MEDIA_TYPE.to_owned(),
-        title: String::new(),
-        marking: Vec::new(),
-        units: 0,
-        data_key: None,
-        observables: Vec::new(),
-        retain_until: None,
+impl Entry {
+    /// The record that an own event gets when it is published, as far as readers look at it.
+    pub(in crate::national) fn stand_in(&self, parts: &Parts) -> ObjectRecord {
+        let Contribution { event, version, since, .. } = self.of;
+        ObjectRecord {
+            // Each document has a number of its own.
+            object: ObjectRef { uuid: event, version, log: parts.log, index: LeafIndex(self.number.0) },
+            origin: parts.me,
+            standing: ObjectStanding::Own,
+            stored: since,
+            object_root: ObjectRoot([0; 32]),
+            header: None,
+            format: MISP_MEDIA_TYPE.to_owned(),
+            title: String::new(),
+            marking: Vec::new(),
+            units: 0,
+            data_key: None,
+            observables: Vec::new(),
+            retain_until: None,
+        }
     }
 }

@@ -158,3 +158,39 @@ async fn who_shows_no_account_keeps_no_connection() {
         assert!(timeout(HEADERS_TIMEOUT / 2, let_in).await.is_ok(), "the one before {path} still has the place");
     }
 }
+
+/// Most clients send the whole request before they read anything.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_is_refused_while_it_sends_gets_the_refusal() {
+    use std::io::{Read, Write};
+
+    let served = Served::start(&Authority::new(), 64).await;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(&served.certificate).unwrap());
+    let tls = ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();
+    let (tls, address) = (Arc::new(tls.unwrap().with_root_certificates(roots).with_no_client_auth()), served.address);
+    let reader = served.bench.account(AccountKind::Person, &[]);
+    for (key, path, expected) in [
+        (reader.as_str(), "events/add", "This account reads"),
+        (reader.as_str(), "nowhere", "does not offer"),
+        (reader.as_str(), "attributes/restSearch", "has more than"),
+        ("unknown", "events/add", "Authentication failed"),
+    ] {
+        // More than the buffers of a loopback connection take.
+        let body = vec![b' '; 12 << 20];
+        let head = format!(
+            "POST /{path} HTTP/1.1\r\nhost: hub\r\nconnection: close\r\nauthorization: {key}\r\ncontent-length: {}\r\n\r\n",
+            body.len()
+        );
+        let connection = rustls::ClientConnection::new(tls.clone(), HERE.into()).unwrap();
+        let exchange = move || {
+            let mut stream = rustls::StreamOwned::new(connection, std::net::TcpStream::connect(address)?);
+            stream.write_all(head.as_bytes())?;
+            stream.write_all(&body)?;
+            let mut response = String::new();
+            stream.read_to_string(&mut response).map(|_| response)
+        };
+        let response = tokio::task::spawn_blocking(exchange).await.unwrap().unwrap();
+        assert!(response.contains(expected), "{path}: {response}");
+    }
+}

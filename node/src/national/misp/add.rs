@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use cresset_interop::misp::intake;
-use cresset_interop::misp::server::{Contribution, Creator, EventName, Organisation};
+use cresset_interop::misp::server::{Contribution, Creator, EventName, Revision, is_annotation_event};
 use cresset_policy::{ClientKind, Surface};
-use cresset_protocol::ids::ObjectUuid;
 
-use super::refusal::Refusal;
+use super::refusal::{Refusal, forbidden, unreadable};
+use super::subject::{Ready, spare_uuid};
 use super::upload::Upload;
-use super::writing::{NOT_SAVED, Ready, answer, carry_out, forbidden, save, unreadable};
+use super::writing::{NOT_SAVED, answer, carry_out, save};
 use super::{reading, schemas};
 use crate::hub_error::HubError;
 use crate::national::Side;
@@ -43,11 +43,11 @@ pub(super) async fn event(State(side): State<Arc<Side>>, upload: Upload) -> Resu
 
 /// Reads an event that nobody has handed in before.
 async fn take_in(side: &Arc<Side>, writer: &Caller, body: Vec<u8>) -> Result<Ready, Refusal> {
-    let (now, spare) = (side.parts.now(), ObjectUuid(uuid::Uuid::new_v4().into_bytes()));
+    let (now, spare) = (side.parts.now(), spare_uuid());
     let shared = side.clone();
     let work = move |reader: &Reader<'_>| {
         let account = reader.account();
-        let own = Organisation { uuid: account.organisation.uuid, name: account.organisation.name.clone() };
+        let own = account.as_creator();
         let creator = match account.kind {
             ClientKind::Organisation => Creator::IfUnnamed(&own),
             _ => Creator::Always(&own),
@@ -56,6 +56,9 @@ async fn take_in(side: &Arc<Side>, writer: &Caller, body: Vec<u8>) -> Result<Rea
         let body = intake::normalise(body, None)?.document;
         let event = Contribution::read(body, creator, spare, now).map_err(|error| unreadable(&error))?;
         let Contribution { uuid, version, title, is_published, document } = event;
+        if is_annotation_event(&uuid) {
+            return Err(Refusal::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
+        }
         let turn = Turn::take(&shared.parts, uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
         if reader.current(EventName::Uuid(uuid)).map_err(HubError::from)?.is_some() {
             return Err(Refusal::event_exists(&uuid));
@@ -67,10 +70,24 @@ async fn take_in(side: &Arc<Side>, writer: &Caller, body: Vec<u8>) -> Result<Rea
             Some(entry) => entry.of.state != Standing::Published || reader.is_taken(&uuid)?,
             None => false,
         };
-        match is_colleagues {
-            true => Err(forbidden(NOT_SAVED)),
-            false => Ok(Ready { event: uuid, version, title, is_published, document, before: None, _turn: turn }),
+        if is_colleagues {
+            return Err(forbidden(NOT_SAVED));
         }
+        let mut clusters = Revision::default();
+        clusters.attach_clusters(&document, None, &|tag| shared.clusters.get(&own.uuid, tag))?;
+        let document = if clusters.is_empty() { document } else { clusters.apply(&document)? };
+        let (event, authors) = (uuid, vec![account.id]);
+        Ok(Ready {
+            event,
+            version,
+            title,
+            is_published,
+            document,
+            before: None,
+            authors,
+            source_version: None,
+            _turn: turn,
+        })
     };
     reading(side.clone(), writer.clone(), Surface::Misp, work).await
 }

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::response::Response;
-use cresset_interop::misp::server::{EventName, number_of};
+use cresset_interop::misp::server::{EventName, Revision, number_of};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::refusal::Refusal;
+use super::refusal::{Refusal, forbidden};
+use super::subject::{Ready, own_event, subject};
 use super::upload::Upload;
-use super::writing::{Ready, Saved, answer, carry_out, change, forbidden, own_event, save, subject};
+use super::writing::{Saved, answer, carry_out, save};
 use super::{reading, schemas};
 use crate::hub_error::HubError;
 use crate::national::Side;
@@ -32,14 +33,39 @@ const STAYS_OUT: &str = "What is out stays out: this takes nothing back from oth
     request_body = Value,
     responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
 )]
-pub(super) async fn event(State(side): State<Arc<Side>>, upload: Upload) -> Result<Response, Refusal> {
+pub(super) async fn event(State(side): State<Arc<Side>>, mut upload: Upload) -> Result<Response, Refusal> {
     let work = async move {
-        let (name, body) = (upload.name()?, upload.body.clone());
-        let ready = change(&side, &upload.writer, name, upload.is_push, move |_| Ok(body)).await?;
+        let body = std::mem::take(&mut upload.body);
+        let ready = change(&side, &upload.writer, upload.name()?, upload.is_push, body).await?;
         let saved = save(&side, &upload.writer, ready).await?;
         answer(&side, &upload.writer, saved, upload.is_brief).await
     };
     carry_out(work).await
+}
+
+/// The same at the address of the event.
+#[utoipa::path(
+    method(post, put),
+    path = "/events/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    request_body = Value,
+    responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
+)]
+pub(super) async fn event_in_place(side: State<Arc<Side>>, upload: Upload) -> Result<Response, Refusal> {
+    event(side, upload).await
+}
+
+async fn change(
+    side: &Arc<Side>,
+    caller: &Caller,
+    name: EventName,
+    is_push: bool,
+    change: Vec<u8>,
+) -> Result<Ready, Refusal> {
+    let work =
+        move |reader: &Reader<'_>| subject(reader, name)?.merge(reader.side(), &change, is_push, Revision::default());
+    reading(side.clone(), caller.clone(), Surface::Misp, work).await
 }
 
 /// Shares a draft: the hub publishes it, or an operator decides about it.
@@ -61,10 +87,11 @@ pub(super) async fn publish(
             Next::Share(ready) => *ready,
         };
         let Saved { event, state, release, .. } = save(&side, &upload.writer, ready).await?;
+        let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
         let words = match state {
             Standing::Submitted => "Event submitted: an operator of this hub publishes or refuses it",
             Standing::OnHold => "Event published: it goes out when its hold ends",
-            _ => "Event published without alerts",
+            _ => warning.unwrap_or("Event published without alerts"),
         };
         let Json(mut answer) = done(uri.path(), &event, words);
         if let (Some(release), Some(fields)) = (release, answer.as_object_mut()) {
@@ -75,6 +102,18 @@ pub(super) async fn publish(
     carry_out(work).await
 }
 
+/// The same. This server sends no e-mail alerts.
+#[utoipa::path(
+    post,
+    path = "/events/alert/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "What became of it.", body = schemas::Done))
+)]
+pub(super) async fn alert(side: State<Arc<Side>>, uri: OriginalUri, upload: Upload) -> Result<Json<Value>, Refusal> {
+    publish(side, uri, upload).await
+}
+
 /// What publishing an event comes to.
 enum Next {
     Share(Box<Ready>),
@@ -83,9 +122,8 @@ enum Next {
 }
 
 async fn at(side: &Arc<Side>, caller: &Caller, name: EventName) -> Result<Next, Refusal> {
-    let shared = side.clone();
     let work = move |reader: &Reader<'_>| {
-        let subject = subject(&shared, reader, name)?;
+        let subject = subject(reader, name)?;
         Ok(match subject.entry.of.state {
             Standing::Published | Standing::OnHold => Next::Nothing(subject.entry.of.event),
             _ => Next::Share(Box::new(subject.into_published())),
@@ -108,7 +146,7 @@ pub(super) async fn unpublish(
     upload: Upload,
 ) -> Result<Json<Value>, Refusal> {
     let work = async move {
-        let ready = change(&side, &upload.writer, upload.name()?, false, |_| Ok(b"{}".to_vec())).await?;
+        let ready = change(&side, &upload.writer, upload.name()?, false, b"{}".to_vec()).await?;
         let saved = save(&side, &upload.writer, ready).await?;
         Ok(done(uri.path(), &saved.event, &format!("Event unpublished: it is a draft now. {STAYS_OUT}")))
     };
@@ -131,7 +169,7 @@ pub(super) async fn delete(
     let work = async move {
         let (name, shared) = (upload.name()?, side.clone());
         let delete = move |reader: &Reader<'_>| {
-            let subject = own_event(&shared, reader, name)?;
+            let subject = own_event(reader, name)?;
             let (parts, event) = (&shared.parts, subject.entry.of.event);
             if subject.entry.of.state == Standing::OnHold {
                 contributions::take_back(parts, &subject.entry.of).map_err(HubError::from)?;
@@ -146,7 +184,8 @@ pub(super) async fn delete(
                 parts.contributions.remove(&parts.store, &entry).map_err(HubError::from)?;
                 return Ok((event, "Event deleted.".to_owned()));
             };
-            let before = Contribution { version: out.version, ..entry.of };
+            let authors = entry.of.out_authors.clone().filter(|_| entry.of.out == Some(out.version));
+            let before = Contribution { version: out.version, authors, source_version: None, ..entry.of };
             parts.contributions.close(&parts.store, before).map_err(HubError::from)?;
             Ok((event, format!("Draft of the next version deleted. {STAYS_OUT}")))
         };
@@ -154,6 +193,22 @@ pub(super) async fn delete(
         Ok(done(uri.path(), &event, &words))
     };
     carry_out(work).await
+}
+
+/// The same at the address of the event.
+#[utoipa::path(
+    delete,
+    path = "/events/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The draft is gone.", body = schemas::Done))
+)]
+pub(super) async fn delete_in_place(
+    side: State<Arc<Side>>,
+    uri: OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, Refusal> {
+    delete(side, uri, upload).await
 }
 
 /// How MISP says that something was done.

@@ -29,7 +29,7 @@ use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
 use crate::national::contributions::Drafts;
-use crate::national::reader::{Reader, Shown};
+use crate::national::reader::{Listing, Reader, Shown};
 
 /// Octets of an entity tag: MISP's own have the length of a SHA-1.
 const ETAG_BYTES: usize = 20;
@@ -129,7 +129,10 @@ pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: A
     let asked_at = Instant::now();
     // A parameter of servers that pull: they take what is out.
     let is_pull = is_true(asked.fields.get("excludeLocalTags"));
-    let with_sightings = is_true(asked.fields.get("includeSightings"));
+    let with_sightings = match asked.fields.get("includeSightings") {
+        None => !is_pull && !is_true(asked.fields.get("noSightings")),
+        asked => is_true(asked),
+    };
     let with_deleted = match asked.fields.get("deleted") {
         Some(Value::Array(states)) => states.iter().any(|state| is_true(Some(state))),
         state => is_true(state),
@@ -140,8 +143,15 @@ pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: A
     }
     let find = move |reader: &Reader<'_>| {
         let event = if is_pull { reader.event(name)? } else { reader.current(name).map_err(HubError::from)? };
-        let Some(event) = event else { return Ok(None) };
-        let seen = if with_sightings { reader.sightings(event.uuid())? } else { Vec::new() };
+        let Some(mut event) = event else { return Ok(None) };
+        let seen = if with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
+        // Servers pull these by themselves. A large event is written in portions, which have no place for them.
+        if !is_pull && matches!(event, Shown::Small(_)) {
+            let others = reader.annotations_of_others(Listing::AsAuthor, &event)?;
+            if let Shown::Small(event) = &mut event {
+                event.add_annotations(others);
+            }
+        }
         let mut sightings: SightingsByAttribute = seen.into_iter().collect();
         let change = move |portion: &mut ServedEvent| {
             if is_pull {
@@ -150,6 +160,7 @@ pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: A
             portion.add_sightings(&mut sightings);
             if !with_deleted {
                 portion.retain(|element| !is_true(element.get("deleted")));
+                portion.drop_other_deleted_elements();
             }
             if is_metadata {
                 portion.retain_metadata();
@@ -158,6 +169,18 @@ pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: A
         Ok(Some((event, change)))
     };
     or_none(asked_at, document(side, caller, Surface::Misp, Fields::new(), find).await).await
+}
+
+/// The same at the address of the event.
+#[utoipa::path(
+    get,
+    path = "/events/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The event.", body = schemas::EventDocument))
+)]
+pub(super) async fn view_in_place(side: State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
+    view(side, caller, asked).await
 }
 
 /// Answers with one event, written while its client reads if it is large. `find` gives it as the caller sees it, and what is still to be done

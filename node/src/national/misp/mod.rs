@@ -1,8 +1,12 @@
 //! MISP's API, as PyMISP and unmodified MISP servers call it.
 
 mod add;
+mod analyst_data;
+mod annotating;
 mod asked;
+mod attributes;
 mod beat;
+mod clusters;
 mod edit;
 mod elements;
 mod events;
@@ -10,16 +14,20 @@ mod feed;
 mod find;
 mod galaxies;
 mod none;
+mod objects;
 mod outlet;
+mod proposals;
 mod pull;
 mod push;
 mod refusal;
 mod release;
+mod reports;
 mod schemas;
 mod search;
 mod session;
 mod sharing_groups;
 mod sightings;
+mod subject;
 mod tagging;
 mod tags;
 mod taxonomies;
@@ -29,6 +37,7 @@ mod writing;
 
 use std::sync::Arc;
 
+use cresset_interop::misp::server::{Criteria, Fields, Page, Scope};
 use cresset_policy::Surface;
 use utoipa_axum::routes;
 
@@ -59,14 +68,51 @@ pub(super) fn routes() -> Routes {
         .routes(named(routes!(add::event)))
         .routes(named(routes!(edit::event)))
         .routes(named(routes!(edit::publish)))
+        .routes(routes!(edit::alert))
         .routes(named(routes!(edit::unpublish)))
         .routes(named(routes!(edit::delete)))
         .routes(routes!(push::wanted))
         .routes(routes!(push::takes_reports))
-        .routes(named(routes!(elements::add_attributes)))
-        .routes(named(routes!(elements::add_object)))
-        .routes(named(routes!(elements::edit_attribute)))
-        .routes(named(routes!(elements::delete_attribute)))
+        .routes(routes!(events::view_in_place))
+        .routes(routes!(edit::event_in_place))
+        .routes(routes!(edit::delete_in_place))
+        .routes(routes!(attributes::view))
+        .routes(named(routes!(attributes::add)))
+        .routes(named(routes!(attributes::edit)))
+        .routes(named(routes!(attributes::delete)))
+        .routes(routes!(attributes::restore))
+        .routes(named(routes!(attributes::import_text)))
+        .routes(routes!(objects::view))
+        .routes(named(routes!(objects::add)))
+        .routes(routes!(objects::edit))
+        .routes(named(routes!(objects::delete)))
+        .routes(routes!(objects::add_reference))
+        .routes(named(routes!(objects::delete_reference)))
+        .routes(named(routes!(reports::index)))
+        .routes(routes!(reports::view))
+        .routes(routes!(reports::add))
+        .routes(routes!(reports::edit))
+        .routes(named(routes!(reports::delete)))
+        .routes(routes!(analyst_data::versions))
+        .routes(named(routes!(analyst_data::index)))
+        .routes(routes!(analyst_data::view))
+        .routes(routes!(analyst_data::wanted))
+        .routes(routes!(analyst_data::push))
+        .routes(routes!(analyst_data::add))
+        .routes(routes!(analyst_data::edit))
+        .routes(routes!(analyst_data::delete))
+        .routes(named(routes!(proposals::index)))
+        .routes(named(routes!(proposals::index_of_clients)))
+        .routes(routes!(proposals::view))
+        .routes(routes!(proposals::push))
+        .routes(routes!(proposals::add))
+        .routes(routes!(proposals::edit))
+        .routes(routes!(proposals::delete))
+        .routes(routes!(proposals::accept))
+        .routes(routes!(proposals::discard))
+        .routes(routes!(clusters::push))
+        .routes(routes!(clusters::search))
+        .routes(routes!(clusters::view))
         .routes(routes!(tagging::attach_tag))
         .routes(routes!(tagging::remove_tag))
         .routes(named(routes!(search::events)))
@@ -84,13 +130,14 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(sightings::search_context))
         .routes(routes!(sightings::known))
         .routes(routes!(sightings::take))
-        .routes(named(routes!(none::proposals)))
-        .routes(named(routes!(none::proposals_of_old_clients)))
         .routes(routes!(none::servers))
         .routes(routes!(none::feeds))
         .routes(routes!(none::object_templates))
         .routes(also_at("/tags", routes!(tags::index)))
         .routes(routes!(tags::search))
+        .routes(routes!(tags::add))
+        .routes(routes!(tags::filtering_rules))
+        .routes(routes!(session::organisation))
         .routes(also_at("/galaxies", named(routes!(galaxies::index))))
         .routes(routes!(galaxies::view))
         .routes(also_at("/taxonomies", routes!(taxonomies::index)))
@@ -119,6 +166,26 @@ async fn reading<T: Send + 'static>(
     let answer = tokio::task::spawn_blocking(work).await;
     drop(asker);
     answer.map_err(|_| Refusal::stopped())?
+}
+
+/// Looks something up. That there is nothing is said no sooner than it would take to find something hidden.
+async fn look_up<T: Send + 'static>(
+    side: Arc<Side>,
+    caller: Caller,
+    work: impl FnOnce(&Reader<'_>) -> Result<T, Refusal> + Send + 'static,
+) -> Result<T, Refusal> {
+    let asked_at = tokio::time::Instant::now();
+    let found = reading(side, caller, Surface::Misp, work).await;
+    if found.as_ref().is_err_and(Refusal::is_nothing) {
+        beat::wait_for_beat(asked_at).await;
+    }
+    found
+}
+
+/// The page of a list that `limit` and `page` ask for.
+fn page(asked: &Fields) -> Result<Page, Refusal> {
+    let paging = asked.iter().filter(|(key, _)| ["limit", "page"].contains(&key.as_str()));
+    Ok(Criteria::read(&paging.map(|(key, value)| (key.clone(), value.clone())).collect(), Scope::Events, 0)?.page)
 }
 
 #[cfg(test)]

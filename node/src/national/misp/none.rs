@@ -3,18 +3,6 @@
 use axum::Json;
 use serde_json::Value;
 
-/// Proposals to change an event: always none.
-#[utoipa::path(get, path = "/shadow_attributes/index", tag = "Events", responses((status = 200, description = "None.", body = [Value])))]
-pub(super) async fn proposals() -> Json<Vec<Value>> {
-    Json(Vec::new())
-}
-
-/// The same for older clients.
-#[utoipa::path(get, path = "/shadowAttributes/index", tag = "Events", responses((status = 200, description = "None.", body = [Value])))]
-pub(super) async fn proposals_of_old_clients() -> Json<Vec<Value>> {
-    proposals().await
-}
-
 /// Servers and feeds that this hub synchronises with: they are its operator's business.
 #[utoipa::path(get, path = "/servers/index", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
 pub(super) async fn servers() -> Json<Vec<Value>> {

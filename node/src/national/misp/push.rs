@@ -17,7 +17,6 @@ use super::reading;
 use super::refusal::Refusal;
 use super::upload::Upload;
 use super::writing::carry_out;
-use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
 use crate::national::reader::Reader;
@@ -65,13 +64,7 @@ pub(super) async fn wanted(State(side): State<Arc<Side>>, upload: Upload) -> Res
                 visible.extend(uuids.map(|uuid| (uuid, record.object.version.0)));
                 Ok(ControlFlow::Continue(()))
             })?;
-            let drafts = reader.drafts().map_err(HubError::from)?;
-            let own = reader.own_versions().map_err(HubError::from)?.into_iter().filter_map(|(event, version)| {
-                // How new a colleague's draft is that the caller does not see is not for the caller.
-                let version = drafts.lines.get(&event).map(|_| version).or_else(|| visible.get(&event).copied());
-                Some((event, version?))
-            });
-            let own = own.collect();
+            let own = reader.own_versions()?;
             Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
         };
         let wanted: Vec<Offered> = reading(side, writer, Surface::Misp, choose).await?;

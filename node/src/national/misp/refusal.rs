@@ -1,17 +1,21 @@
 //! Refusals in the form that MISP's clients read: a JSON object with name, message and url, whatever the status.
 
+use std::error::Error as _;
+
 use axum::Json;
 use axum::extract::Request;
 use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use cresset_interop::ParseError;
 use cresset_interop::misp::intake::IntakeError;
 use cresset_interop::misp::server::CriteriaError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use crate::hub_error::HubError;
+use crate::national::contributions::ContributionError;
 use crate::national::local_tags::LocalTagsError;
 use crate::national::refused::Refused;
 
@@ -61,6 +65,27 @@ impl Refusal {
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
+    }
+}
+
+pub(super) fn forbidden(message: impl Into<String>) -> Refusal {
+    Refusal::new(StatusCode::FORBIDDEN, message)
+}
+
+pub(super) fn unreadable(error: &ParseError) -> Refusal {
+    let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+    Refusal::bad_request(format!("The event cannot be read: {error}{cause}."))
+}
+
+impl From<ParseError> for Refusal {
+    fn from(error: ParseError) -> Self {
+        unreadable(&error)
+    }
+}
+
+impl From<ContributionError> for Refusal {
+    fn from(error: ContributionError) -> Self {
+        HubError::from(error).into()
     }
 }
 

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::refusal::Refusal;
-use super::writing::forbidden;
+use super::refusal::{Refusal, forbidden};
 use crate::api::quality::Quality;
 use crate::api::types::{PublishAnswer, PublishedObject};
 
-/// Who gets the event, and how many of its elements are held back for which reason; a refusal if nobody gets it.
+/// Who gets the event, and how many of its elements are held back for which reason; with a `warning` if it stays at this hub.
 pub(super) fn release(answer: &PublishAnswer) -> Result<Value, Refusal> {
     let refused = |reason: &str| forbidden(format!("Event not published: {reason}."));
     let Some(object) = answer.objects.first() else { return Err(refused("it is empty")) };
@@ -18,7 +17,7 @@ pub(super) fn release(answer: &PublishAnswer) -> Result<Value, Refusal> {
     }
     let recipients = object.hubs.iter().filter(|hub| !hub.released.is_empty());
     let recipients: BTreeSet<&str> = recipients.map(|hub| hub.country.as_str()).collect();
-    if recipients.is_empty() {
+    if object.release.is_none() && recipients.is_empty() && answer.hold.is_none() {
         return Err(refused(&reasons(object)));
     }
     let mut held = BTreeMap::<&str, BTreeSet<usize>>::new();
@@ -31,7 +30,19 @@ pub(super) fn release(answer: &PublishAnswer) -> Result<Value, Refusal> {
     if let Some(fields) = release.as_object_mut().filter(|_| !object.quality.is_empty()) {
         fields.insert("advice".to_owned(), advice(&object.quality).into());
     }
+    if let Some(fields) = release.as_object_mut().filter(|_| recipients.is_empty()) {
+        fields.insert("warning".to_owned(), warning(object).into());
+    }
     Ok(release)
+}
+
+/// What the author of an event hears that no other hub gets.
+fn warning(object: &PublishedObject) -> String {
+    let earlier = object.earlier.iter().map(|earlier| {
+        let outcome = if earlier.notified { "were told that it is superseded" } else { "still serve it" };
+        format!(" {} got version {} under {} and {outcome}.", earlier.hubs.join(", "), earlier.version, earlier.tlp)
+    });
+    format!("Published at this hub only: {}.{}", reasons(object), earlier.collect::<String>())
 }
 
 /// What would make the event better, a sentence each.

@@ -355,6 +355,63 @@ pub(super) struct Done {
     message: String,
 }
 
+/// Which custom clusters. Each field takes one value or a list.
+#[derive(ToSchema)]
+pub(super) struct ClusterFilters {
+    /// UUIDs of clusters. `id`, `galaxy_id`, `galaxy_uuid`, `version`, `distribution`, `type`, `value`, `extends_uuid` and `tag_name` work alike.
+    #[schema(required = false)]
+    uuid: Vec<String>,
+    /// UUIDs or numbers of events that use them.
+    #[schema(required = false)]
+    eventid: Vec<String>,
+    /// Only `uuid` and `version` of each.
+    #[schema(required = false)]
+    minimal: bool,
+}
+
+/// Whose analyst data.
+#[derive(ToSchema)]
+pub(super) struct Creators {
+    /// Names of organisations; `!` in front means not.
+    #[schema(required = false)]
+    orgc_name: Vec<String>,
+}
+
+/// A text with indicators in it.
+#[derive(ToSchema)]
+pub(super) struct FreeText {
+    /// The text.
+    value: String,
+    /// `true` leaves out what is on a warning list, `"soft"` adds it without `to_ids`.
+    #[schema(required = false, rename = "adhereToWarninglists")]
+    adhere_to_warninglists: Value,
+    /// Of the new attributes.
+    #[schema(required = false)]
+    distribution: String,
+    /// List the indicators, and add nothing.
+    #[schema(required = false, rename = "returnMetaAttributes")]
+    return_meta_attributes: bool,
+}
+
+/// A reference from an object.
+#[derive(ToSchema)]
+pub(super) struct NewReference {
+    /// The object.
+    object_uuid: String,
+    /// The object or attribute that it refers to.
+    referenced_uuid: String,
+    /// How they are related.
+    #[schema(required = false)]
+    relationship_type: String,
+}
+
+/// A tag.
+#[derive(ToSchema)]
+pub(super) struct NewTag {
+    /// Its name.
+    name: String,
+}
+
 /// A tag, and what it stands on.
 #[derive(ToSchema)]
 pub(super) struct Tagging {

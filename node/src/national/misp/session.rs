@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 use axum::http::{HeaderMap, StatusCode};
-use cresset_interop::misp::server::{Organisation, number_of};
+use cresset_interop::misp::server::{EventName, Organisation, number_of};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -29,8 +29,9 @@ pub(super) async fn version(State(side): State<Arc<Side>>, Caller(account): Call
         // Whether servers may push here.
         "perm_sync": account.may_write(),
         "perm_sighting": true,
-        "perm_galaxy_editor": false,
-        "perm_analyst_data": false,
+        "perm_galaxy_editor": account.may_write(),
+        // Servers pull analyst data only where they find this set.
+        "perm_analyst_data": true,
         "uuid": host(&side.parts).uuid.hyphenated(),
         "request_encoding": ["gzip"],
         "filter_sightings": true,
@@ -128,7 +129,8 @@ fn role(account: &Account) -> Value {
         "perm_tagger": account.may_write(),
         "perm_sighting": true,
         "perm_sharing_group": false,
-        "perm_analyst_data": false,
+        "perm_galaxy_editor": account.may_write(),
+        "perm_analyst_data": account.may_write(),
     })
 }
 
@@ -143,6 +145,27 @@ pub(super) async fn organisations(State(side): State<Arc<Side>>, Caller(account)
         .chain(others)
         .map(|organisation| json!({ "Organisation": organisation_line(&organisation) }));
     Json(lines.collect())
+}
+
+/// One of them.
+#[utoipa::path(
+    get,
+    path = "/organisations/view/{organisation}",
+    tag = "Accounts",
+    params(("organisation" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The organisation.", body = schemas::OrganisationLine))
+)]
+pub(super) async fn organisation(
+    State(side): State<Arc<Side>>,
+    Caller(account): Caller,
+    asked: Asked,
+) -> Result<Json<Value>, Refusal> {
+    let name = EventName::parse(&asked.subject);
+    let found = [account.as_creator(), host(&side.parts)]
+        .into_iter()
+        .find(|known| name.is_some_and(|name| name.is_of(&known.uuid)));
+    let found = found.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "Invalid organisation"))?;
+    Ok(Json(json!({ "Organisation": organisation_line(&found) })))
 }
 
 fn organisation_line(organisation: &Organisation) -> Value {

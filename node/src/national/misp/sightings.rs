@@ -25,7 +25,7 @@ use super::search::RESULT_COUNT;
 use super::{ANSWER_BYTES_MAX, reading, schemas};
 use crate::national::Side;
 use crate::national::authenticate::Caller;
-use crate::national::reader::{Reader, Shown};
+use crate::national::reader::{ALL_EVENTS, Listing, Reader, Shown};
 
 /// Largest list of sightings that a server pushes at once.
 const PUSHED_BYTES_MAX: usize = 8 << 20;
@@ -48,19 +48,7 @@ pub(super) async fn add(State(side): State<Arc<Side>>, caller: Caller, asked: As
     let added = reading(side, caller, Surface::Misp, move |reader| {
         let places = match &report.subject {
             Sighted::Attribute(name) => reader.place_of(*name)?.into_iter().collect(),
-            Sighted::Values(values) => {
-                let mut places = Vec::new();
-                for value in values {
-                    // Nobody waits for the rest.
-                    if !reader.is_awaited() {
-                        return Ok(Vec::new());
-                    }
-                    places.extend(reader.places_with(value)?);
-                }
-                places.sort_unstable();
-                places.dedup();
-                places
-            }
+            Sighted::Values(values) => reader.places_with(values)?,
         };
         Ok(reader.report(&places, &report)?)
     });
@@ -106,7 +94,7 @@ pub(super) async fn delete(
         Ok(reader.parts().store.remove_sighting(&known)?)
     })
     .await?;
-    let (message, url) = ("Sighting deleted.", format!("/sightings/delete/{}", asked.subject));
+    let (message, url) = ("Sighting successfully deleted.", format!("/sightings/delete/{}", asked.subject));
     Ok(Json(json!({ "saved": true, "success": true, "name": message, "message": message, "url": url })))
 }
 
@@ -127,7 +115,7 @@ pub(super) async fn list(State(side): State<Arc<Side>>, caller: Caller, asked: A
         return Err(Refusal::bad_request("`id` names the event or attribute that the list is about."));
     }
     let context = Context::of(fields.get("context").and_then(Value::as_str).unwrap_or("attribute"))?;
-    Ok(Json(listed(find(side, caller, criteria, context).await?)))
+    Ok(Json(listed(find(side, caller, criteria, context, false).await?)))
 }
 
 /// Sightings of everything that the caller sees.
@@ -141,7 +129,7 @@ pub(super) async fn index(State(side): State<Arc<Side>>, caller: Caller, asked: 
     let mut fields = asked.fields;
     fields.insert("last".to_owned(), 0.into());
     let criteria = SightingCriteria::read(&fields, side.parts.now().0)?;
-    Ok(Json(listed(find(side, caller, criteria, Context::Anything).await?)))
+    Ok(Json(listed(find(side, caller, criteria, Context::Anything, false).await?)))
 }
 
 /// Searches sightings.
@@ -180,7 +168,9 @@ async fn search_in(
     if context != Context::Anything && criteria.subjects.is_none() {
         return Err(Refusal::bad_request("An `id` or `uuid` must be provided if the context is set."));
     }
-    let found = find(side, caller, criteria, context).await?;
+    // A parameter of servers that pull: they take what is published.
+    let is_pull = asked.fields.contains_key("includeUuid");
+    let found = find(side, caller, criteria, context, is_pull).await?;
     let count = found.len();
     // A parameter of servers that pull.
     let is_server = asked.fields.contains_key("includeUuid");
@@ -239,12 +229,15 @@ async fn find(
     caller: Caller,
     criteria: SightingCriteria,
     context: Context,
+    is_pull: bool,
 ) -> Result<Vec<Found>, Refusal> {
     let asked_at = Instant::now();
     let found = reading(side, caller, Surface::Misp, move |reader| {
         let (mut found, mut bytes) = (Vec::new(), 0);
+        let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
         let mut add = |event: Shown, attribute: Option<ObjectUuid>| {
-            let seen = reader.sightings(event.uuid())?.into_iter();
+            let seen = if is_pull { reader.sightings(event.uuid())? } else { reader.current_sightings(&event)? };
+            let seen = seen.into_iter();
             let seen = seen.filter(|seen| attribute.is_none_or(|uuid| uuid == seen.sighting.attribute));
             let seen: Vec<ServedSighting> = seen.filter(|seen| criteria.accept(seen)).collect();
             for one in about(seen, &event, &criteria) {
@@ -260,19 +253,19 @@ async fn find(
         match (context, &criteria.subjects) {
             (Context::Event, Some(events)) => {
                 for name in events {
-                    reader.event(*name)?.map_or(Ok(()), |event| add(event, None))?;
+                    open(*name)?.map_or(Ok(()), |event| add(event, None))?;
                 }
             }
             (Context::Attribute, Some(attributes)) => {
                 for name in attributes {
                     let Some(place) = reader.place_of(*name)? else { continue };
-                    let event = reader.event(EventName::Uuid(place.event))?;
+                    let event = open(EventName::Uuid(place.event))?;
                     event.map_or(Ok(()), |event| add(event, Some(place.attribute)))?;
                 }
             }
             _ => {
                 for event in sighted(reader)? {
-                    reader.event(EventName::Uuid(event))?.map_or(Ok(()), |event| add(event, None))?;
+                    open(EventName::Uuid(event))?.map_or(Ok(()), |event| add(event, None))?;
                 }
             }
         }
@@ -287,11 +280,12 @@ async fn find(
     Ok(found)
 }
 
-/// Events of which the caller sees a sighting.
+/// Events of which the caller may see a sighting.
 fn sighted(reader: &Reader<'_>) -> Result<Vec<ObjectUuid>, Refusal> {
     let mut events = Vec::new();
-    reader.index(&mut |record, _| {
-        events.extend(reader.last_sighting(record)?.map(|_| record.object.uuid));
+    reader.each_listed(Listing::AsAuthor, &ALL_EVENTS, &mut |listed| {
+        let has_some = !crate::sightings::of_event(&reader.parts().store, listed.uuid())?.is_empty();
+        events.extend(has_some.then_some(*listed.uuid()));
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(events)

@@ -6,23 +6,23 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Request, State};
 use axum::response::{IntoResponse, Response};
-use cresset_interop::misp::server::{Edit, EventName, Fields, is_true};
+use cresset_interop::misp::server::{Edit, Element, ElementKind, EventName, Fields, is_true};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::elements::edit;
+use super::elements::{Change, Changed, edit, shown};
 use super::refusal::Refusal;
-use super::writing::carry_out;
+use super::writing::{carry_out, done};
 use super::{asked, reading, schemas};
-use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
 use crate::national::local_tags::LocalTagsError;
-use crate::national::reader::Reader;
+use crate::national::reader::{Listing, Reader};
 
 /// A tag and a UUID take less.
 const BODY_BYTES_MAX: usize = 16 << 10;
+const TAGGABLE: [ElementKind; 3] = [ElementKind::Event, ElementKind::Attribute, ElementKind::Object];
 
 /// Puts a tag on an event, an attribute or an object. On an event of others it is the own organisation's alone.
 #[utoipa::path(
@@ -40,13 +40,17 @@ pub(super) async fn attach_tag(
     let work = async move {
         let name = tag.clone();
         let note = move |side: &Side, organisation, event| side.local_tags.attach(organisation, event, &name);
-        let is_noted = on_event_of_others(&side, &caller, element, note).await?.is_some();
-        if !is_noted {
-            let name = tag.clone();
-            edit(&side, writer(&caller)?, element, move |make| make(Edit::Tag { name: &name, is_local })).await?;
+        if on_event_of_others(&side, &caller, element, note).await?.is_some() {
+            return Ok(done(uri.path(), &format!("Local tag {tag} successfully attached.")));
         }
-        let scope = if is_noted || is_local { "Local" } else { "Global" };
-        Ok(tagged(uri.path(), &format!("{scope} tag {tag} successfully attached.")))
+        let name = tag.clone();
+        let attach = move |element: &Element<'_>| {
+            let change = element.change(Edit::Tag { name: &name, is_local })?;
+            Ok(if is_local { Change::Local(change) } else { Change::Merge(change) })
+        };
+        let changed = edit(&side, writer(&caller)?, &TAGGABLE, element, attach).await?;
+        let scope = if is_local { "Local" } else { "Global" };
+        Ok(done(uri.path(), &format!("{scope} tag {tag} successfully attached to {}.", described(&changed))))
     };
     carry_out(work).await
 }
@@ -68,20 +72,20 @@ pub(super) async fn remove_tag(
         let name = tag.clone();
         let forget = move |side: &Side, organisation, event| side.local_tags.remove(organisation, event, &name);
         match on_event_of_others(&side, &caller, element, forget).await? {
-            Some(true) => {}
+            Some(true) => return Ok(done(uri.path(), &format!("Tag {tag} successfully removed."))),
             Some(false) => return Err(Refusal::bad_request("Your organisation has not put this tag there.")),
-            None => {
-                let name = tag.clone();
-                let (event, uuid) =
-                    edit(&side, writer(&caller)?, element, move |make| make(Edit::Untag(&name))).await?;
-                let element = event.as_ref().and_then(|event| event.element(EventName::Uuid(uuid)));
-                if element.is_some_and(|element| element.has_tag(&tag)) {
-                    let advice = "This label follows from how the event is marked: attach another one instead.";
-                    return Err(Refusal::bad_request(advice));
-                }
-            }
+            None => {}
         }
-        Ok(tagged(uri.path(), &format!("Tag {tag} successfully removed.")))
+        let name = tag.clone();
+        let remove = move |element: &Element<'_>| Ok(Change::Merge(element.change(Edit::Untag(&name))?));
+        let changed = edit(&side, writer(&caller)?, &TAGGABLE, element, remove).await?;
+        let element = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
+        if element.is_some_and(|element| element.has_tag(&tag)) {
+            return Err(Refusal::bad_request(
+                "This label follows from how the event is marked: attach another one instead.",
+            ));
+        }
+        Ok(done(uri.path(), &format!("Tag {tag} successfully removed from {}.", described(&changed))))
     };
     carry_out(work).await
 }
@@ -95,7 +99,7 @@ async fn on_event_of_others<T: Send + 'static>(
 ) -> Result<Option<T>, Refusal> {
     let (shared, organisation) = (side.clone(), caller.0.organisation.uuid);
     let work = move |reader: &Reader<'_>| {
-        if reader.event_with(name).map_err(HubError::from)?.is_some() {
+        if reader.locate(Listing::Own, ElementKind::Event, name)?.is_some() {
             return Ok(None);
         }
         let Some(event) = reader.event(name)? else { return Ok(None) };
@@ -138,6 +142,9 @@ impl Tagging {
     }
 }
 
-fn tagged(path: &str, words: &str) -> Json<Value> {
-    Json(json!({ "saved": true, "success": true, "name": words, "message": words, "url": path }))
+/// An element in MISP's words: `Attribute(7)`.
+fn described(changed: &Changed) -> String {
+    let shown = shown(changed.event.as_ref(), changed.kind, &changed.uuid);
+    let name = ["id", "uuid"].into_iter().find_map(|key| shown.get(key)?.as_str());
+    format!("{}({})", changed.kind.key(), name.unwrap_or_default())
 }

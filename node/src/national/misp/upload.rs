@@ -4,11 +4,15 @@ use std::sync::Arc;
 
 use axum::RequestPartsExt;
 use axum::extract::{FromRequest, FromRequestParts, RawPathParams, Request};
+use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use axum::response::{IntoResponse, Response};
 use cresset_interop::misp::intake;
-use cresset_interop::misp::server::{EventName, has_push_mark, restore_pushed_distribution};
+use cresset_interop::misp::server::{
+    ElementKind, EventName, Fields, has_push_mark, is_true, restore_pushed_distribution,
+};
 use cresset_policy::ClientKind;
+use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::asked;
@@ -33,6 +37,10 @@ pub(super) struct Upload {
     pub(super) is_brief: bool,
     /// Whether a server sends it that has the event itself.
     pub(super) is_push: bool,
+    /// Whether the user agent is a MISP server's.
+    pub(super) is_server: bool,
+    /// What follows the subject in the path.
+    parameters: Vec<String>,
     /// The document, as it was written.
     pub(super) body: Vec<u8>,
     /// Only so many are in memory at a time. Work that outlasts its request has to take this along.
@@ -50,15 +58,15 @@ impl FromRequest<Arc<Side>> for Upload {
         }
         let path = parts.extract::<RawPathParams>().await;
         let path = path.map_err(|_| Refusal::bad_request("The path of the request cannot be read.").into_response())?;
-        let agent = parts.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
-        let is_server = agent.is_some_and(|agent| agent.starts_with(SERVERS));
-        let (mut subject, mut is_brief) = (String::new(), false);
+        let is_server = is_misp_server(&parts.headers);
+        let (mut subject, mut parameters) = (String::new(), Vec::new());
         for (name, value) in &path {
             match name {
-                "named" => is_brief = value.split('/').any(|parameter| parameter == METADATA_ONLY),
+                "named" => parameters = value.split('/').map(str::to_owned).collect(),
                 _ => subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
             }
         }
+        let is_brief = parameters.iter().any(|parameter| parameter == METADATA_ONLY);
         // One organisation sends one at a time, so that slow clients of one leave a place for others.
         let arriving = side.arriving.of(writer.0.organisation.uuid).acquire_owned().await;
         let place = side.uploads.clone().acquire_owned().await.ok();
@@ -78,7 +86,7 @@ impl FromRequest<Arc<Side>> for Upload {
         };
         let prepared = tokio::task::spawn_blocking(prepare).await.unwrap_or_else(|_| Err(Refusal::stopped()));
         let (is_push, body) = prepared.map_err(IntoResponse::into_response)?;
-        Ok(Self { writer, subject, is_brief, is_push, body, _place: place })
+        Ok(Self { writer, subject, is_brief, is_push, is_server, parameters, body, _place: place })
     }
 }
 
@@ -87,4 +95,29 @@ impl Upload {
     pub(super) fn name(&self) -> Result<EventName, Refusal> {
         EventName::parse(&self.subject).ok_or_else(Refusal::no_event)
     }
+
+    /// Whether the path has this behind its subject.
+    pub(super) fn has_parameter(&self, parameter: &str) -> bool {
+        self.parameters.iter().any(|given| given == parameter)
+    }
+
+    /// The fields of the one element in the body, which may be wrapped in its kind.
+    pub(super) fn fields(&self, kind: ElementKind) -> Result<Fields, Refusal> {
+        let mut fields: Fields = asked::parse(&self.body)?;
+        match fields.get_mut(kind.key()) {
+            Some(Value::Object(inner)) => Ok(std::mem::take(inner)),
+            _ => Ok(fields),
+        }
+    }
+
+    /// Clients say so in the body or in the path.
+    pub(super) fn asks_for_hard_delete(&self) -> bool {
+        ["1", "true", "hard:1"].iter().any(|parameter| self.has_parameter(parameter))
+            || asked::parse::<Fields>(&self.body).is_ok_and(|fields| is_true(fields.get("hard")))
+    }
+}
+
+/// Whether a request says that it comes from a MISP server.
+pub(super) fn is_misp_server(headers: &HeaderMap) -> bool {
+    headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).is_some_and(|agent| agent.starts_with(SERVERS))
 }

@@ -1,64 +1,30 @@
-//! What all changes of an event have in common: who may make them, and what becomes of them.
-//!
-//! An event belongs to the organisation that handed it in. Whoever may not change one hears what is said of events that are not there,
-//! unless they see it anyway.
+//! What becomes of a changed event: it is kept as a draft, handed to the operators, or published.
 
-use std::error::Error as _;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use cresset_interop::ParseError;
-use cresset_interop::misp::intake;
-use cresset_interop::misp::server::{
-    EventName, Fields, MergeError, Merged, Sender, ServedEvent, Stamp, merge, number_of,
-};
+use cresset_interop::misp::server::{EventName, Fields, ServedEvent, number_of};
 use cresset_policy::Surface;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::beat::wait_for_beat;
 use super::events::document;
 use super::reading;
-use super::refusal::Refusal;
+use super::refusal::{Refusal, forbidden};
 use super::release::release;
+use super::subject::Ready;
 use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
-use crate::national::contributions::{self, Contribution, Entry, State, Turn};
+use crate::national::contributions::{self, Contribution, Entry, State};
 use crate::national::reader::{Act, Reader};
 use crate::publish;
 
 /// All that is said of an event that somebody else hands in at this moment, or that a colleague keeps from the caller.
 pub(super) const NOT_SAVED: &str = "Event could not be saved.";
-
-/// An event that the caller may change, and nobody else until this is dropped.
-pub(super) struct Subject {
-    pub(super) entry: Entry,
-    /// Its whole text.
-    document: Vec<u8>,
-    /// What the caller sees of it.
-    pub(super) shown: ServedEvent,
-    /// The newest version that others have or will have.
-    after: Option<ObjectVersion>,
-    turn: Turn,
-}
-
-/// A document that takes the place of the one before.
-pub(super) struct Ready {
-    pub(super) event: ObjectUuid,
-    pub(super) version: ObjectVersion,
-    pub(super) title: String,
-    /// Whether it is to be shared.
-    pub(super) is_published: bool,
-    pub(super) document: Vec<u8>,
-    /// What its organisation has of it until now.
-    pub(super) before: Option<Contribution>,
-    /// Until it is saved nobody else changes the event.
-    pub(super) _turn: Turn,
-}
 
 /// What became of a document.
 pub(super) struct Saved {
@@ -83,100 +49,17 @@ pub(super) async fn carry_out<T: Send + 'static>(
     outcome
 }
 
-/// Puts a change into an event, made of what the caller is shown of it.
-pub(super) async fn change(
+/// Saves the next version that `make` gives, if any, and returns what it gives beside that.
+pub(super) async fn write<T: Send + 'static>(
     side: &Arc<Side>,
     caller: &Caller,
-    name: EventName,
-    is_push: bool,
-    make: impl FnOnce(&Subject) -> Result<Vec<u8>, Refusal> + Send + 'static,
-) -> Result<Ready, Refusal> {
-    let shared = side.clone();
-    let work = move |reader: &Reader<'_>| {
-        let subject = subject(&shared, reader, name)?;
-        let change = intake::normalise_change(make(&subject)?)?;
-        subject.merge(&shared, &change, is_push)
-    };
-    reading(side.clone(), caller.clone(), Surface::Misp, work).await
-}
-
-/// The event that a caller wants to change.
-pub(super) fn subject(side: &Arc<Side>, reader: &Reader<'_>, name: EventName) -> Result<Subject, Refusal> {
-    let subject = own_event(side, reader, name)?;
-    match reader.is_overtaken(&subject.entry)? {
-        true => Err(forbidden(contributions::OVERTAKEN)),
-        false => Ok(subject),
+    make: impl FnOnce(&Reader<'_>) -> Result<(Option<Ready>, T), Refusal> + Send + 'static,
+) -> Result<T, Refusal> {
+    let (ready, outcome) = reading(side.clone(), caller.clone(), Surface::Misp, make).await?;
+    if let Some(ready) = ready {
+        save(side, caller, ready).await?;
     }
-}
-
-/// The same, also where an event of somebody else stands in its place: such a one can only be deleted.
-pub(super) fn own_event(side: &Arc<Side>, reader: &Reader<'_>, name: EventName) -> Result<Subject, Refusal> {
-    let parts = &side.parts;
-    let Some(known) = reader.own_contribution(name).map_err(HubError::from)? else {
-        return Err(not_theirs(reader, name)?);
-    };
-    let event = known.of.event;
-    let busy = || forbidden("Somebody is changing this event at the moment: try again.");
-    let turn = Turn::take(parts, event).ok_or_else(busy)?;
-    let entry =
-        reader.own_contribution(EventName::Uuid(event)).map_err(HubError::from)?.ok_or_else(Refusal::no_event)?;
-    let out = contributions::published_by(parts, &entry)?;
-    let after = out.as_ref().map(|out| out.version);
-    let (after, document, shown) = match entry.of.state {
-        State::Published => {
-            let native = out.ok_or_else(Refusal::no_event)?.native;
-            let incomplete = || forbidden("This hub has only a part of this event: change it at its source.");
-            (after, native.ok_or_else(incomplete)?, reader.event(EventName::Uuid(event))?)
-        }
-        _ => {
-            let document = contributions::draft(parts, &entry)?.ok_or_else(Refusal::no_event)?;
-            let after = if entry.of.state == State::OnHold { after.max(Some(entry.of.version)) } else { after };
-            (after, document, reader.draft(&entry)?)
-        }
-    };
-    let shown = shown.and_then(|event| event.whole()).ok_or_else(Refusal::no_event)?;
-    Ok(Subject { entry, document, shown, after, turn })
-}
-
-/// What whoever may not change an event hears: of one that they do not see, that it is not there.
-pub(super) fn not_theirs(reader: &Reader<'_>, name: EventName) -> Result<Refusal, Refusal> {
-    Ok(match reader.event(name)? {
-        Some(_) => forbidden("Only the organisation that handed this event in changes it."),
-        None => Refusal::no_event(),
-    })
-}
-
-impl Subject {
-    /// Puts a change into the event. A server that pushes has the event itself; others have what they were shown.
-    pub(super) fn merge(self, side: &Side, change: &[u8], is_push: bool) -> Result<Ready, Refusal> {
-        let spare = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
-        let stamp = Stamp { now: side.parts.now(), after: self.after, spare };
-        let sender = if is_push { Sender::Server(&self.shown) } else { Sender::Client(&self.shown) };
-        let merged = merge(&self.document, change, sender, stamp).map_err(|error| match error {
-            MergeError::NotNewer => forbidden(error.to_string()),
-            MergeError::Unreadable(error) => unreadable(&error),
-            other => Refusal::bad_request(other.to_string()),
-        })?;
-        let Merged { version, title, is_published, document } = merged;
-        let document = intake::normalise(document, None)?.document;
-        let before = self.entry.of;
-        Ok(Ready {
-            event: before.event,
-            version,
-            title,
-            is_published,
-            document,
-            before: Some(before),
-            _turn: self.turn,
-        })
-    }
-
-    /// The event as it is, to be shared.
-    pub(super) fn into_published(self) -> Ready {
-        let Contribution { event, version, title, .. } = self.entry.of.clone();
-        let before = Some(self.entry.of);
-        Ready { event, version, title, is_published: true, document: self.document, before, _turn: self.turn }
-    }
+    Ok(outcome)
 }
 
 /// Keeps a document as a draft, hands it to the operators, or publishes it: as the client wants and the account may.
@@ -282,6 +165,9 @@ fn contribution(side: &Side, caller: &Caller, ready: &Ready, state: State) -> Co
         since: side.parts.now(),
         state,
         out: ready.before.as_ref().and_then(|before| before.out),
+        authors: Some(ready.authors.clone()),
+        source_version: ready.source_version,
+        out_authors: ready.before.as_ref().and_then(|before| before.out_authors.clone()),
     }
 }
 
@@ -327,11 +213,7 @@ pub(super) async fn answer(
     }))
 }
 
-pub(super) fn forbidden(message: impl Into<String>) -> Refusal {
-    Refusal::new(StatusCode::FORBIDDEN, message)
-}
-
-pub(super) fn unreadable(error: &ParseError) -> Refusal {
-    let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
-    Refusal::bad_request(format!("The event cannot be read: {error}{cause}."))
+/// How MISP says that something was done.
+pub(super) fn done(path: &str, message: &str) -> Json<Value> {
+    Json(json!({ "saved": true, "success": true, "name": message, "message": message, "url": path }))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_interop::misp::server::{
-    EventName, Fields, Organisation, ServedSighting, SightingReport, first_uuid, portable_uuid,
+    ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, first_uuid, portable_uuid,
 };
 use cresset_interop::observable::Sought;
 use cresset_interop::sightings::Sighting;
@@ -16,7 +16,8 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use serde_json::Value;
 
-use super::{Reader, Shown, Verdict};
+use super::{ALL_EVENTS, Listing, Reader, Shown};
+use crate::national::contributions::ContributionError;
 use crate::national::{host, hub_uuid};
 use crate::observables::candidates;
 use crate::sightings::{self, Reported, Reporter};
@@ -50,6 +51,31 @@ impl Reader<'_> {
         let mut reporters = Reporters::new(self);
         let seen = self.seen(&record, &mut reporters)?;
         Ok(seen.into_iter().filter_map(|reported| reporters.serve(reported)).collect())
+    }
+
+    /// The same for an event as its caller works with it: with what its organisation has seen of attributes that are not published.
+    pub(in crate::national) fn current_sightings(
+        &self,
+        event: &Shown,
+    ) -> Result<Vec<ServedSighting>, ContributionError> {
+        let (parts, organisation) = (self.parts(), self.account().organisation.uuid);
+        let mut served = self.sightings(event.uuid())?;
+        if parts.contributions.find(&parts.store, event.uuid(), &organisation)?.is_none() {
+            return Ok(served);
+        }
+        // Those of others may be about a hidden event with the same UUID.
+        let known: HashSet<ObjectUuid> = served.iter().map(|served| served.sighting.uuid).collect();
+        let mut own = sightings::of_event(&parts.store, event.uuid())?;
+        own.retain(|one| {
+            !known.contains(&one.sighting.uuid)
+                && matches!(one.reporter, Reporter::Account { organisation: of, .. } if of == organisation)
+        });
+        if !own.is_empty() {
+            let (attributes, mut reporters) = (attribute_uuids(event), Reporters::new(self));
+            own.retain(|one| attributes.contains(&one.sighting.attribute));
+            served.extend(own.into_iter().filter_map(|reported| reporters.serve(reported)));
+        }
+        Ok(served)
     }
 
     /// When the last sighting that the caller sees of an event came here.
@@ -106,39 +132,43 @@ impl Reader<'_> {
     }
 
     /// Where the caller sees an attribute.
-    pub(in crate::national) fn place_of(&self, attribute: EventName) -> Result<Option<Place>, StoreError> {
-        let mut found = None;
-        self.each_served(&ObjectUuid([0; 16]), &mut |record| {
-            let Some(card) = self.card(&record)? else { return Ok(ControlFlow::Continue(())) };
-            let mut named = card.attributes(attribute).peekable();
-            if named.peek().is_some()
-                && let Some(verdict) = self.verdict(&record, &card)
-            {
-                let shown = named.find(|(_, class)| verdict.shows(*class));
-                found = shown.map(|(attribute, _)| Place { event: record.object.uuid, attribute: *attribute });
-            }
-            Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        })?;
-        Ok(found)
+    pub(in crate::national) fn place_of(&self, attribute: EventName) -> Result<Option<Place>, ContributionError> {
+        let found = self.locate(Listing::AsAuthor, ElementKind::Attribute, attribute)?;
+        Ok(found.map(|found| Place { event: *found.event.uuid(), attribute: found.uuid }))
     }
 
-    /// Attributes with a value, or with it as one of two, that the caller sees.
-    pub(in crate::national) fn places_with(&self, value: &str) -> Result<Vec<Place>, StoreError> {
-        let is_it = |text: &str| text.trim().eq_ignore_ascii_case(value.trim());
-        let has_it = |fields: &&Fields| {
-            let own = fields.get("value").and_then(Value::as_str).unwrap_or_default();
-            is_it(own) || own.split('|').any(is_it)
+    /// Attributes that the caller sees and that have one of these values, alone or as one of two.
+    pub(in crate::national) fn places_with(&self, values: &[String]) -> Result<Vec<Place>, ContributionError> {
+        let plain = |text: &str| text.trim().to_ascii_lowercase();
+        let mut places: HashMap<String, BTreeSet<Place>> =
+            values.iter().map(|value| (plain(value), BTreeSet::new())).collect();
+        let mut add = |event: Option<Shown>| {
+            for portion in event.iter().flat_map(Shown::readable) {
+                for (_, fields) in portion.attributes() {
+                    let own = fields.get("value").and_then(Value::as_str).unwrap_or_default();
+                    for part in std::iter::once(own).chain(own.split('|')) {
+                        if let Some(found) = places.get_mut(&plain(part)).filter(|found| found.len() < PLACES_MAX) {
+                            found.extend(uuid_of(fields).map(|attribute| Place { event: *portion.uuid(), attribute }));
+                        }
+                    }
+                }
+            }
         };
-        let mut places = Vec::new();
-        for uuid in candidates(&self.parts().store, &[Sought::read(value)])?.objects.into_keys() {
-            let Some(event) = self.event(EventName::Uuid(uuid))? else { continue };
-            for portion in event.readable() {
-                let found = portion.attributes().map(|(_, fields)| fields).filter(has_it).filter_map(uuid_of);
-                places.extend(found.map(|attribute| Place { event: uuid, attribute }));
+        self.each_draft(&ALL_EVENTS, &mut |draft| {
+            add(draft.open()?);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        let mut opened = HashSet::new();
+        // Nobody waits for the rest.
+        for value in values.iter().take_while(|_| self.is_awaited()) {
+            for uuid in candidates(&self.parts().store, &[Sought::read(value)])?.objects.into_keys() {
+                if opened.insert(uuid) {
+                    add(self.event(EventName::Uuid(uuid))?);
+                }
             }
         }
-        places.truncate(PLACES_MAX);
-        Ok(places)
+        let all: BTreeSet<Place> = places.into_values().flatten().collect();
+        Ok(all.into_iter().filter(|_| self.is_awaited()).collect())
     }
 
     /// Adds what the caller saw, once for each place. Gives what was added.
@@ -209,11 +239,12 @@ impl Reader<'_> {
     }
 }
 
-impl Verdict {
-    /// Whether the caller sees what is of a class.
-    fn shows(&self, class: usize) -> bool {
-        self.0.get(class).is_some_and(Option::is_some)
+fn attribute_uuids(event: &Shown) -> HashSet<ObjectUuid> {
+    let mut attributes = HashSet::new();
+    for portion in event.readable() {
+        attributes.extend(portion.attributes().filter_map(|(_, fields)| uuid_of(fields)));
     }
+    attributes
 }
 
 /// Whether what has to be done to something leaves the time at which it was seen: a sighting is little else.

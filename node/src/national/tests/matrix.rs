@@ -67,8 +67,8 @@ async fn check(bench: &Bench, principal: &Principal) -> (usize, Vec<String>) {
     let calls = calls(hidden).into_iter().zip(calls(&absent));
     let (mut count, mut faults) = (0, Vec::new());
     for (call, control) in calls.filter(|(call, _)| !principal.creates.contains(&call.operation.as_str())) {
-        let told = tell(bench, principal, &call, hidden).await;
-        let control = tell(bench, principal, &control, &absent).await;
+        let (told, control) =
+            tokio::join!(tell(bench, principal, &call, hidden), tell(bench, principal, &control, &absent));
         let fault = if told.status.is_server_error() {
             "the server fails"
         } else if told.status == StatusCode::TOO_MANY_REQUESTS {

@@ -23,17 +23,17 @@ fn draft() -> Value {
 
 impl Bench {
     /// The key of an account of another organisation.
-    fn stranger(&self, rights: &[&str]) -> String {
+    pub(super) fn stranger(&self, rights: &[&str]) -> String {
         self.add("Grid SOC", AccountKind::Constituent, rights, None).key.unwrap()
     }
 
-    async fn call(&self, key: &str, method: &str, target: &str, body: Value) -> (StatusCode, Value) {
+    pub(super) async fn call(&self, key: &str, method: &str, target: &str, body: Value) -> (StatusCode, Value) {
         let (parts, text) = self.ask(key, method, target, &body).await;
         (parts.status, serde_json::from_str(&text).unwrap_or(Value::Null))
     }
 
     /// What a call that works answers.
-    async fn done(&self, key: &str, target: &str, body: Value) -> Value {
+    pub(super) async fn done(&self, key: &str, target: &str, body: Value) -> Value {
         let (status, answer) = self.call(key, "POST", target, body).await;
         assert_eq!(status, StatusCode::OK, "{target}: {answer}");
         answer
@@ -45,7 +45,7 @@ impl Bench {
     }
 }
 
-fn values(event: &Value) -> Vec<&str> {
+pub(super) fn values(event: &Value) -> Vec<&str> {
     event["Attribute"].as_array().unwrap().iter().map(|attribute| attribute["value"].as_str().unwrap()).collect()
 }
 
@@ -226,23 +226,23 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     );
 }
 
-/// Labels of the hub's own organisation are not for those whom it serves: their author hears how far the event has come.
+/// Labels of the hub's own organisation are not for those whom it serves: only the event's author sees it.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_author_hears_of_what_policy_shows_to_others_only() {
+async fn an_author_sees_what_policy_shows_to_others_only() {
     let bench = Bench::open().await;
     let (author, colleague) = (bench.stranger(&["contributes"]), bench.stranger(&["contributes"]));
     let added = bench.done(&author, "/events/add", event(DRAFT, SECRET_TITLE, "tlp:amber+strict")).await;
     assert_eq!(
-        (&added["Event"]["Contribution"]["state"], &added["Event"]["uuid"]),
-        (&json!("submitted"), &json!(DRAFT))
+        (&added["Event"]["Contribution"]["state"], &added["Event"]["info"]),
+        (&json!("submitted"), &json!(SECRET_TITLE))
     );
-    assert!(!added.to_string().contains(SECRET_TITLE) && bench.view(&colleague).await.is_none(), "{added}");
-    let listed = bench.call(&author, "GET", "/events", Value::Null).await.1;
-    assert_eq!((&listed[0]["uuid"], listed.to_string().contains(SECRET_TITLE)), (&json!(DRAFT), false));
-    // Labelled anew it is the author's to read again.
+    assert!(bench.view(&colleague).await.is_none());
+    assert_eq!(bench.call(&colleague, "GET", "/events", Value::Null).await.1, json!([]));
+    assert_eq!(bench.call(&author, "GET", "/events", Value::Null).await.1[0]["info"], SECRET_TITLE);
     let relabelled =
         json!({ "info": "x", "Tag": [{ "name": "tlp:amber+strict", "deleted": true }, { "name": "tlp:green" }] });
     assert_eq!(bench.done(&author, &format!("/events/edit/{DRAFT}"), relabelled).await["Event"]["info"], "x");
+    assert!(bench.view(&colleague).await.is_some());
     bench.done(&author, &format!("/events/delete/{DRAFT}"), Value::Null).await;
     assert!(bench.view(&author).await.is_none());
 }

@@ -6,7 +6,7 @@ use super::element::uuid_of as uuid_of_fields;
 use super::newcomers::Newcomers;
 use super::tokens::Tokens;
 use super::values::{fields_of, list_of, uuid_of};
-use super::{EventName, Fields, ServedEvent, members};
+use super::{ElementKind, EventName, Fields, ServedEvent, members};
 use crate::format::ParseError;
 use crate::json::{Kind, Value, parse};
 use crate::misp::{WRAPPER, not_misp};
@@ -23,9 +23,13 @@ pub enum ElementList {
 impl ElementList {
     /// Its field in an event, and the wrapper that clients put around one of it.
     pub const fn key(self) -> &'static str {
+        self.kind().key()
+    }
+
+    const fn kind(self) -> ElementKind {
         match self {
-            Self::Attributes => "Attribute",
-            Self::Objects => "Object",
+            Self::Attributes => ElementKind::Attribute,
+            Self::Objects => ElementKind::Object,
         }
     }
 }
@@ -45,8 +49,16 @@ impl Addition {
     /// # Errors
     /// Anything but strict JSON of that form; an element whose `uuid` is none.
     pub fn read(body: &[u8], list: ElementList, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
+        Self::of_kind(body, list.kind(), spare, now)
+    }
+
+    /// The same for attributes, objects or reports.
+    ///
+    /// # Errors
+    /// As [`Addition::read`].
+    pub fn of_kind(body: &[u8], list: ElementKind, spare: ObjectUuid, now: UnixSeconds) -> Result<Self, ParseError> {
         let body = parse(body)?;
-        let unwrapped = body.get(list.key()).filter(|_| list == ElementList::Attributes || is_alone(&body));
+        let unwrapped = body.get(list.key()).filter(|_| list != ElementKind::Object || is_alone(&body));
         let body = unwrapped.unwrap_or(&body);
         let elements = list_of(body).unwrap_or(std::slice::from_ref(body));
         if elements.is_empty() || elements.iter().any(|element| !matches!(element.kind, Kind::Object(_))) {
@@ -90,48 +102,44 @@ pub enum Edit<'e> {
     Untag(&'e str),
 }
 
-/// An element of an event: the event itself, an attribute, an object.
+/// An element of an event, or the event itself.
 #[derive(Clone, Debug)]
 pub struct Element<'e> {
     /// As it is shown.
     pub fields: &'e Fields,
-    /// Lists and UUIDs on the way to it, from the event on.
-    path: Vec<(ElementList, ObjectUuid)>,
+    /// What it is nested in.
+    pub(super) parent: Option<&'e Fields>,
+    /// Kinds and identities on the way to it, from the event on.
+    pub(super) path: Vec<(ElementKind, ObjectUuid)>,
 }
 
 impl ServedEvent {
     /// Finds the event itself, an attribute or an object, by UUID or number.
     pub fn element(&self, name: EventName) -> Option<Element<'_>> {
-        if name.is_of(&self.uuid) {
-            return Some(Element { fields: &self.fields, path: Vec::new() });
-        }
-        let lists = [ElementList::Attributes, ElementList::Objects];
-        if let Some((fields, step)) = lists.into_iter().find_map(|list| find(&self.fields, list, name)) {
-            return Some(Element { fields, path: vec![step] });
-        }
-        self.objects().find_map(|object| {
-            let (fields, step) = find(object, ElementList::Attributes, name)?;
-            Some(Element { fields, path: vec![(ElementList::Objects, uuid_of_fields(object)?), step] })
-        })
+        let kinds = [ElementKind::Event, ElementKind::Attribute, ElementKind::Object];
+        self.elements(&|kind, uuid| kinds.contains(&kind) && name.is_of(uuid)).into_iter().next()
     }
 }
 
-fn find(around: &Fields, list: ElementList, name: EventName) -> Option<(&Fields, (ElementList, ObjectUuid))> {
-    members(around, list.key()).find_map(|fields| {
-        let uuid = uuid_of_fields(fields).filter(|uuid| name.is_of(uuid))?;
-        Some((fields, (list, uuid)))
-    })
-}
-
 impl Element<'_> {
-    /// The list that it stands in; `None` for the event itself.
+    /// What it is.
+    pub fn kind(&self) -> ElementKind {
+        self.path.last().map_or(ElementKind::Event, |(kind, _)| *kind)
+    }
+
+    /// The list that it stands in, if it is an attribute or an object.
     pub fn list(&self) -> Option<ElementList> {
-        self.path.last().map(|(list, _)| *list)
+        [ElementList::Attributes, ElementList::Objects].into_iter().find(|list| list.kind() == self.kind())
     }
 
     /// Its UUID.
     pub fn uuid(&self) -> Option<ObjectUuid> {
         uuid_of_fields(self.fields)
+    }
+
+    /// What tells it from others of its kind: its UUID, unless it is a proposal.
+    pub fn identity(&self) -> Option<ObjectUuid> {
+        self.kind().identity(self.fields)
     }
 
     /// Whether it has a tag.
@@ -166,7 +174,7 @@ impl Element<'_> {
             }
             match (edit, &fields) {
                 (Edit::Fields(_), Some(fields)) => {
-                    let wrapper = self.list().map(ElementList::key).and_then(|wrapper| fields.get(wrapper));
+                    let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
                     let inner = wrapper.filter(|inner| matches!(inner.kind, Kind::Object(_))).unwrap_or(fields);
                     for (key, value) in fields_of(inner).filter(|(key, _)| *key != "uuid") {
                         out.key(key);

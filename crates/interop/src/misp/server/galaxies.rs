@@ -9,7 +9,7 @@ use super::element::{label, uuid_of};
 use super::{EventName, Fields, IndexEntry, ServedEvent, is_true, members, number_of};
 
 /// What the names of clusters' tags begin with.
-const TAG_PREFIX: &str = "misp-galaxy:";
+pub(super) const TAG_PREFIX: &str = "misp-galaxy:";
 const CLUSTERS: &str = "GalaxyCluster";
 
 impl IndexEntry {
@@ -87,7 +87,7 @@ impl Galaxies {
 }
 
 /// An element outside its event: under the number that it has on this server, and with the labels that it had from what stood around it.
-fn apart(event: &ServedEvent, element: &Fields, uuid: &ObjectUuid, without: &[&str]) -> Fields {
+pub(super) fn apart(event: &ServedEvent, element: &Fields, uuid: &ObjectUuid, without: &[&str]) -> Fields {
     let kept = element.iter().filter(|(key, _)| !without.contains(&key.as_str()));
     let mut fields: Fields = kept.map(|(key, value)| (key.clone(), value.clone())).collect();
     fields.insert("id".into(), number_of(uuid).to_string().into());

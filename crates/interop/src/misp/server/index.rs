@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::{Fields, ServedEvent, portable_uuid};
+use super::{ElementKind, Fields, ServedEvent, portable_uuid};
 
 /// An event without its content, as `events/index` lists it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,6 +14,8 @@ pub struct IndexEntry {
     pub(super) event: Fields,
     /// Name and colour of each tag on an attribute, and on how many.
     attribute_tags: BTreeMap<(String, String), usize>,
+    /// Its elements other than attributes, so that a look-up opens only the event that has one.
+    others: Vec<(ElementKind, ObjectUuid)>,
 }
 
 const FIELDS: [&str; 22] = [
@@ -48,7 +50,9 @@ impl From<&ServedEvent> for IndexEntry {
         for tag in event.attributes().flat_map(|(_, attribute)| tags(attribute)) {
             *attribute_tags.entry(tag).or_default() += 1;
         }
-        Self { event: fields.collect(), attribute_tags }
+        let others = event.elements(&|kind, _| !matches!(kind, ElementKind::Event | ElementKind::Attribute));
+        let others = others.iter().filter_map(|element| element.path.last().copied()).collect();
+        Self { event: fields.collect(), attribute_tags, others }
     }
 }
 
@@ -60,9 +64,10 @@ impl IndexEntry {
     pub fn of<P: Borrow<ServedEvent>, E>(portions: impl IntoIterator<Item = Result<P, E>>) -> Result<Self, E> {
         let mut whole = Self::default();
         for portion in portions {
-            let Self { event, attribute_tags } = Self::from(portion?.borrow());
+            let Self { event, attribute_tags, others } = Self::from(portion?.borrow());
             // The last one has counted all attributes.
             whole.event = event;
+            whole.others.extend(others);
             for (tag, uses) in attribute_tags {
                 *whole.attribute_tags.entry(tag).or_default() += uses;
             }
@@ -73,6 +78,11 @@ impl IndexEntry {
     /// The fields that an [`super::Criteria`] looks at, named as in the event.
     pub fn fields(&self) -> &Fields {
         &self.event
+    }
+
+    /// Whether the event has an element, other than an attribute, that `is_wanted` accepts by kind and identity.
+    pub fn has_element(&self, is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool) -> bool {
+        self.others.iter().any(|(kind, uuid)| is_wanted(*kind, uuid))
     }
 
     /// The whole line.

@@ -44,6 +44,11 @@ impl ElementLabels {
         }
     }
 
+    /// Whether they restrict at least as much as others do.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        self.tags == other.tags && self.level() <= other.level() || self.marking.merge(&other.marking) == self.marking
+    }
+
     /// The number inside another element: "as around it" where that is true.
     pub(super) fn level_inside(&self, around: &Self) -> String {
         if self.level() == around.level() { Distribution::Inherit.level().to_string() } else { self.level() }

@@ -4,6 +4,9 @@
 //! Whatever the native document says stays, except for what only a server can know: local numbers, whose server it is, how far
 //! the event may go from here. That comes from the markings, never from the document.
 
+mod annotation_event;
+mod annotations;
+mod clusters;
 mod contribution;
 mod criteria;
 mod deleted;
@@ -12,6 +15,7 @@ mod draft;
 mod edits;
 mod element;
 mod for_server;
+mod freetext;
 mod galaxies;
 mod history;
 mod index;
@@ -28,12 +32,14 @@ mod portable;
 mod portions;
 mod pushed;
 mod restricted_parts;
+mod revision;
 mod sighting;
 mod suricata;
 mod table;
 mod taxonomy;
 mod terms;
 mod tokens;
+mod tree;
 mod values;
 
 use std::sync::Arc;
@@ -47,6 +53,9 @@ use crate::misp::portions::CONTENT;
 use element::{Around, set_defaults};
 use markings::Markings;
 
+pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotation_event, new_annotation_event};
+pub use annotations::{Annotation, AnnotationError, Annotator, NewAnnotation, Target};
+pub use clusters::{ClusterError, CustomCluster, PushedClusters};
 pub use contribution::{Contribution, Creator};
 pub use criteria::{Criteria, CriteriaError, EventName, Page, Scope, SightingCriteria, TagCriteria};
 pub use deleted::{DELETABLE, DELETED, forget_all, forget_deleted, nothing_said};
@@ -54,6 +63,7 @@ pub use document::DocumentWriter;
 pub use edits::{Addition, Edit, Element, ElementList};
 pub use element::is_true;
 pub use for_server::unstamp_deleted_objects;
+pub use freetext::{Indicator, indicators};
 pub use galaxies::Galaxies;
 pub use history::History;
 pub use index::IndexEntry;
@@ -63,10 +73,12 @@ pub use own_notes::is_local;
 pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};
 pub use portions::Portions;
 pub use pushed::{has_push_mark, restore_pushed_distribution};
+pub use revision::{Revision, stated_version};
 pub use sighting::{ServedSighting, Sighted, SightingReport, SightingsByAttribute, pushed_sightings};
 pub use suricata::{RULES_HEADING, suricata_rules};
 pub use table::Table;
 pub use taxonomy::{Taxonomy, TaxonomyError};
+pub use tree::ElementKind;
 
 /// A JSON object.
 pub type Fields = Map<String, Value>;
@@ -114,6 +126,7 @@ impl ServedEvent {
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups };
         event.complete(shelf, share.version, &markings);
         event.complete_elements(&markings);
+        event.number_other_elements();
         Ok(event)
     }
 

@@ -1,0 +1,100 @@
+//! Annotation events: how notes and proposals about somebody else's event travel.
+//!
+//! Only its owner changes an event. So an organisation's annotations of another's event form an event of their own, which extends
+//! that one (`extends_uuid`), has no attributes, and carries its labels. To hubs it is an ordinary event; clients are shown its
+//! annotations, never the event. Its UUID says what it is, and those about one event are adjacent in the store:
+//!
+//! | bytes | content |
+//! |---|---|
+//! | 0-3, 6, 8 | constant; version 4 and the variant of RFC 9562 are among them |
+//! | 4, 5, 7, 9, 10 | digest of the annotated event's UUID |
+//! | 11-15 | digest of that UUID, the hub and the organisation |
+
+use std::ops::RangeInclusive;
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use serde_json::{Value, json};
+
+use super::annotations::creator;
+use super::number::derived_uuid;
+use super::{Fields, IndexEntry, Organisation, Target};
+
+const PREFIX: [u8; 4] = [0xa2, 0x20, 0x7a, 0x7e];
+const VERSION_BYTE: u8 = 0x4a;
+const VARIANT_BYTE: u8 = 0xa5;
+
+/// Whether a UUID is that of an annotation event.
+pub fn is_annotation_event(uuid: &ObjectUuid) -> bool {
+    matches!(uuid.0, [a, b, c, d, _, _, VERSION_BYTE, _, VARIANT_BYTE, ..] if [a, b, c, d] == PREFIX)
+}
+
+/// The UUIDs among which the annotation events about one event are, or those about any.
+pub fn annotation_events(about: Option<&ObjectUuid>) -> RangeInclusive<ObjectUuid> {
+    let bound = |fill: u8| compose(about.map_or([fill; 5], |event| digest(&[&event.0])), [fill; 5]);
+    bound(0)..=bound(u8::MAX)
+}
+
+/// The UUID of the annotation event of one organisation at one hub.
+pub fn annotation_event_uuid(about: &ObjectUuid, hub: &ObjectUuid, organisation: &ObjectUuid) -> ObjectUuid {
+    compose(digest(&[&about.0]), digest(&[&about.0, &hub.0, &organisation.0]))
+}
+
+/// Title and document of a new, empty annotation event.
+pub fn new_annotation_event(
+    uuid: &ObjectUuid,
+    about: &Target,
+    organisation: &Organisation,
+    now: UnixSeconds,
+) -> (String, Vec<u8>) {
+    let title = format!("Notes and proposals on event {}", about.event.hyphenated());
+    let mut event = json!({
+        "uuid": uuid.hyphenated(),
+        "timestamp": now.to_string(),
+        "published": true,
+        "info": title,
+        "extends_uuid": about.event.hyphenated(),
+        "Orgc": creator(None, organisation),
+    });
+    if let Some(fields) = event.as_object_mut() {
+        about.restrict(fields, None);
+    }
+    (title, json!({ "Event": event }).to_string().into_bytes())
+}
+
+impl IndexEntry {
+    /// The event that this one annotates, if it is an annotation event.
+    pub fn annotated_event(&self) -> Option<ObjectUuid> {
+        annotated_event(&super::element::uuid_of(&self.event)?, &self.event)
+    }
+}
+
+pub(super) fn annotated_event(uuid: &ObjectUuid, event: &Fields) -> Option<ObjectUuid> {
+    let extended = event.get("extends_uuid").and_then(Value::as_str).filter(|_| is_annotation_event(uuid))?;
+    ObjectUuid::parse_hyphenated(extended).ok()
+}
+
+fn compose([e, f, g, h, i]: [u8; 5], [j, k, l, m, n]: [u8; 5]) -> ObjectUuid {
+    let [a, b, c, d] = PREFIX;
+    ObjectUuid([a, b, c, d, e, f, VERSION_BYTE, g, VARIANT_BYTE, h, i, j, k, l, m, n])
+}
+
+fn digest(parts: &[&[u8]]) -> [u8; 5] {
+    let [a, b, c, d, e, ..] = derived_uuid(parts).0;
+    [a, b, c, d, e]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn annotation_events_are_recognised_and_found_by_the_event_they_annotate() {
+        let [event, other, hub, cert, soc] = [1, 2, 3, 4, 5].map(|number| ObjectUuid([number; 16]));
+        let uuid = annotation_event_uuid(&event, &hub, &cert);
+        assert!(is_annotation_event(&uuid) && !is_annotation_event(&event));
+        assert!(annotation_events(None).contains(&uuid) && annotation_events(Some(&event)).contains(&uuid));
+        assert!(!annotation_events(Some(&other)).contains(&uuid));
+        assert_ne!(uuid, annotation_event_uuid(&event, &hub, &soc));
+        assert_eq!(uuid::Uuid::from_bytes(uuid.0).get_version_num(), 4);
+    }
+}

@@ -1,0 +1,188 @@
+//! Annotations: analyst data (notes, opinions, relationships) and proposals.
+//!
+//! Those of an event's owner are nested in the event, under the element that they are about, and inherit its marking. Those of
+//! anybody else travel in an [annotation event](super::annotation_event).
+
+mod incoming;
+
+use std::collections::HashMap;
+
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::annotation_event::annotated_event;
+use super::element::{label, uuid_of};
+use super::markings::ElementLabels;
+use super::tree::plain;
+use super::{Element, ElementKind, Fields, ServedEvent, is_true, number_of, portable_uuid};
+use crate::misp::Distribution;
+
+pub use incoming::{AnnotationError, Annotator, NewAnnotation};
+pub(super) use incoming::{creator, raise_distribution};
+
+/// An element that something can be said about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// What it is.
+    pub kind: ElementKind,
+    /// Its identity.
+    pub uuid: ObjectUuid,
+    /// The event that it belongs to.
+    pub event: ObjectUuid,
+    /// The event whose document has it: that one, or an annotation event.
+    pub holder: ObjectUuid,
+    pub(super) labels: ElementLabels,
+}
+
+impl Target {
+    /// Gives an element this one's labels. `around` is what it will inherit its marking from: if that is as strict, it needs none.
+    pub fn restrict(&self, fields: &mut Fields, around: Option<&Self>) {
+        if around.is_some_and(|around| around.labels.covers(&self.labels)) {
+            return;
+        }
+        fields.insert("Tag".into(), self.labels.tags.iter().map(|name| json!({ "name": name })).collect());
+        let (level, own) = (self.labels.level(), plain(fields.get("distribution")));
+        let is_group = own == "4" && level != Distribution::Organisation.level().to_string();
+        let is_narrower = |other: &str| !other.is_empty() && *other < *level;
+        if !is_group && !is_narrower(&own) && !around.is_some_and(|around| is_narrower(&around.labels.level())) {
+            fields.insert("distribution".into(), level.into());
+        }
+    }
+}
+
+/// An annotation as a server shows it by itself.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Annotation {
+    /// The annotation itself: others can reply to it.
+    pub own: Target,
+    /// The UUID of what it is about.
+    pub subject: ObjectUuid,
+    /// With all that a server needs to store it.
+    pub fields: Fields,
+}
+
+impl Annotation {
+    /// When it last changed, as text that sorts by time.
+    pub fn modified(&self) -> String {
+        modified(self.own.kind, &self.fields)
+    }
+
+    /// Its fields for a MISP server, which knows elements under the UUIDs that it accepts.
+    pub fn into_portable(mut self) -> Fields {
+        let own = (self.own.kind == ElementKind::Proposal).then_some("uuid");
+        for key in ["object_uuid", "related_object_uuid", "event_uuid", "old_uuid"].into_iter().chain(own) {
+            if let Some(Value::String(text)) = self.fields.get_mut(key)
+                && let Ok(uuid) = ObjectUuid::parse_hyphenated(text)
+            {
+                *text = portable_uuid(&uuid).hyphenated();
+            }
+        }
+        self.fields
+    }
+
+    /// Whether it is a proposal that was accepted or discarded.
+    pub fn is_deleted(&self) -> bool {
+        is_true(self.fields.get("deleted"))
+    }
+}
+
+fn modified(kind: ElementKind, fields: &Fields) -> String {
+    match kind {
+        ElementKind::Proposal => format!("{:0>20}", plain(fields.get("timestamp"))),
+        _ => plain(fields.get("modified")).replace('T', " "),
+    }
+}
+
+impl ServedEvent {
+    /// One of its elements as something to annotate.
+    pub fn target(&self, element: &Element<'_>) -> Target {
+        let (kind, uuid) = element.path.last().copied().unwrap_or((ElementKind::Event, self.uuid));
+        let event = annotated_event(&self.uuid, &self.fields).unwrap_or(self.uuid);
+        Target { kind, uuid, event, holder: self.uuid, labels: self.labels_of(element).clone() }
+    }
+
+    pub(super) fn labels_of(&self, element: &Element<'_>) -> &ElementLabels {
+        let uuid = element.uuid();
+        match element.kind() {
+            ElementKind::Event => self.markings.container(),
+            ElementKind::Attribute | ElementKind::Object => self.markings.element(uuid.as_ref()),
+            _ => uuid.and_then(|uuid| self.markings.of_other(&uuid)).unwrap_or(self.markings.container()),
+        }
+    }
+
+    /// Its annotations, parents first.
+    pub fn annotations(&self) -> Vec<Annotation> {
+        self.elements(&|kind, _| kind.is_annotation()).iter().map(|element| self.annotation(element)).collect()
+    }
+
+    fn annotation(&self, element: &Element<'_>) -> Annotation {
+        let (own, mut fields) = (self.target(element), element.fields.clone());
+        let parent = element.path.iter().rev().nth(1).copied();
+        let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
+        let timestamp = plain(self.fields.get("timestamp"));
+        let named = |key: &str| ObjectUuid::parse_hyphenated(fields.get(key)?.as_str()?).ok();
+        let (subject, stated, defaults) = if own.kind == ElementKind::Proposal {
+            let is_edit = parent.is_some() || !["", "0"].contains(&plain(fields.get("old_id")).as_str());
+            let attribute = parent.map(|(_, uuid)| uuid).or(uuid_of(&fields)).filter(|_| is_edit);
+            let stated = json!({
+                "event_id": number_of(&own.event).to_string(),
+                "event_uuid": own.event.hyphenated(),
+                "old_id": attribute.map_or(0, |uuid| number_of(&uuid)).to_string(),
+                "old_uuid": attribute.map(|uuid| uuid.hyphenated()),
+            });
+            let defaults =
+                json!({ "Org": creator, "timestamp": timestamp, "deleted": false, "to_ids": false, "comment": "" });
+            (attribute.unwrap_or(own.event), stated, defaults)
+        } else {
+            let subject = parent.map(|(_, uuid)| uuid).or(named("object_uuid")).unwrap_or(own.event);
+            let creator = fields.get("Orgc").filter(|named| named.get("uuid").is_some()).cloned().unwrap_or(creator);
+            let stated = json!({
+                "object_uuid": subject.hyphenated(),
+                "note_type_name": own.kind.key(),
+                "distribution": own.labels.level(),
+                "orgc_uuid": creator.get("uuid"),
+                "Orgc": creator,
+                // A server accepts later versions only of what it knows to be somebody else's.
+                "locked": true,
+            });
+            let defaults = json!({
+                "object_type": parent.map_or(ElementKind::Event, |(kind, _)| kind).key(),
+                "authors": creator.get("name"),
+                "modified": incoming::date_time(timestamp.parse().unwrap_or(0)),
+            });
+            (subject, stated, defaults)
+        };
+        fields.extend(stated.as_object().cloned().unwrap_or_default());
+        for (key, value) in defaults.as_object().cloned().unwrap_or_default() {
+            fields.entry(key).or_insert(value);
+        }
+        label(&mut fields, &own.labels, None);
+        Annotation { own, subject, fields }
+    }
+
+    /// Shows annotations of other organisations under the elements that they are about.
+    pub fn add_annotations(&mut self, annotations: Vec<Annotation>) {
+        let mut by_subject = HashMap::<ObjectUuid, Vec<Annotation>>::new();
+        annotations.into_iter().for_each(|one| by_subject.entry(one.subject).or_default().push(one));
+        let mut add = |uuid: ObjectUuid, parent: &mut Fields| {
+            for Annotation { own, fields, .. } in by_subject.remove(&uuid).unwrap_or_default() {
+                if let Value::Array(list) = parent.entry(own.kind.key()).or_insert_with(|| json!([])) {
+                    list.push(fields.into());
+                }
+            }
+        };
+        add(self.uuid, &mut self.fields);
+        self.each_element_mut(&mut |_, uuid, fields| add(uuid, fields));
+    }
+
+    /// Drops reports, references and proposals that are marked as deleted.
+    pub fn drop_other_deleted_elements(&mut self) {
+        let drop_deleted = |parent: &mut Fields| {
+            for kind in [ElementKind::Report, ElementKind::Reference, ElementKind::Proposal] {
+                super::retain(parent, kind.key(), &|element: &Fields| !is_true(element.get("deleted")));
+            }
+        };
+        drop_deleted(&mut self.fields);
+        self.each_element_mut(&mut |_, _, fields| drop_deleted(fields));
+    }
+}

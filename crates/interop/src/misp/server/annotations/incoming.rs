@@ -1,0 +1,198 @@
+//! Annotations as clients and servers send them, reduced to the fields that mean something beyond their source.
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use thiserror::Error;
+
+use super::super::element::uuid_of;
+use super::super::tree::{pick, plain};
+use super::super::{ElementKind, Fields, Organisation};
+use super::Annotation;
+use crate::misp::Distribution;
+use crate::misp::types::default_category;
+
+const ANALYST_FIELDS: [&str; 10] = [
+    "authors",
+    "distribution",
+    "SharingGroup",
+    "note",
+    "language",
+    "opinion",
+    "comment",
+    "relationship_type",
+    "related_object_uuid",
+    "related_object_type",
+];
+/// What an attribute gets from a proposal that is accepted.
+const PROPOSED_FIELDS: [&str; 9] =
+    ["type", "category", "value", "data", "to_ids", "comment", "first_seen", "last_seen", "disable_correlation"];
+
+/// Who sends an annotation.
+#[derive(Clone, Copy, Debug)]
+pub struct Annotator<'a> {
+    /// Its creator, unless a server names another.
+    pub organisation: &'a Organisation,
+    /// Whether a server passes it on: then its creator and times count, and its distribution was lowered on the way.
+    pub is_server: bool,
+    /// The present.
+    pub now: UnixSeconds,
+}
+
+/// An annotation on its way in.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NewAnnotation {
+    /// What it is.
+    pub kind: ElementKind,
+    /// Its identity.
+    pub uuid: ObjectUuid,
+    /// What is stored of it.
+    pub fields: Fields,
+}
+
+/// What an annotation lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("`{0}` is missing or invalid")]
+pub struct AnnotationError(pub &'static str);
+
+impl NewAnnotation {
+    /// Reads a note, opinion or relationship about `subject`. Without a UUID it gets `spare`.
+    ///
+    /// # Errors
+    /// A field that MISP requires is missing.
+    pub fn analyst_data(
+        kind: ElementKind,
+        given: &Fields,
+        subject: (ElementKind, ObjectUuid),
+        annotator: Annotator<'_>,
+        spare: ObjectUuid,
+    ) -> Result<Self, AnnotationError> {
+        let required = match kind {
+            ElementKind::Note => "note",
+            ElementKind::Opinion => "opinion",
+            _ => "related_object_uuid",
+        };
+        require(given, required)?;
+        let (uuid, mut fields) = (own_uuid(given, spare)?, pick(given, &ANALYST_FIELDS));
+        raise_distribution(&mut fields, annotator.is_server);
+        let of_server = |key: &str| given.get(key).filter(|value| annotator.is_server && !value.is_null());
+        let creator = creator(of_server("Orgc"), annotator.organisation);
+        // MISP fills in the analyst's mailbox, which identifies a person and would hold the annotation for review.
+        if fields.get("authors").and_then(Value::as_str).is_none_or(|authors| authors.contains('@')) {
+            fields.insert("authors".into(), creator.get("name").cloned().unwrap_or_default());
+        }
+        let time = |key: &str| of_server(key).cloned().unwrap_or_else(|| date_time(annotator.now.0).into());
+        let stated = [
+            ("uuid", uuid.hyphenated().into()),
+            ("object_type", subject.0.key().into()),
+            ("object_uuid", subject.1.hyphenated().into()),
+            ("created", time("created")),
+            ("modified", time("modified")),
+            ("locked", true.into()),
+            ("orgc_uuid", creator.get("uuid").cloned().unwrap_or_default()),
+            ("Orgc", creator),
+        ];
+        fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        Ok(Self { kind, uuid, fields })
+    }
+
+    /// Reads a proposal: of a new attribute, which gets `spare` if it has no UUID, or of a change to `attribute`, whose fields fill in
+    /// what it leaves out.
+    ///
+    /// # Errors
+    /// It has no type or value.
+    pub fn proposal(
+        given: &Fields,
+        attribute: Option<&Fields>,
+        annotator: Annotator<'_>,
+        spare: ObjectUuid,
+    ) -> Result<Self, AnnotationError> {
+        let mut fields = attribute.map(|attribute| pick(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
+        fields.remove("data");
+        fields.extend(pick(given, &PROPOSED_FIELDS));
+        fields.extend(pick(given, &["proposal_to_delete"]));
+        fields.retain(|key, value| key != "data" || *value != "");
+        require(&fields, "type")?;
+        require(&fields, "value")?;
+        if require(&fields, "category").is_err() {
+            fields.insert("category".into(), default_category(&plain(fields.get("type"))).unwrap_or("Other").into());
+        }
+        let of_server = |key: &str| given.get(key).filter(|_| annotator.is_server);
+        let timestamp = plain(of_server("timestamp")).parse().unwrap_or(annotator.now.0);
+        let stated = [
+            ("uuid", own_uuid(attribute.unwrap_or(given), spare)?.hyphenated().into()),
+            // A number of the source; all that matters elsewhere is whether it is 0.
+            ("old_id", u8::from(attribute.is_some()).to_string().into()),
+            ("timestamp", timestamp.to_string().into()),
+            ("deleted", super::is_true(of_server("deleted")).into()),
+            ("Org", creator(of_server("Org"), annotator.organisation)),
+        ];
+        fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+        fields.extend(attribute.and_then(|attribute| Some(("old_uuid".to_owned(), attribute.get("uuid")?.clone()))));
+        let kind = ElementKind::Proposal;
+        Ok(Self { kind, uuid: kind.identity(&fields).ok_or(AnnotationError("uuid"))?, fields })
+    }
+
+    /// Whether it is a later version of an annotation.
+    pub fn is_newer_than(&self, known: &Annotation) -> bool {
+        super::modified(self.kind, &self.fields) > known.modified()
+    }
+}
+
+impl Annotation {
+    /// The fields that a client's edit changes. What comes back as it was shown is no change.
+    pub fn edited(&self, given: &Fields, now: UnixSeconds) -> Fields {
+        let mut fields = pick(given, &ANALYST_FIELDS);
+        fields.retain(|key, value| value.is_object() || plain(Some(value)) != plain(self.fields.get(key)));
+        fields.insert("modified".into(), date_time(now.0).into());
+        fields
+    }
+
+    /// What a proposal gives its attribute.
+    pub fn proposed(&self) -> Fields {
+        match super::is_true(self.fields.get("proposal_to_delete")) {
+            true => Fields::from_iter([("deleted".to_owned(), true.into())]),
+            false => pick(&self.fields, &PROPOSED_FIELDS),
+        }
+    }
+
+    /// A proposal as it is once accepted or discarded: marked as deleted, so that other servers close it, too.
+    pub fn closed(&self, now: UnixSeconds) -> NewAnnotation {
+        let mut fields = pick(&self.fields, &PROPOSED_FIELDS);
+        fields.extend(pick(&self.fields, &["uuid", "old_id", "old_uuid", "proposal_to_delete", "Org"]));
+        let later = plain(self.fields.get("timestamp")).parse().map_or(0, |time: u64| time.saturating_add(1));
+        fields.insert("timestamp".into(), later.max(now.0).to_string().into());
+        fields.insert("deleted".into(), true.into());
+        NewAnnotation { kind: self.own.kind, uuid: self.own.uuid, fields }
+    }
+}
+
+/// Undoes what MISP does to "connected communities" before it pushes.
+pub(in super::super) fn raise_distribution(fields: &mut Fields, is_lowered: bool) {
+    if is_lowered && plain(fields.get("distribution")) == Distribution::Community.level().to_string() {
+        fields.insert("distribution".into(), Distribution::ConnectedCommunities.level().to_string().into());
+    }
+}
+
+/// Name and UUID of the organisation that is named, or else of the sender's.
+pub(in super::super) fn creator(named: Option<&Value>, sender: &Organisation) -> Value {
+    let named = named.and_then(Value::as_object).map(|named| pick(named, &["name", "uuid"]));
+    match named.filter(|named| named.contains_key("name") && uuid_of(named).is_some()) {
+        Some(named) => named.into(),
+        None => json!({ "name": sender.name, "uuid": super::super::portable_uuid(&sender.uuid).hyphenated() }),
+    }
+}
+
+/// How MISP writes the times of analyst data, in UTC.
+pub(super) fn date_time(seconds: u64) -> String {
+    let time = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
+    time.unwrap_or(Timestamp::UNIX_EPOCH).strftime("%Y-%m-%d %H:%M:%S").to_string()
+}
+
+fn require(fields: &Fields, key: &'static str) -> Result<(), AnnotationError> {
+    if plain(fields.get(key)).is_empty() { Err(AnnotationError(key)) } else { Ok(()) }
+}
+
+fn own_uuid(fields: &Fields, spare: ObjectUuid) -> Result<ObjectUuid, AnnotationError> {
+    if plain(fields.get("uuid")).is_empty() { Ok(spare) } else { uuid_of(fields).ok_or(AnnotationError("uuid")) }
+}

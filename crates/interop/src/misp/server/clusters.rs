@@ -1,0 +1,299 @@
+//! Custom galaxy clusters. MISP servers push and pull them apart from events, which only carry their tags. Between hubs a cluster
+//! travels inside each event that uses it, on the element that has its tag, so that it is marked at least as strictly as that.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value as Json, json};
+use thiserror::Error;
+
+use super::annotations::{creator, raise_distribution};
+use super::element::uuid_of;
+use super::galaxies::{TAG_PREFIX, apart};
+use super::number::derived_uuid;
+use super::revision::{each_element, event_of, mentions};
+use super::tree::{pick, plain};
+use super::{
+    ElementKind, Fields, Organisation, Revision, ServedEvent, is_true, members, members_mut, number_of, portable_uuid,
+};
+use crate::format::ParseError;
+use crate::json::{Value, parse_large};
+use crate::misp::labels::tag_names;
+
+const GALAXY: &str = ElementKind::Galaxy.key();
+const CLUSTER: &str = ElementKind::Cluster.key();
+const ELEMENTS: &str = "GalaxyElement";
+const RELATIONS: &str = "GalaxyClusterRelation";
+
+/// Largest cluster. The largest ones of MISP's own galaxies take a fifth of this.
+const CLUSTER_BYTES_MAX: usize = 512 << 10;
+/// Once copies take this much of an event, each further cluster is attached only once.
+const COPIES_BYTES_MAX: usize = 4 << 20;
+
+const GALAXY_FIELDS: [&str; 8] =
+    ["uuid", "name", "type", "description", "version", "icon", "namespace", "kill_chain_order"];
+const CLUSTER_FIELDS: [&str; 14] = [
+    "uuid",
+    "collection_uuid",
+    "type",
+    "value",
+    "description",
+    "source",
+    "authors",
+    "version",
+    "distribution",
+    "SharingGroup",
+    "extends_uuid",
+    "extends_version",
+    "published",
+    "deleted",
+];
+const RELATION_FIELDS: [&str; 5] =
+    ["referenced_galaxy_cluster_uuid", "referenced_galaxy_cluster_type", "distribution", "SharingGroup", "Tag"];
+
+/// A cluster that somebody wrote, unlike those that every MISP ships.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CustomCluster {
+    /// Its identity everywhere.
+    pub uuid: ObjectUuid,
+    /// Rises with each change.
+    pub version: u64,
+    /// The name of the tag that stands for it.
+    pub tag: String,
+    /// About how many bytes it takes.
+    pub bytes: usize,
+    galaxy: Fields,
+    fields: Fields,
+}
+
+/// Why a pushed cluster is not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ClusterError {
+    /// It lacks something that MISP requires.
+    #[error("a cluster needs `uuid`, `type`, `value` and a `Galaxy` with its `uuid`")]
+    Incomplete,
+    /// It is one of MISP's own.
+    #[error("Only non-default clusters can be saved")]
+    Default,
+    /// It is over the limit.
+    #[error("a cluster has at most {CLUSTER_BYTES_MAX} bytes")]
+    TooLarge,
+}
+
+impl CustomCluster {
+    /// Reads one member of the list that a server pushes; `sender` is its creator if it names none. `is_lowered` says that the
+    /// sender has lowered "connected communities" to "this community", as MISP does before it pushes.
+    ///
+    /// # Errors
+    /// See [`ClusterError`].
+    pub fn pushed(pushed: &Json, sender: &Organisation, is_lowered: bool) -> Result<Self, ClusterError> {
+        let given = pushed.get(CLUSTER).unwrap_or(pushed).as_object().ok_or(ClusterError::Incomplete)?;
+        if is_true(given.get("default")) {
+            return Err(ClusterError::Default);
+        }
+        let galaxy = given.get(GALAXY).and_then(Json::as_object).ok_or(ClusterError::Incomplete)?;
+        let uuid = uuid_of(given).ok_or(ClusterError::Incomplete)?;
+        let type_name = plain(given.get("type"));
+        if type_name.is_empty() || plain(given.get("value")).is_empty() {
+            return Err(ClusterError::Incomplete);
+        }
+        let relation = |given: &Fields| {
+            let mut relation = pick(given, &RELATION_FIELDS);
+            // MISP gives relations no UUID, and a hub needs one to find their marking again.
+            let target = Json::from(pick(given, RELATION_FIELDS.split_at(2).0)).to_string();
+            let own = portable_uuid(&derived_uuid(&[b"relation", &uuid.0, target.as_bytes()]));
+            relation.insert("uuid".into(), own.hyphenated().into());
+            relation.insert("default".into(), false.into());
+            raise_distribution(&mut relation, is_lowered);
+            Json::from(relation)
+        };
+        let mut fields = pick(given, &CLUSTER_FIELDS);
+        raise_distribution(&mut fields, is_lowered);
+        if let Some(Json::Array(authors)) = fields.get_mut("authors") {
+            // A mailbox identifies a person, and would hold the cluster for review.
+            authors.retain(|author| author.as_str().is_some_and(|author| !author.contains('@')));
+        }
+        let elements = members(given, ELEMENTS).map(|element| Json::from(pick(element, &["key", "value"])));
+        let stated = [
+            ("tag_name", format!("{TAG_PREFIX}{type_name}=\"{}\"", plain(given.get("uuid"))).into()),
+            ("default", false.into()),
+            ("Orgc", creator(given.get("Orgc"), sender)),
+            (ELEMENTS, elements.collect()),
+            (RELATIONS, members(given, RELATIONS).map(relation).collect()),
+        ];
+        fields.extend(stated.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
+        let cluster = Self::of(&pick(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
+        if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
+    }
+
+    /// `None` for one of MISP's own clusters, whose tags have names in place of UUIDs.
+    fn of(galaxy: &Fields, fields: Fields) -> Option<Self> {
+        let (uuid, tag) = (uuid_of(&fields)?, plain(fields.get("tag_name")));
+        uuid_of(galaxy)?;
+        if !tag.to_ascii_lowercase().contains(&uuid.hyphenated()) || is_true(fields.get("default")) {
+            return None;
+        }
+        let galaxy: Fields =
+            galaxy.iter().filter(|(key, _)| *key != CLUSTER).map(|(key, value)| (key.clone(), value.clone())).collect();
+        let (version, bytes) = (version_of(&fields), json!([galaxy, fields]).to_string().len());
+        Some(Self { uuid, version, tag, bytes, galaxy, fields })
+    }
+
+    /// MISP's number for how far it may go.
+    pub fn distribution(&self) -> String {
+        plain(self.fields.get("distribution"))
+    }
+
+    /// The cluster as `galaxy_clusters/view` has it, with all that a server needs to store it.
+    pub fn to_fields(&self) -> Fields {
+        let mut fields = self.fields.clone();
+        let number = |uuid: Option<ObjectUuid>| uuid.map_or(0, |uuid| number_of(&uuid)).to_string();
+        let (mut galaxy, galaxy_id) = (pick(&self.galaxy, &GALAXY_FIELDS), number(uuid_of(&self.galaxy)));
+        galaxy.insert("id".into(), galaxy_id.clone().into());
+        let stated = [
+            ("id", number(Some(self.uuid)).into()),
+            ("galaxy_id", galaxy_id.into()),
+            ("galaxy_uuid", plain(galaxy.get("uuid")).into()),
+            ("orgc_id", number(fields.get("Orgc").and_then(Json::as_object).and_then(uuid_of)).into()),
+            ("version", self.version.to_string().into()),
+            ("default", false.into()),
+            ("published", true.into()),
+            ("locked", true.into()),
+            (GALAXY, galaxy.into()),
+        ];
+        fields.extend(stated.map(|(key, value): (&str, Json)| (key.to_owned(), value)));
+        fields
+    }
+
+    /// Puts it into a list of galaxies, unless that has this version or a newer one.
+    fn put_into(&self, galaxies: &mut Vec<Fields>) {
+        let is_it = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
+        let mut clusters = galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER));
+        if let Some(known) = clusters.find(|cluster| is_it(cluster)) {
+            if version_of(known) < self.version {
+                *known = self.fields.clone();
+            }
+            return;
+        }
+        drop(clusters);
+        let own = galaxies.iter_mut().find(|galaxy| uuid_of(galaxy) == uuid_of(&self.galaxy));
+        match own.and_then(|galaxy| galaxy.get_mut(CLUSTER)?.as_array_mut()) {
+            Some(clusters) => clusters.push(self.fields.clone().into()),
+            None => {
+                let mut galaxy = self.galaxy.clone();
+                galaxy.insert(CLUSTER.into(), json!([self.fields]));
+                galaxies.push(galaxy);
+            }
+        }
+    }
+}
+
+impl ServedEvent {
+    /// The custom clusters in it that `is_wanted` accepts, each with the labels of its place.
+    pub fn custom_clusters(&self, is_wanted: &dyn Fn(&ObjectUuid) -> bool) -> Vec<CustomCluster> {
+        let found = self.elements(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
+        let custom = found.iter().filter_map(|element| {
+            let uuid = element.uuid()?;
+            let mut fields = apart(self, element.fields, &uuid, &[]);
+            fields.insert("distribution".into(), self.labels_of(element).level().into());
+            fields.entry("Orgc").or_insert_with(|| self.fields.get("Orgc").cloned().unwrap_or_default());
+            CustomCluster::of(element.parent?, fields)
+        });
+        custom.collect()
+    }
+}
+
+/// Finds the newest pushed cluster by the name of its tag.
+pub type PushedClusters<'p> = &'p dyn Fn(&str) -> Option<Arc<CustomCluster>>;
+
+impl Revision {
+    /// Makes the clusters of a document follow its tags: each tag gets the newest cluster that was pushed or that the same element
+    /// had in the `earlier` version, and a cluster goes when its tag does.
+    ///
+    /// # Errors
+    /// A document that is not strict JSON.
+    pub fn attach_clusters(
+        &mut self,
+        document: &[u8],
+        earlier: Option<&[u8]>,
+        pushed: PushedClusters<'_>,
+    ) -> Result<(), ParseError> {
+        let mut attached = HashMap::<(ElementKind, ObjectUuid), Vec<CustomCluster>>::new();
+        if let Some(earlier) = earlier.filter(|earlier| mentions(earlier, CLUSTER)) {
+            each_taggable(earlier, &mut |key, element| {
+                let tags: Vec<String> = tag_names(element).collect();
+                for galaxy in galaxies_of(element).unwrap_or_default() {
+                    let custom = members(&galaxy, CLUSTER).filter_map(|one| CustomCluster::of(&galaxy, one.clone()));
+                    attached.entry(key).or_default().extend(custom.filter(|cluster| tags.contains(&cluster.tag)));
+                }
+            })?;
+        }
+        if attached.is_empty() && !mentions(document, TAG_PREFIX) {
+            return Ok(());
+        }
+        let (mut bytes, mut placed) = (0, HashSet::new());
+        each_taggable(document, &mut |key, element| {
+            let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
+            let had = attached.remove(&key).unwrap_or_default();
+            if tags.is_empty() && had.is_empty() {
+                return;
+            }
+            let Some(before) = galaxies_of(element) else { return };
+            let mut galaxies = before.clone();
+            for cluster in &had {
+                if tags.contains(&cluster.tag) {
+                    cluster.put_into(&mut galaxies)
+                } else {
+                    remove(&mut galaxies, cluster)
+                }
+            }
+            for cluster in tags.iter().filter_map(|tag| pushed(tag)) {
+                let is_update = had.iter().any(|known| known.uuid == cluster.uuid);
+                if placed.insert(cluster.uuid) || is_update || bytes < COPIES_BYTES_MAX {
+                    bytes += cluster.bytes;
+                    cluster.put_into(&mut galaxies);
+                }
+            }
+            if galaxies != before {
+                self.update(key.0, key.1, Fields::from_iter([(GALAXY.to_owned(), json!(galaxies))]));
+            }
+        })
+    }
+}
+
+/// Visits the event and each of its attributes.
+fn each_taggable(
+    document: &[u8],
+    visit: &mut dyn FnMut((ElementKind, ObjectUuid), &Value<'_>),
+) -> Result<(), ParseError> {
+    let document = parse_large(document)?;
+    visit((ElementKind::Event, ObjectUuid([0; 16])), event_of(&document));
+    each_element(event_of(&document), &mut |_, key, element| {
+        if key.0 == ElementKind::Attribute {
+            visit(key, element);
+        }
+    });
+    Ok(())
+}
+
+/// `None` if something else stands in the place of the list.
+fn galaxies_of(element: &Value<'_>) -> Option<Vec<Fields>> {
+    match element.get(GALAXY).filter(|list| list.raw != "null") {
+        Some(list) => serde_json::from_str(list.raw).ok(),
+        None => Some(Vec::new()),
+    }
+}
+
+fn remove(galaxies: &mut Vec<Fields>, cluster: &CustomCluster) {
+    galaxies.retain_mut(|galaxy| {
+        let Some(clusters) = galaxy.get_mut(CLUSTER).and_then(Json::as_array_mut) else { return true };
+        clusters.retain(|other| other.as_object().and_then(uuid_of) != Some(cluster.uuid));
+        !clusters.is_empty()
+    });
+}
+
+fn version_of(cluster: &Fields) -> u64 {
+    plain(cluster.get("version")).parse().unwrap_or(0)
+}

@@ -1,0 +1,245 @@
+//! Changes of a stored event that `events/edit` cannot express: adding notes, proposals and clusters, and removing elements for
+//! good. Everything that a revision does not name stays as it was written, token by token.
+
+use std::collections::{HashMap, HashSet};
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::tokens::Tokens;
+use super::values::{fields_of, time_of, uuid_of};
+use super::{ElementKind, Fields};
+use crate::format::ParseError;
+use crate::json::{Kind, Value, parse_large};
+use crate::misp::WRAPPER;
+
+/// An element, by kind and identity.
+type Key = (ElementKind, ObjectUuid);
+
+/// A document has one event, whatever its UUID.
+const EVENT: Key = (ElementKind::Event, ObjectUuid([0; 16]));
+
+/// Changes that are applied together, in one pass over the document.
+#[derive(Clone, Debug, Default)]
+pub struct Revision {
+    updated: HashMap<Key, Fields>,
+    /// New elements as JSON text, by parent.
+    added: HashMap<Key, Vec<(Key, String)>>,
+    removed: HashSet<Key>,
+}
+
+impl Revision {
+    /// Whether it changes nothing.
+    pub fn is_empty(&self) -> bool {
+        self.updated.is_empty() && self.added.is_empty() && self.removed.is_empty()
+    }
+
+    /// Sets these fields of an element. Its other fields and its children stay.
+    pub fn update(&mut self, kind: ElementKind, uuid: ObjectUuid, fields: Fields) {
+        self.updated.entry(key(kind, uuid)).or_default().extend(fields);
+    }
+
+    /// Sets the event's `timestamp`.
+    pub fn set_version(&mut self, version: ObjectVersion) {
+        self.update(EVENT.0, EVENT.1, Fields::from_iter([("timestamp".to_owned(), version.to_string().into())]));
+    }
+
+    /// Adds an element to a parent. If the parent has one with that identity, that one stays: it may be hidden from the sender,
+    /// and replacing it would drop its labels.
+    pub fn add(&mut self, (parent_kind, parent): (ElementKind, ObjectUuid), kind: ElementKind, fields: Fields) {
+        if let Some(uuid) = kind.identity(&fields) {
+            let text = serde_json::Value::Object(fields).to_string();
+            self.added.entry(key(parent_kind, parent)).or_default().push(((kind, uuid), text));
+        }
+    }
+
+    /// Removes an element with its children.
+    pub fn remove(&mut self, kind: ElementKind, uuid: ObjectUuid) {
+        self.removed.insert((kind, uuid));
+    }
+
+    /// Adds the analyst data of an earlier version: MISP servers push it separately, so their next version lacks it.
+    ///
+    /// # Errors
+    /// A document that is not strict JSON.
+    pub fn keep_analyst_data(&mut self, earlier: &[u8]) -> Result<(), ParseError> {
+        self.copy_analyst_data(earlier, &|_| true)
+    }
+
+    /// Adds the analyst data that a client has put into an event. What the client was shown has a number, and is not new.
+    ///
+    /// # Errors
+    /// A document that is not strict JSON.
+    pub fn add_new_analyst_data(&mut self, change: &[u8]) -> Result<(), ParseError> {
+        self.copy_analyst_data(change, &|element| element.get("id").is_none())
+    }
+
+    fn copy_analyst_data(&mut self, document: &[u8], is_wanted: &dyn Fn(&Value<'_>) -> bool) -> Result<(), ParseError> {
+        if ElementKind::ANALYST_DATA.iter().any(|kind| mentions(document, kind.key())) {
+            let document = parse_large(document)?;
+            each_element(event_of(&document), &mut |parent, (kind, uuid), element| {
+                if kind.is_analyst_data() && is_wanted(element) {
+                    self.added.entry(parent).or_default().push(((kind, uuid), element.raw.to_owned()));
+                }
+            });
+        }
+        Ok(())
+    }
+
+    /// The revised document, as `{"Event": {..}}`.
+    ///
+    /// # Errors
+    /// A document that is not strict JSON.
+    pub fn apply(&self, document: &[u8]) -> Result<Vec<u8>, ParseError> {
+        let (document, mut out) = (parse_large(document)?, Tokens::default());
+        out.open('{');
+        out.key(WRAPPER);
+        self.write_element(EVENT, event_of(&document), &mut out);
+        out.close('}');
+        Ok(out.finish())
+    }
+
+    fn write_element(&self, key: Key, element: &Value<'_>, out: &mut Tokens) {
+        let updated = self.updated.get(&key);
+        let added = self.added.get(&key).map(Vec::as_slice).unwrap_or_default();
+        let is_updated = |name: &str| updated.is_some_and(|fields| fields.contains_key(name));
+        let gains = |kind: ElementKind| added.iter().any(|((new, _), _)| *new == kind);
+        let children = key.0.children().iter().copied();
+        out.open('{');
+        for (name, value) in fields_of(element).filter(|(name, _)| !is_updated(name)) {
+            out.key(name);
+            let is_list = matches!(value.kind, Kind::Array(_) | Kind::Long(_));
+            match children.clone().find(|kind| kind.key() == name) {
+                Some(kind) if is_list || (value.raw == "null" && gains(kind)) => {
+                    self.write_list(kind, Some(value), added, out);
+                }
+                _ => out.value(value.raw),
+            }
+        }
+        for (name, value) in updated.into_iter().flatten() {
+            out.key(name);
+            out.value(&value.to_string());
+        }
+        for kind in children.filter(|kind| element.get(kind.key()).is_none() && !is_updated(kind.key()) && gains(*kind))
+        {
+            out.key(kind.key());
+            self.write_list(kind, None, added, out);
+        }
+        out.close('}');
+    }
+
+    fn write_list(&self, kind: ElementKind, list: Option<&Value<'_>>, added: &[(Key, String)], out: &mut Tokens) {
+        let added = added.iter().filter(|((new, _), _)| *new == kind);
+        let mut missing: HashSet<Key> = added.clone().map(|(key, _)| *key).collect();
+        out.open('[');
+        for member in list.into_iter().flat_map(Value::members) {
+            match identity(kind, &member) {
+                Some(key) if self.removed.contains(&key) => {}
+                Some(key) => {
+                    missing.remove(&key);
+                    self.write_element(key, &member, out);
+                }
+                None => out.value(member.raw),
+            }
+        }
+        added.filter(|(key, _)| missing.remove(key)).for_each(|(_, text)| out.value(text));
+        out.close(']');
+    }
+}
+
+/// The `timestamp` that a document gives its event.
+pub fn stated_version(document: &[u8]) -> Option<ObjectVersion> {
+    time_of(event_of(&parse_large(document).ok()?)).map(ObjectVersion)
+}
+
+/// Visits each element below an event with its parent's key and its own, parents first.
+pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(Key, Key, &Value<'_>)) {
+    fn below(parent: Key, element: &Value<'_>, visit: &mut dyn FnMut(Key, Key, &Value<'_>)) {
+        for &kind in parent.0.children() {
+            for member in element.get(kind.key()).into_iter().flat_map(Value::members) {
+                if let Some(key) = identity(kind, &member) {
+                    visit(parent, key, &member);
+                    below(key, &member, visit);
+                }
+            }
+        }
+    }
+    below(EVENT, event, visit);
+}
+
+pub(super) fn event_of<'d, 'a>(document: &'d Value<'a>) -> &'d Value<'a> {
+    document.get(WRAPPER).unwrap_or(document)
+}
+
+/// Spares most documents a second parse.
+pub(super) fn mentions(document: &[u8], text: &str) -> bool {
+    std::str::from_utf8(document).is_ok_and(|document| document.contains(text))
+}
+
+fn key(kind: ElementKind, uuid: ObjectUuid) -> Key {
+    if kind == ElementKind::Event { EVENT } else { (kind, uuid) }
+}
+
+fn identity(kind: ElementKind, element: &Value<'_>) -> Option<Key> {
+    let uuid = match kind {
+        ElementKind::Proposal => kind.identity(&serde_json::from_str(element.raw).ok()?),
+        _ => uuid_of(element),
+    };
+    Some((kind, uuid?))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn uuid(number: u8) -> ObjectUuid {
+        ObjectUuid([number; 16])
+    }
+
+    /// Replaces `#1` to `#4` by UUIDs.
+    fn text(template: &str) -> String {
+        (1..=4)
+            .fold(template.to_owned(), |text, number| text.replace(&format!("#{number}"), &uuid(number).hyphenated()))
+    }
+
+    fn fields(value: serde_json::Value) -> Fields {
+        serde_json::from_value(value).unwrap()
+    }
+
+    fn applied(revision: &Revision, template: &str) -> String {
+        String::from_utf8(revision.apply(text(template).as_bytes()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_revision_changes_what_it_names_and_keeps_every_other_token() {
+        let mut revision = Revision::default();
+        revision.set_version(ObjectVersion(8));
+        revision.remove(ElementKind::Attribute, uuid(1));
+        revision.add((ElementKind::Attribute, uuid(2)), ElementKind::Note, fields(json!({ "uuid": text("#3") })));
+        let before = r##"{"timestamp":7,"z":1e3,"Object":[{"uuid":"#4","Attribute":[{"uuid":"#1"},{"uuid":"#2","v":"\u00e9"},7]}]}"##;
+        let after = r##"{"Event":{"z":1e3,"Object":[{"uuid":"#4","Attribute":[{"uuid":"#2","v":"\u00e9","Note":[{"uuid":"#3"}]},7]}],"timestamp":"8"}}"##;
+        assert_eq!(applied(&revision, before), text(after));
+    }
+
+    #[test]
+    fn adding_never_replaces_an_element_and_updating_keeps_its_labels() {
+        let before = r##"{"Event":{"Note":[{"uuid":"#1","Tag":[{"name":"tlp:red"}],"note":"old"}]}}"##;
+        let new = fields(json!({ "uuid": text("#1"), "note": "new" }));
+        let mut revision = Revision::default();
+        revision.add(EVENT, ElementKind::Note, new);
+        assert_eq!(applied(&revision, before), text(before));
+        revision.update(ElementKind::Note, uuid(1), fields(json!({ "note": "new" })));
+        assert_eq!(applied(&revision, before), text(&before.replace("old", "new")));
+    }
+
+    #[test]
+    fn analyst_data_is_kept_where_its_parent_still_is() {
+        let earlier =
+            r##"{"Attribute":[{"uuid":"#1","Note":[{"uuid":"#3"}]},{"uuid":"#2","Opinion":[{"uuid":"#4"}]}]}"##;
+        let mut revision = Revision::default();
+        revision.keep_analyst_data(text(earlier).as_bytes()).unwrap();
+        let kept = r##"{"Event":{"Attribute":[{"uuid":"#2","Opinion":[{"uuid":"#4"}]}]}}"##;
+        assert_eq!(applied(&revision, r##"{"Attribute":[{"uuid":"#2"}]}"##), text(kept));
+    }
+}

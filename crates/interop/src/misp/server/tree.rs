@@ -1,0 +1,176 @@
+//! The elements of an event as a tree: which kinds there are, what may be nested in what, and how to find one.
+
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
+
+use super::element::uuid_of;
+use super::number::derived_uuid;
+use super::{Element, EventName, Fields, ServedEvent, is_true, members, members_mut, number_of};
+
+/// What an element of an event is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum ElementKind {
+    /// The event itself.
+    Event,
+    /// An attribute, alone or in an object.
+    Attribute,
+    /// An object.
+    Object,
+    /// An event report.
+    Report,
+    /// A reference from an object to another element.
+    Reference,
+    /// A proposal to add, change or delete an attribute.
+    Proposal,
+    /// An analyst's note.
+    Note,
+    /// An analyst's opinion.
+    Opinion,
+    /// An analyst's relationship between two elements.
+    Relationship,
+    /// A galaxy, with those of its clusters that are used here.
+    Galaxy,
+    /// A galaxy cluster.
+    Cluster,
+}
+
+impl ElementKind {
+    /// What MISP calls analyst data.
+    pub const ANALYST_DATA: [Self; 3] = [Self::Note, Self::Opinion, Self::Relationship];
+
+    /// MISP's name for it: the key of its list, and the wrapper around a single one.
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::Event => "Event",
+            Self::Attribute => "Attribute",
+            Self::Object => "Object",
+            Self::Report => "EventReport",
+            Self::Reference => "ObjectReference",
+            Self::Proposal => "ShadowAttribute",
+            Self::Note => "Note",
+            Self::Opinion => "Opinion",
+            Self::Relationship => "Relationship",
+            Self::Galaxy => "Galaxy",
+            Self::Cluster => "GalaxyCluster",
+        }
+    }
+
+    /// Whether it is a note, an opinion or a relationship.
+    pub fn is_analyst_data(self) -> bool {
+        Self::ANALYST_DATA.contains(&self)
+    }
+
+    /// Whether it is analyst data or a proposal.
+    pub fn is_annotation(self) -> bool {
+        self == Self::Proposal || self.is_analyst_data()
+    }
+
+    /// The kinds that an element of this kind has lists of.
+    pub(super) const fn children(self) -> &'static [Self] {
+        use ElementKind::{
+            Attribute, Cluster, Galaxy, Note, Object, Opinion, Proposal, Reference, Relationship, Report,
+        };
+        match self {
+            Self::Event => &[Attribute, Object, Report, Galaxy, Proposal, Note, Opinion, Relationship],
+            Attribute => &[Galaxy, Proposal, Note, Opinion, Relationship],
+            Object => &[Attribute, Reference, Note, Opinion, Relationship],
+            Report | Note | Opinion | Relationship => &Self::ANALYST_DATA,
+            Galaxy => &[Cluster],
+            Reference | Proposal | Cluster => &[],
+        }
+    }
+
+    /// What identifies an element of this kind: its UUID. A proposal to change an attribute has that attribute's UUID, so
+    /// proposals are told apart by what they propose, as MISP does.
+    pub(super) fn identity(self, fields: &Fields) -> Option<ObjectUuid> {
+        let uuid = uuid_of(fields)?;
+        if self != Self::Proposal {
+            return Some(uuid);
+        }
+        let [type_name, value, comment] = ["type", "value", "comment"].map(|key| plain(fields.get(key)));
+        let flags = ["to_ids", "proposal_to_delete"].map(|key| u8::from(is_true(fields.get(key))));
+        Some(derived_uuid(&[b"proposal", &uuid.0, type_name.as_bytes(), value.as_bytes(), comment.as_bytes(), &flags]))
+    }
+}
+
+/// A string or number as text, since MISP mixes the two; empty for anything else.
+pub(super) fn plain(value: Option<&Value>) -> String {
+    match value {
+        Some(Value::String(text)) => text.clone(),
+        Some(Value::Number(number)) => number.to_string(),
+        _ => String::new(),
+    }
+}
+
+/// Copies the named fields that have a value.
+pub(super) fn pick(fields: &Fields, keys: &[&str]) -> Fields {
+    let picked = keys.iter().filter_map(|key| fields.get_key_value(*key)).filter(|(_, value)| !value.is_null());
+    picked.map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+impl ServedEvent {
+    /// The elements that `is_wanted` accepts by kind and identity, parents first.
+    pub fn elements(&self, is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool) -> Vec<Element<'_>> {
+        let mut found = Vec::new();
+        if is_wanted(ElementKind::Event, &self.uuid) {
+            found.push(Element { fields: &self.fields, parent: None, path: Vec::new() });
+        }
+        collect(&self.fields, ElementKind::Event, &mut Vec::new(), is_wanted, &mut found);
+        found
+    }
+
+    /// Finds an element of one kind by UUID or number.
+    pub fn find(&self, kind: ElementKind, name: EventName) -> Option<Element<'_>> {
+        self.elements(&|found, uuid| found == kind && name.is_of(uuid)).into_iter().next()
+    }
+
+    /// Visits every element below the event, parents first.
+    pub(super) fn each_element_mut(&mut self, visit: &mut dyn FnMut(ElementKind, ObjectUuid, &mut Fields)) {
+        each_mut(&mut self.fields, ElementKind::Event, visit);
+    }
+
+    /// Replaces the numbers that reports, notes and the like had on their source by those under which this server finds them.
+    pub(super) fn number_other_elements(&mut self) {
+        let event = number_of(&self.uuid).to_string();
+        self.each_element_mut(&mut |kind, uuid, fields| {
+            if !matches!(kind, ElementKind::Attribute | ElementKind::Object) {
+                fields.insert("id".into(), number_of(&uuid).to_string().into());
+            }
+            if matches!(kind, ElementKind::Report | ElementKind::Reference | ElementKind::Proposal) {
+                fields.insert("event_id".into(), event.clone().into());
+            }
+        });
+    }
+}
+
+fn collect<'e>(
+    parent: &'e Fields,
+    kind: ElementKind,
+    path: &mut Vec<(ElementKind, ObjectUuid)>,
+    is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
+    found: &mut Vec<Element<'e>>,
+) {
+    for &kind in kind.children() {
+        for fields in members(parent, kind.key()) {
+            let Some(uuid) = kind.identity(fields) else { continue };
+            path.push((kind, uuid));
+            if is_wanted(kind, &uuid) {
+                found.push(Element { fields, parent: Some(parent), path: path.clone() });
+            }
+            collect(fields, kind, path, is_wanted, found);
+            path.pop();
+        }
+    }
+}
+
+fn each_mut(parent: &mut Fields, kind: ElementKind, visit: &mut dyn FnMut(ElementKind, ObjectUuid, &mut Fields)) {
+    for &kind in kind.children() {
+        for fields in members_mut(parent, kind.key()) {
+            if let Some(uuid) = kind.identity(fields) {
+                visit(kind, uuid, fields);
+                each_mut(fields, kind, visit);
+            }
+        }
+    }
+}
