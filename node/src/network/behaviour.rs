@@ -17,7 +17,7 @@ use super::codec::CborCodec;
 use super::gated::Gated;
 use super::messages::{LogRequest, LogResponse, RosterRequest, RosterResponse};
 use super::{NetworkError, gossip};
-use crate::transport::{MembershipReader, Sessions};
+use crate::transport::{IDLE_TIMEOUT, MembershipReader, Sessions};
 
 pub(crate) const LOG_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/log/1");
 pub(crate) const ROSTER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/roster/1");
@@ -28,6 +28,8 @@ pub(crate) const DELIVER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresse
 /// Requests are small; answers may fill a frame.
 const LOG_REQUEST_BYTES_MAX: usize = 1 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// The answers keep a live connection from reaching the transport's idle timeout, also if the peer pings less often.
+const PING_INTERVAL: Duration = Duration::from_secs(IDLE_TIMEOUT.as_secs() / 4);
 
 /// Everything.
 #[derive(NetworkBehaviour)]
@@ -72,7 +74,7 @@ impl Behaviour {
         Ok(Self {
             limits: connection_limits::Behaviour::new(limits()),
             allowed: allow_block_list::Behaviour::default(),
-            ping: ping::Behaviour::default(),
+            ping: ping::Behaviour::new(ping::Config::new().with_interval(PING_INTERVAL)),
             roster: request_response::Behaviour::with_codec(
                 CborCodec::new(ROSTER_FRAME_BYTES_MAX, ROSTER_FRAME_BYTES_MAX),
                 [(ROSTER_PROTOCOL, ProtocolSupport::Full)],

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use cresset_protocol::ids::HubId;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// With its spread and the connect timeout, a link that works again is dialled within 30 s.
+const BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// The hub with the larger id gives the other this head start, so that two hubs seldom dial each other at once.
 const HEAD_START: Duration = Duration::from_millis(1_500);
 
@@ -76,7 +77,7 @@ impl Dialer {
     }
 }
 
-/// Doubles from 0.5 s to 60 s; spread by up to a quarter so that hubs do not fall into step.
+/// Doubles from 0.5 s to 15 s; spread by up to a quarter so that hubs do not fall into step.
 fn backoff(hub: &HubId, failures: u32) -> Duration {
     let base = BACKOFF_MIN.saturating_mul(1 << failures.min(10)).min(BACKOFF_MAX);
     let spread = hub.0.iter().fold(failures, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte))) % 64;
@@ -103,6 +104,14 @@ mod tests {
         dialer.lost(&other, start);
         assert_eq!(dialer.due(start + Duration::from_secs(1), |_| false), [(other, 0)]);
         assert!((0..40).all(|n| backoff(&other, n) <= BACKOFF_MAX * 5 / 4 && backoff(&other, n) >= BACKOFF_MIN));
+    }
+
+    #[test]
+    fn timeouts_add_up_to_a_new_dial_within_30_s() {
+        use crate::transport::{CONNECT_TIMEOUT, IDLE_TIMEOUT};
+        let longest_pause = (0..64).map(|failures| backoff(&HubId([2; 16]), failures)).max().unwrap();
+        assert!(IDLE_TIMEOUT + BACKOFF_MIN + HEAD_START < Duration::from_secs(30));
+        assert!(CONNECT_TIMEOUT + longest_pause < Duration::from_secs(30));
     }
 
     #[test]

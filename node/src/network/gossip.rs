@@ -6,8 +6,8 @@ use aws_lc_rs::digest;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::FRAME_BYTES_MAX;
 use libp2p::gossipsub::{
-    Behaviour, ConfigBuilder, IdentTopic, MessageAuthenticity, MessageId, PeerScoreParams, PeerScoreThresholds,
-    TopicScoreParams, ValidationMode,
+    Behaviour, ConfigBuilder, IdentTopic, Message, MessageAuthenticity, MessageId, PeerScoreParams,
+    PeerScoreThresholds, TopicScoreParams, ValidationMode,
 };
 
 use super::NetworkError;
@@ -16,6 +16,11 @@ use super::NetworkError;
 const OVERHEAD_BYTES: usize = 4 << 10;
 /// Just above the usual flush: smaller messages are not worth an IDONTWANT.
 const IDONTWANT_BYTES: usize = 4 << 10;
+/// Message ids in one IHAVE or IWANT, at 34 bytes each. Hubs of the first release drop the stream at 16 KiB of control data, and stop
+/// gossiping after a few such drops. Each peer is offered another random share of a larger burst.
+const CONTROL_IDS_MAX: usize = 400;
+/// Those hubs send up to 5,000 ids themselves.
+const CONTROL_BYTES_MAX: usize = 192 << 10;
 
 /// The one topic of a consortium. It carries blinded leaves, headers and ciphertext only.
 pub(crate) fn topic(consortium: &ConsortiumId) -> IdentTopic {
@@ -27,9 +32,9 @@ pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkE
         // The announcement's checkpoint is its signature; a second one would double the CPU.
         .validation_mode(ValidationMode::Anonymous)
         .validate_messages()
-        // gossipsub de-duplicates before we validate: any id but one over all bytes would let garbage displace the
-        // honest message.
-        .message_id_fn(|message| MessageId::from(digest::digest(&digest::SHA256, &message.data).as_ref().to_vec()))
+        .message_id_fn(message_id)
+        .max_control_messages_sent(CONTROL_IDS_MAX)
+        .max_control_message_size(CONTROL_BYTES_MAX)
         .max_transmit_size(FRAME_BYTES_MAX + OVERHEAD_BYTES)
         .mesh_n(3)
         .mesh_n_low(2)
@@ -46,6 +51,11 @@ pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkE
     gossip.with_peer_score(scores(&topic), PeerScoreThresholds::default()).map_err(gossip_error)?;
     gossip.subscribe(&topic).map_err(gossip_error)?;
     Ok(gossip)
+}
+
+/// gossipsub de-duplicates before we validate: any id but one over all bytes would let garbage displace the honest message.
+fn message_id(message: &Message) -> MessageId {
+    MessageId::from(digest::digest(&digest::SHA256, &message.data).as_ref().to_vec())
 }
 
 /// Only provably invalid messages cost score. Everything that punishes silence or shared addresses is off: a quiet hub
@@ -71,3 +81,7 @@ fn scores(topic: &IdentTopic) -> PeerScoreParams {
 fn gossip_error(error: impl std::fmt::Display) -> NetworkError {
     NetworkError::Gossip(error.to_string())
 }
+
+#[cfg(test)]
+#[path = "gossip_tests.rs"]
+mod tests;

@@ -1,5 +1,8 @@
 //! Real swarms over loopback TCP.
 
+#[path = "dead_link_tests.rs"]
+mod dead_link;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 

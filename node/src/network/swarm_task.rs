@@ -256,11 +256,14 @@ impl SwarmTask {
                 let dialled = self.dialling.remove(&connection_id);
                 self.on_established(peer_id, connection_id, dialled);
             }
-            SwarmEvent::ConnectionClosed { peer_id, connection_id, num_established, .. } => {
+            SwarmEvent::ConnectionClosed { peer_id, connection_id, num_established, cause, .. } => {
                 if num_established == 0 {
                     self.peers.set_listens(peer_id, false);
                 }
                 if let Some(closed) = self.connections.remove(&connection_id) {
+                    if let Some(cause) = cause {
+                        tracing::info!(hub = %closed.session.hub, %cause, "connection lost");
+                    }
                     self.show(closed.session.hub);
                 }
             }

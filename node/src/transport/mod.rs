@@ -6,6 +6,7 @@
 
 mod handshake;
 mod hello;
+mod idle;
 mod kx;
 mod membership;
 mod places;
@@ -27,6 +28,7 @@ use futures_rustls::TlsStream;
 use libp2p::PeerId;
 use libp2p::core::ConnectedPoint;
 use libp2p::core::muxing::StreamMuxerBox;
+use libp2p::core::transport::timeout::TransportTimeout;
 use libp2p::core::transport::{Boxed, Transport as _};
 use libp2p::core::upgrade::{InboundConnectionUpgrade as _, OutboundConnectionUpgrade as _};
 use libp2p::{tcp, yamux};
@@ -37,6 +39,7 @@ pub use hello::{
     Authenticated, EXPORTER_BYTES, EXPORTER_LABEL, Hello, HelloAgreed, HelloBody, HelloError, HelloProof, Role,
     RosterRelation,
 };
+pub(crate) use idle::IDLE_TIMEOUT;
 pub use membership::{Member, Membership, MembershipError, MembershipReader, SUPPORTED_VERSIONS, key_of_peer, peer_id};
 pub use profile::ProfileError;
 pub(crate) use revocation::{ListError, RevocationList};
@@ -45,6 +48,9 @@ pub(crate) use sessions::{Route, Sessions};
 pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest};
 pub use verifier::CertificateRefused;
 pub(crate) use verifier::{ALL as SIGNATURES, judge_certificate};
+
+/// The kernel would try a filtered port for two minutes, at the end only once a minute.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Who we are on the wire.
 #[derive(Clone)]
@@ -79,7 +85,8 @@ pub(crate) fn build(
     let sessions = Sessions::default();
     let places = places::Places::new();
     let table = sessions.clone();
-    let transport = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
+    let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
+    let transport = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT)
         .and_then(move |stream, endpoint| upgrade(greeter.clone(), places.clone(), table.clone(), stream, endpoint))
         .boxed();
     Ok(Built { transport, peer: peer_id(&own_key), sessions, handshaker })
@@ -96,6 +103,7 @@ where
     S: futures::AsyncRead + futures::AsyncWrite + Unpin + Send + 'static,
 {
     let role = if endpoint.is_dialer() { Role::Dialer } else { Role::Listener };
+    let stream = idle::IdleTimeout::new(stream, IDLE_TIMEOUT);
     let handshake = authenticate(&handshaker, &places, stream, &endpoint);
     let outcome = tokio::time::timeout(Duration::from_secs(HANDSHAKE_SECONDS_MAX), handshake).await;
     let (session, tls) = outcome.map_err(|_| HandshakeError::TimedOut).flatten().inspect_err(|error| {
