@@ -12,9 +12,10 @@ use crate::queues::QueueNumber;
 use crate::reception::Counter;
 use crate::schema::{Cf, Key};
 use crate::store::Store;
+use crate::unreadable::Item;
 
 /// Where it waits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Desk {
     /// Somebody has to decide about it.
     Review,
@@ -43,6 +44,14 @@ pub struct NewEntry {
 }
 
 impl Desk {
+    pub(crate) const ALL: [Self; 3] = [Self::Review, Self::Hold, Self::Contribution];
+
+    /// Deletes an entry with its document.
+    pub(crate) fn delete(self, batch: &mut Batch<'_>, number: QueueNumber) -> Result<()> {
+        batch.delete(self.family(), Key::number(number.0));
+        batch.let_go(Cf::Document, self.document_key(number))
+    }
+
     const fn family(self) -> Cf {
         match self {
             Self::Review => Cf::Review,
@@ -137,7 +146,7 @@ impl Store {
     /// The whole document of an entry, if it has one; [`Store::read_desk_document`] opens it piece by piece.
     ///
     /// # Errors
-    /// [`StoreError::DataKeys`] if it cannot be opened: its key is not in the database's backups.
+    /// [`StoreError::DataKeys`] if its key is lost.
     pub fn desk_document(&self, desk: Desk, number: QueueNumber) -> Result<Option<Zeroizing<Vec<u8>>>> {
         self.read_desk_document(desk, number)?.map(PayloadReader::into_whole).transpose()
     }
@@ -148,7 +157,9 @@ impl Store {
     /// As [`Store::desk_document`].
     pub fn read_desk_document(&self, desk: Desk, number: QueueNumber) -> Result<Option<PayloadReader>> {
         let document = self.document(&desk.document_key(number))?;
-        document.map(|(key, held)| self.open_held(key, &desk.context(), held)).transpose()
+        let reader = document.map(|(key, held)| self.open_held(key, &desk.context(), held)).transpose();
+        self.note_read(Item::Document(desk, number), &reader);
+        reader
     }
 
     /// Replaces an entry and destroys its document: nothing more is to be done with it.
@@ -174,8 +185,7 @@ impl Store {
         let mut batch = self.db.batch();
         for number in numbers {
             keys.extend(self.document_data_key(desk, *number)?);
-            batch.delete(desk.family(), Key::number(number.0));
-            batch.let_go(Cf::Document, desk.document_key(*number))?;
+            desk.delete(&mut batch, *number)?;
         }
         if !keys.is_empty() {
             self.data_keys()?.destroy(&keys)?;

@@ -1,5 +1,5 @@
-//! Data keys of opened objects, in `erase/`: destroying one makes its payload unreadable, in the database and in every
-//! backup of it.
+//! Data keys of opened objects, in `erase/`: destroying one makes its payload unreadable in the database at once, and in all backups
+//! of a directory with the next backup into it.
 //!
 //! `erase/kek` holds the key-encryption key, wrapped by the hub's token. `erase/<segment>` holds 4,096 fixed slots of one
 //! data key each, encrypted under it; a segment has its full length from the start, so that adding a key costs one data
@@ -22,6 +22,7 @@ use crate::error::{Result, StoreError};
 
 mod context;
 mod piece_cipher;
+pub(crate) mod segments;
 
 pub(crate) use context::Context;
 pub(crate) use piece_cipher::PieceCipher;
@@ -41,6 +42,10 @@ pub struct DataKeys {
     next: Mutex<u64>,
 }
 
+/// File of the wrapped key-encryption key.
+pub(crate) const KEK: &str = "kek";
+/// File that marks data keys which came from a backup.
+pub(crate) const RESTORED: &str = "restored";
 const KEY_BYTES: usize = 32;
 const TAG_BYTES: usize = 16;
 const SLOT_BYTES: usize = NONCE_LEN + KEY_BYTES + TAG_BYTES;
@@ -56,10 +61,14 @@ impl DataKeys {
     /// The key store's refusal, [`StoreError::DataKeys`] for a damaged file, I/O errors.
     pub fn open(dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<Self> {
         create_private_dir(dir)?;
-        let path = dir.join("kek");
+        let path = dir.join(KEK);
         let kek = match std::fs::read(&path) {
             Ok(wrapped) => keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                // Segments of a lost key must not pass for those of the new one.
+                for segment in segments::list(dir)?.into_values() {
+                    std::fs::rename(&segment, segment.with_extension("orphaned")).map_err(StoreError::io(&segment))?;
+                }
                 let kek = Zeroizing::new(random::<KEY_BYTES>(dir)?.to_vec());
                 let wrapped = keys.wrap(name, AT_REST.as_bytes(), &kek)?;
                 write_whole(dir, &path, &wrapped)?;
@@ -71,12 +80,52 @@ impl DataKeys {
         Ok(Self { dir: dir.to_owned(), kek: gcm(&kek).ok_or_else(|| damaged(dir))?, next: Mutex::new(next) })
     }
 
+    /// Opens the directory if it has a key-encryption key. Creates nothing.
+    ///
+    /// # Errors
+    /// As [`DataKeys::open`].
+    pub fn open_existing(dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<Option<Self>> {
+        dir.join(KEK).is_file().then(|| Self::open(dir, keys, name)).transpose()
+    }
+
+    /// Calls `handle` if the keys in a directory came from a backup, until it has succeeded once. Such keys may include some that
+    /// the hub destroyed after the backup.
+    ///
+    /// # Errors
+    /// Those of `handle`, I/O errors.
+    pub fn after_restore(dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
+        let marker = dir.join(RESTORED);
+        if !marker.exists() {
+            return Ok(());
+        }
+        handle()?;
+        std::fs::remove_file(&marker).map_err(StoreError::io(&marker))?;
+        sync_dir(dir)
+    }
+
+    /// Runs `work` on the directory while no key is added or destroyed.
+    pub(crate) fn frozen<T>(&self, work: impl FnOnce(&Path) -> T) -> T {
+        let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        work(&self.dir)
+    }
+
+    /// Keeps a slot that the database names from being used again after its segment was lost.
+    pub(crate) fn reserve(&self, id: DataKeyId) {
+        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        *next = (*next).max(id.0.saturating_add(1));
+    }
+
+    /// Whether a slot holds a key that decrypts.
+    pub(crate) fn holds(&self, id: DataKeyId) -> bool {
+        self.cipher(id).is_ok()
+    }
+
     /// Wraps the key-encryption key anew, for a hub that moves to another token. Does nothing before there is one.
     ///
     /// # Errors
     /// The key store's refusal, I/O errors; the old file is then still there.
     pub fn rewrap(dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<()> {
-        let path = dir.join("kek");
+        let path = dir.join(KEK);
         if !path.exists() {
             return Ok(());
         }
@@ -130,13 +179,7 @@ impl DataKeys {
     }
 
     fn cipher(&self, id: DataKeyId) -> Result<LessSafeKey> {
-        let path = self.segment_path(id.0 / SLOTS_PER_SEGMENT);
-        let mut slot = [0u8; SLOT_BYTES];
-        let file = File::open(&path).map_err(StoreError::io(&path))?;
-        file.read_exact_at(&mut slot, slot_offset(id.0)).map_err(StoreError::io(&path))?;
-        if slot == [ERASED; SLOT_BYTES] {
-            return Err(StoreError::Erased);
-        }
+        let slot = segments::read_slot(&self.dir, id)?;
         let key = self.open_sealed(&slot_context(id.0), &slot)?;
         gcm(&key).ok_or_else(|| damaged(&self.dir))
     }
@@ -166,7 +209,11 @@ impl DataKeys {
         for segment in ids.chunk_by(|a, b| a / SLOTS_PER_SEGMENT == b / SLOTS_PER_SEGMENT) {
             let Some(first) = segment.first() else { continue };
             let path = self.segment_path(first / SLOTS_PER_SEGMENT);
-            let mut bytes = Zeroizing::new(std::fs::read(&path).map_err(StoreError::io(&path))?);
+            let mut bytes = match std::fs::read(&path) {
+                // Lost with its segment.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+                bytes => Zeroizing::new(bytes.map_err(StoreError::io(&path))?),
+            };
             for id in segment {
                 let start = usize::try_from(slot_offset(*id)).unwrap_or(usize::MAX);
                 if let Some(slot) = start.checked_add(SLOT_BYTES).and_then(|end| bytes.get_mut(start..end)) {
@@ -237,7 +284,7 @@ impl DataKeys {
     }
 
     fn segment_path(&self, segment: u64) -> PathBuf {
-        self.dir.join(format!("{segment:0SEGMENT_DIGITS$}"))
+        segments::path(&self.dir, segment)
     }
 }
 
@@ -250,14 +297,7 @@ impl std::fmt::Debug for DataKeys {
 /// First unused slot: after the last used one of the last segment, so that an id is never given twice even if the
 /// database was restored.
 fn next_slot(dir: &Path) -> Result<u64> {
-    let mut last = None;
-    for entry in std::fs::read_dir(dir).map_err(StoreError::io(dir))? {
-        let entry = entry.map_err(StoreError::io(dir))?;
-        let is_segment = |name: &&str| name.len() == SEGMENT_DIGITS && name.bytes().all(|b| b.is_ascii_digit());
-        let segment = entry.file_name().to_str().filter(is_segment).and_then(|name| name.parse::<u64>().ok());
-        last = last.max(segment.map(|segment| (segment, entry.path())));
-    }
-    let Some((segment, path)) = last else { return Ok(0) };
+    let Some((segment, path)) = segments::list(dir)?.pop_last() else { return Ok(0) };
     let bytes = std::fs::read(&path).map_err(StoreError::io(&path))?;
     let used = bytes
         .rchunks(SLOT_BYTES)

@@ -140,7 +140,9 @@ pub enum StoreError {
         path: PathBuf,
     },
     /// The data-key file or the key that wraps it is wrong.
-    #[error("the data keys in `{path}` cannot be unwrapped")]
+    #[error(
+        "a data key in `{path}` is missing or cannot be unwrapped\nhint: restore a backup that holds the data keys, or stop the node and run `cresset log fsck --repair`"
+    )]
     DataKeys {
         /// Directory of the data keys.
         path: PathBuf,

@@ -145,7 +145,7 @@ impl Store {
     }
 
     /// The data key of an object, unless the payload shows that by now it is something else's: see [`Store::is_own_key`].
-    fn own_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
+    pub(crate) fn own_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
         let Some((id, ciphertext)) = record.data_key.zip(self.db.held(Cf::Payload, key)?) else {
             return Ok(record.data_key);
         };

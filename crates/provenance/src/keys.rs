@@ -9,6 +9,10 @@ use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
+mod expiry;
+
+pub use expiry::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S};
+
 /// What the store knows of an audience key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]

@@ -39,6 +39,7 @@ pub mod sightings;
 pub mod store;
 pub mod tiles;
 pub mod tree;
+pub mod unreadable;
 
 mod bundles;
 mod db;

@@ -2,18 +2,25 @@
 //! place.
 
 use crate::db::Batch;
-use crate::error::Result;
+use crate::error::{Result, StoreError};
 use crate::objects::{ObjectRecord, ObjectRef, delete_record};
 use crate::schema::Cf;
 use crate::store::Store;
+use crate::unreadable::Item;
 
 impl Store {
-    /// Whether damage took an object's payload. One that was destroyed on purpose is not missed.
+    /// Whether damage took an object's payload or its data key. One that was destroyed on purpose is not missed.
     ///
     /// # Errors
     /// The database's.
     pub fn has_lost_payload(&self, record: &ObjectRecord) -> Result<bool> {
-        Ok(record.data_key.is_some() && !self.db.holds(Cf::Payload, self.object_key(&record.object)?)?)
+        if record.data_key.is_none() {
+            return Ok(false);
+        }
+        let has_lost_key = || {
+            self.data_keys().is_ok() && matches!(self.read_payload(&record.object), Err(StoreError::DataKeys { .. }))
+        };
+        Ok(!self.db.holds(Cf::Payload, self.object_key(&record.object)?)? || has_lost_key())
     }
 
     /// Forgets what a new copy of an object replaces: an earlier one from the same leaf, and those whose payload damage took.
@@ -22,6 +29,7 @@ impl Store {
             let is_meant = record.object.log == object.log && record.object.version == object.version;
             if is_meant && (record.object.index == object.index || self.has_lost_payload(&record)?) {
                 delete_record(batch, &self.object_key(&record.object)?, &record);
+                self.note_read(Item::Object(record.object), &Ok(()));
             }
         }
         Ok(())
@@ -41,7 +49,6 @@ mod tests {
 
     use super::*;
     use crate::erasure::DataKeys;
-    use crate::error::StoreError;
     use crate::fsck::{Fsck, Part, Remedy};
     use crate::objects::{NewObject, ObjectStanding};
     use crate::reception::Reception;

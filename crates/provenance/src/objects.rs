@@ -223,20 +223,12 @@ impl Store {
     pub(crate) fn destroy_object(&self, object: &ObjectRef, standing: ObjectStanding) -> Result<()> {
         let _commit = self.lock_commit();
         let key = self.object_key(object)?;
-        let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
-        if let Some(id) = record.data_key.take() {
-            self.data_keys()?.destroy(&[id])?;
+        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
+        if record.data_key.is_some() {
+            self.data_keys()?.destroy(self.own_data_key(key.as_ref(), &record)?.as_slice())?;
         }
-        let values = std::mem::take(&mut record.observables);
-        record.title.clear();
-        record.marking.clear();
-        record.standing = standing;
         let mut batch = self.db.batch();
-        for value in &values {
-            batch.delete(Cf::Observable, observable_key(value, &key));
-        }
-        batch.let_go(Cf::Payload, &key)?;
-        batch.put_row(Cf::Object, &key, &record);
+        let values = self.empty_object(&mut batch, object, standing)?;
         batch.commit()?;
         for value in &values {
             self.db.compact(Cf::Observable, value.as_bytes());
@@ -244,6 +236,25 @@ impl Store {
         self.db.compact(Cf::Payload, key.as_ref());
         self.db.compact(Cf::Object, key.as_ref());
         Ok(())
+    }
+
+    /// Deletes payload, title, marking and index entries of an object. Returns the values that were indexed.
+    pub(crate) fn empty_object(
+        &self,
+        batch: &mut Batch<'_>,
+        object: &ObjectRef,
+        standing: ObjectStanding,
+    ) -> Result<Vec<String>> {
+        let key = self.object_key(object)?;
+        let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(Vec::new()) };
+        let values = std::mem::take(&mut record.observables);
+        for value in &values {
+            batch.delete(Cf::Observable, observable_key(value, &key));
+        }
+        batch.let_go(Cf::Payload, &key)?;
+        let record = ObjectRecord { data_key: None, title: String::new(), marking: Vec::new(), standing, ..record };
+        batch.put_row(Cf::Object, &key, &record);
+        Ok(values)
     }
 
     pub(crate) fn encrypt_objects(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {

@@ -1,9 +1,9 @@
 //! Opening the store, its identity, and the state shared by all operations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
@@ -14,6 +14,7 @@ use crate::erasure::DataKeys;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key, LocalLog, SCHEMA_VERSION};
 use crate::tree::Edges;
+use crate::unreadable::Item;
 
 /// Everything that a hub keeps on disk, behind typed operations. Cheap to share in an `Arc`; safe from many threads.
 pub struct Store {
@@ -23,6 +24,9 @@ pub struct Store {
     /// Serialises read-modify-write commits; RocksDB orders the batches themselves.
     pub(crate) commit: Mutex<()>,
     pub(crate) data_keys: OnceLock<DataKeys>,
+    /// Directory of the data keys, for a check without the token.
+    pub(crate) locked_keys: OnceLock<PathBuf>,
+    pub(crate) unreadable: Mutex<BTreeSet<Item>>,
 }
 
 /// Whoever holds it may open, change or replace a database. RocksDB's own lock is in the folder that a repair replaces.
@@ -117,7 +121,13 @@ impl Store {
             edges: Mutex::default(),
             commit: Mutex::default(),
             data_keys: OnceLock::new(),
+            locked_keys: OnceLock::new(),
+            unreadable: Mutex::default(),
         };
+        // An interrupted backup leaves copies of data keys, which no erasure would reach.
+        if let Err(error) = store.remove_snapshot() {
+            tracing::warn!(%error, "cannot remove the snapshot of an interrupted backup");
+        }
         // A full or damaged disk must not keep a node from starting.
         if let Err(error) = store.sweep_pieces() {
             tracing::warn!(%error, "pieces of large values that nobody needs stay on the disk until the next start");

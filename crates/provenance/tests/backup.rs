@@ -54,7 +54,7 @@ fn each_backup_is_restored_as_it_was() {
         std::fs::copy(key.path(), target.path().join("keys").join(key.file_name())).unwrap();
         restore(&backups, name, target.path(), &CONSORTIUM).unwrap();
         assert_eq!(leaves(target.path()), expected);
-        assert!(!target.path().join("fence").exists() && !target.path().join("erase").exists());
+        assert!(!target.path().join("fence").exists() && target.path().join("erase/kek").exists());
         let keys = |dir: &Path| std::fs::read_dir(dir.join("keys")).unwrap().count();
         assert_eq!(keys(target.path()), keys(dir.path()));
     }

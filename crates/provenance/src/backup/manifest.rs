@@ -1,21 +1,18 @@
 //! The list of a backup's files, with a digest of each and one of its own.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use aws_lc_rs::digest::{SHA256, digest};
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
 
-use super::{POOL, sync_folder};
-use crate::error::{Result, StoreError};
+use super::POOL;
+use super::files::{CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, read_checksummed, write_checksummed};
+use crate::error::Result;
 use crate::store::Identity;
 
 const FILE: &str = "manifest.cbor";
-const BYTES_MAX: usize = 64 << 20;
-const DIGEST_BYTES: usize = 32;
 
 /// What a backup holds.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -84,22 +81,17 @@ impl BackedUpFile {
 impl BackupManifest {
     /// Writes the manifest, and with it makes the folder a backup.
     pub(super) fn write(&self, folder: &Path) -> Result<()> {
-        let content = codec::encode(self);
-        let bytes = [digest(&SHA256, &content).as_ref(), &content].concat();
-        let (new, path) = (folder.join("manifest.new"), folder.join(FILE));
-        std::fs::write(&new, bytes).map_err(StoreError::io(&new))?;
-        std::fs::File::open(&new).and_then(|file| file.sync_all()).map_err(StoreError::io(&new))?;
-        std::fs::rename(&new, &path).map_err(StoreError::io(&path))?;
-        sync_folder(folder)
+        write_checksummed(&folder.join(FILE), &codec::encode(self))
     }
 
     /// Reads a manifest; none if it is absent or not what was written.
     pub(super) fn read(folder: &Path) -> Option<Self> {
-        let mut bytes = Vec::new();
-        let file = std::fs::File::open(folder.join(FILE)).ok()?;
-        file.take((BYTES_MAX + DIGEST_BYTES) as u64).read_to_end(&mut bytes).ok()?;
-        let (expected, content) = bytes.split_first_chunk::<DIGEST_BYTES>()?;
-        let is_whole = digest(&SHA256, content).as_ref() == expected;
-        codec::decode(content, BYTES_MAX).ok().filter(|_| is_whole)
+        let file = read_checksummed(&folder.join(FILE)).ok()?.filter(|file| file.is_intact)?;
+        codec::decode(&file.content, CHECKSUMMED_BYTES_MAX).ok()
+    }
+
+    /// Whether the backup has the data keys. Without them its objects cannot be decrypted; backups of layout 1 have none.
+    pub fn has_data_keys(&self) -> bool {
+        self.files.iter().any(|file| file.name == "erase/kek")
     }
 }

@@ -3,30 +3,35 @@
 //! A directory holds any number of backups. What never changes once it is written (tables and blobs) is in `files/` under
 //! its digest, shared by all of them; each backup has a folder with the rest and a manifest, which is written last.
 //!
-//! Deliberately absent: the fence, which must never go back, and the data keys of `erase/`, with which erased objects
-//! would come back.
+//! The data keys are in `data-keys/`, once for all backups, so that an erasure reaches older backups with the next one.
+//!
+//! Deliberately absent: the fence, which must never go back.
 
+mod data_keys;
+mod files;
 mod manifest;
 mod restore;
 
-use std::fs::{self, File};
-use std::io::Read;
-use std::os::unix::fs::DirBuilderExt;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use aws_lc_rs::digest::{Context, SHA256};
 use cresset_protocol::ids::UnixSeconds;
 
+use crate::erasure::KEK;
 use crate::error::{Result, StoreError};
 use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
+use files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
 
+pub use data_keys::other_key_copies;
 pub use manifest::{BackedUpFile, BackupManifest, Place};
-pub use restore::{RestoreError, latest, restore};
+pub use restore::{RestoreError, Restored, Staged, latest, restore};
 
 /// Folder of what all backups share.
 const POOL: &str = "files";
+/// Layout 1 had no data keys.
+const LAYOUT: u16 = 2;
 /// One backup at a time: all use the same snapshot folder.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
@@ -41,7 +46,8 @@ pub struct Backup {
 
 impl Store {
     /// Writes a backup named `name` into `directory`. Each of `beside` is a folder of small files, with the name under
-    /// which it is kept.
+    /// which it is kept; one that does not exist is left out. The data keys are those attached, or else those in `erase/` beside the
+    /// database.
     ///
     /// # Errors
     /// I/O errors; an interrupted backup has no manifest and is no backup.
@@ -58,24 +64,38 @@ impl Store {
         let mut writer = Writer { directory, folder: directory.join(name), files: Vec::new(), new_bytes: 0 };
         create_private(&directory.join(POOL))?;
         create_private(&writer.folder)?;
-        // Beside the database, so that its files can be linked. One that an interrupted backup left is of no use.
-        let snapshot = self.path().with_extension("snapshot");
-        remove(&snapshot)?;
-        self.snapshot_to(&snapshot)?;
-        writer.add_folder(&snapshot, "db")?;
-        let has = |start: &str| writer.files.iter().any(|file| file.name.starts_with(start));
-        if !has("db/CURRENT") || !has("db/MANIFEST-") {
-            return Err(StoreError::Inconsistent { what: "snapshot" });
-        }
-        sync_folder(&directory.join(POOL))?;
-        remove(&snapshot)?;
+        self.remove_snapshot()?;
+        let written = self.snapshot_with_keys().and_then(|snapshot| writer.add_snapshot(&snapshot, name));
+        written.and(self.remove_snapshot())?;
         for (name, folder) in beside {
             writer.add_folder(folder, name)?;
         }
         let manifest =
-            BackupManifest { layout: 1, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
+            BackupManifest { layout: LAYOUT, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
         manifest.write(&writer.folder)?;
+        sync_folder(directory)?;
         Ok(Backup { manifest, new_bytes: writer.new_bytes })
+    }
+
+    /// Database and data keys of one moment: a draft that is replaced in between would otherwise be in neither.
+    fn snapshot_with_keys(&self) -> Result<PathBuf> {
+        let snapshot = self.snapshot_path();
+        let take =
+            |keys: &Path| self.snapshot_to(&snapshot).and_then(|()| data_keys::copy(keys, &snapshot.join("erase")));
+        match self.data_keys.get() {
+            Some(keys) => keys.frozen(take)?,
+            None => take(&self.path().with_file_name("erase"))?,
+        }
+        Ok(snapshot)
+    }
+
+    pub(crate) fn remove_snapshot(&self) -> Result<()> {
+        remove(&self.snapshot_path())
+    }
+
+    /// Beside the database, so that its files can be linked.
+    fn snapshot_path(&self) -> PathBuf {
+        self.path().with_extension("snapshot")
     }
 }
 
@@ -87,20 +107,37 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
+    fn add_snapshot(&mut self, snapshot: &Path, backup: &str) -> Result<()> {
+        self.add_folder(snapshot, "db")?;
+        let has = |start: &str| self.files.iter().any(|file| file.name.starts_with(start));
+        if !has("db/CURRENT") || !has("db/MANIFEST-") {
+            return Err(StoreError::Inconsistent { what: "snapshot" });
+        }
+        sync_folder(&self.directory.join(POOL))?;
+        let keys = snapshot.join("erase");
+        if !keys.join(KEK).is_file() {
+            return Ok(());
+        }
+        let (reference, written) = data_keys::update(self.directory, backup, &keys)?;
+        self.new_bytes += written;
+        write_synced(&keys.join(data_keys::REFERENCE), reference.as_bytes())?;
+        for name in [KEK, data_keys::REFERENCE] {
+            let added = self.copy(&keys.join(name), format!("erase/{name}"))?;
+            self.files.push(added);
+        }
+        sync_folder(&self.folder.join("erase"))
+    }
+
     fn add_folder(&mut self, from: &Path, name: &str) -> Result<()> {
-        for entry in fs::read_dir(from).map_err(StoreError::io(from))? {
-            let entry = entry.map_err(StoreError::io(from))?;
-            let path = entry.path();
-            // RocksDB writes its options anew at every start, and they would be the largest part of a small backup.
-            if !path.is_file() || entry.file_name().to_string_lossy().starts_with("OPTIONS-") {
-                continue;
-            }
-            let file = format!("{name}/{}", entry.file_name().to_string_lossy());
+        // RocksDB writes its options anew at every start, and they would be the largest part of a small backup.
+        for (file, path) in files_in(from)?.into_iter().filter(|(file, _)| !file.starts_with("OPTIONS-")) {
+            let file = format!("{name}/{file}");
             let is_final = path.extension().is_some_and(|extension| extension == "sst" || extension == "blob");
             let added = if is_final { self.share(&path, file)? } else { self.copy(&path, file)? };
             self.files.push(added);
         }
-        Ok(())
+        let folder = self.folder.join(name);
+        if folder.exists() { sync_folder(&folder) } else { Ok(()) }
     }
 
     /// Takes a file that will never change into the pool, unless it is there.
@@ -133,35 +170,4 @@ impl Writer<'_> {
         self.new_bytes += bytes;
         Ok(BackedUpFile { name, bytes, digest: digest(&target)?, place: Place::Folder })
     }
-}
-
-fn digest(path: &Path) -> Result<[u8; 32]> {
-    let mut file = File::open(path).map_err(StoreError::io(path))?;
-    let mut context = Context::new(&SHA256);
-    let mut buffer = vec![0; 1 << 20];
-    loop {
-        let read = file.read(&mut buffer).map_err(StoreError::io(path))?;
-        if read == 0 {
-            break;
-        }
-        context.update(buffer.get(..read).unwrap_or_default());
-    }
-    context.finish().as_ref().try_into().map_err(|_| StoreError::Inconsistent { what: "digest" })
-}
-
-fn copy_synced(from: &Path, to: &Path) -> Result<()> {
-    fs::copy(from, to).map_err(StoreError::io(to))?;
-    File::open(to).and_then(|file| file.sync_all()).map_err(StoreError::io(to))
-}
-
-fn create_private(folder: &Path) -> Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(StoreError::io(folder))
-}
-
-fn remove(folder: &Path) -> Result<()> {
-    if folder.exists() { fs::remove_dir_all(folder).map_err(StoreError::io(folder)) } else { Ok(()) }
-}
-
-fn sync_folder(folder: &Path) -> Result<()> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(StoreError::io(folder))
 }

@@ -1,15 +1,20 @@
 //! Bringing a backup back: every file is compared with the manifest before the database takes its place.
 
-use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::ids::ConsortiumId;
 use thiserror::Error;
 
-use super::{BackupManifest, copy_synced, create_private, digest, remove, sync_folder};
+use super::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
+use super::{BackupManifest, data_keys};
+use crate::erasure::RESTORED;
 use crate::error::StoreError;
 use crate::schema::SCHEMA_VERSION;
+
+/// Folders that a backup may hold. A foreign one could otherwise bring a fence of its own.
+const FOLDERS: [&str; 7] = ["db", "erase", "roster", "keys", "national", "software-keys", "former-software-keys"];
 
 /// Why a backup is not restored.
 #[derive(Debug, Error)]
@@ -67,81 +72,187 @@ pub fn latest(directory: &Path) -> Result<(String, BackupManifest), RestoreError
     newest.ok_or_else(|| RestoreError::Absent { directory: directory.to_owned() })
 }
 
-/// Restores the folders of a backup of this consortium below `data_dir`, each only where there is none or nothing else.
-/// Returns the manifest.
+/// Restores a backup of this consortium below `data_dir`: [`Staged::new`], then [`Staged::commit`]. Returns the manifest.
 ///
 /// # Errors
-/// A [`RestoreError`]; then nothing has taken its place.
+/// A [`RestoreError`]; then the database has not taken its place.
 pub fn restore(
     directory: &Path,
     name: Option<&str>,
     data_dir: &Path,
     consortium: &ConsortiumId,
 ) -> Result<BackupManifest, RestoreError> {
-    if directory.join("fence").exists() {
-        return Err(RestoreError::Fence { directory: directory.to_owned() });
-    }
-    let (name, manifest) = match name {
-        Some(name) => {
-            let manifest = BackupManifest::read(&directory.join(name));
-            (name.to_owned(), manifest.ok_or_else(|| RestoreError::Absent { directory: directory.join(name) })?)
-        }
-        None => latest(directory)?,
-    };
-    if manifest.identity.consortium != *consortium {
-        return Err(RestoreError::OtherConsortium { found: manifest.identity.consortium });
-    }
-    if manifest.schema > SCHEMA_VERSION {
-        return Err(StoreError::NewerSchema { found: manifest.schema, known: SCHEMA_VERSION }.into());
-    }
-    let db = data_dir.join("db");
-    if db.exists() {
-        return Err(RestoreError::Occupied { path: db });
-    }
-    let staging = data_dir.join("restoring");
-    remove(&staging)?;
-    for file in &manifest.files {
-        let damaged = || RestoreError::Damaged { file: file.name.clone() };
-        let is_plain = is_restored(&file.name);
-        let (from, to) = (file.path(directory, &directory.join(&name)), staging.join(&file.name));
-        let folder = to.parent().filter(|_| is_plain && from.is_file()).ok_or_else(damaged)?;
-        create_private(folder)?;
-        copy_synced(&from, &to)?;
-        if digest(&to)? != file.digest {
-            return Err(damaged());
-        }
-    }
-    put_in_place(&staging, data_dir)?;
-    Ok(manifest)
+    Ok(Staged::new(directory, name, data_dir, consortium)?.commit()?.manifest)
 }
 
-/// Only what a backup holds takes a place: a foreign one could bring a fence of its own.
+/// A verified copy of a backup that is not in its place yet. Dropping it deletes the copy.
+#[derive(Debug)]
+pub struct Staged {
+    manifest: BackupManifest,
+    data_dir: PathBuf,
+    staging: PathBuf,
+    faulty_key_files: Vec<PathBuf>,
+}
+
+/// What a restore did.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Restored {
+    /// Manifest of the backup.
+    pub manifest: BackupManifest,
+    /// Folders and files of the data directory that differ from the backup and stayed as they were.
+    pub kept: Vec<String>,
+    /// Whether the data keys came from the backup.
+    pub data_keys: bool,
+    /// Where an `erase/` was moved that lacked keys of the backup.
+    pub replaced_keys: Option<PathBuf>,
+    /// Missing or damaged files of the backup's data keys. Some objects may be unreadable.
+    pub faulty_key_files: Vec<PathBuf>,
+}
+
+impl Staged {
+    /// Copies a backup, the newest unless one is named, into the data directory and verifies every file.
+    ///
+    /// # Errors
+    /// A [`RestoreError`]; nothing is changed then.
+    pub fn new(
+        directory: &Path,
+        name: Option<&str>,
+        data_dir: &Path,
+        consortium: &ConsortiumId,
+    ) -> Result<Self, RestoreError> {
+        if directory.join("fence").exists() {
+            return Err(RestoreError::Fence { directory: directory.to_owned() });
+        }
+        let (name, manifest) = match name {
+            Some(name) => {
+                let manifest = BackupManifest::read(&directory.join(name));
+                (name.to_owned(), manifest.ok_or_else(|| RestoreError::Absent { directory: directory.join(name) })?)
+            }
+            None => latest(directory)?,
+        };
+        if manifest.identity.consortium != *consortium {
+            return Err(RestoreError::OtherConsortium { found: manifest.identity.consortium });
+        }
+        if manifest.schema > SCHEMA_VERSION {
+            return Err(StoreError::NewerSchema { found: manifest.schema, known: SCHEMA_VERSION }.into());
+        }
+        let db = data_dir.join("db");
+        if db.exists() {
+            return Err(RestoreError::Occupied { path: db });
+        }
+        let staging = data_dir.join("restoring");
+        remove(&staging)?;
+        let mut staged = Self { manifest, data_dir: data_dir.to_owned(), staging, faulty_key_files: Vec::new() };
+        for file in &staged.manifest.files {
+            let damaged = || RestoreError::Damaged { file: file.name.clone() };
+            let (from, to) = (file.path(directory, &directory.join(&name)), staged.staging.join(&file.name));
+            let folder = to.parent().filter(|_| is_restored(&file.name) && from.is_file()).ok_or_else(damaged)?;
+            create_private(folder)?;
+            copy_synced(&from, &to)?;
+            // Backup media may not keep file modes.
+            fs::set_permissions(&to, fs::Permissions::from_mode(0o600)).map_err(StoreError::io(&to))?;
+            if digest(&to)? != file.digest {
+                return Err(damaged());
+            }
+        }
+        staged.faulty_key_files = data_keys::stage(directory, &staged.staging.join("erase"))?;
+        Ok(staged)
+    }
+
+    /// Manifest of the backup.
+    pub const fn manifest(&self) -> &BackupManifest {
+        &self.manifest
+    }
+
+    /// The verified copy of a folder, for those whose place is outside the data directory. It may not exist.
+    pub fn folder(&self, name: &str) -> PathBuf {
+        self.staging.join(name)
+    }
+
+    /// Moves the backup into its place. What the data directory has that is newer stays.
+    ///
+    /// # Errors
+    /// I/O errors; the database comes last, so that the restore can be repeated.
+    pub fn commit(self) -> Result<Restored, RestoreError> {
+        let mut restored = Restored {
+            manifest: self.manifest.clone(),
+            kept: Vec::new(),
+            data_keys: false,
+            replaced_keys: None,
+            faulty_key_files: Vec::new(),
+        };
+        for name in ["roster", "keys"] {
+            // In use since the backup: a file that it lacks was removed on purpose.
+            if self.differing(name)?.is_empty() {
+                self.add_missing(name)?;
+            } else {
+                restored.kept.push(format!("{name}/"));
+            }
+        }
+        restored.kept.extend(self.differing("national")?.into_iter().map(|file| format!("national/{file}")));
+        self.add_missing("national")?;
+        self.place_data_keys(&mut restored)?;
+        sync_folder(&self.data_dir)?;
+        self.move_in("db")?;
+        Ok(restored)
+    }
+
+    /// Keys that survived on the disk are preferred: they know what was erased since the backup.
+    fn place_data_keys(&self, restored: &mut Restored) -> Result<(), StoreError> {
+        let (staged, live) = (self.folder("erase"), self.data_dir.join("erase"));
+        if !self.manifest.has_data_keys() || data_keys::is_current(&live, &staged)? {
+            return Ok(());
+        }
+        if !files_in(&live)?.is_empty() {
+            let mut names = (1..).map(|number: u32| live.with_extension(format!("replaced-{number}")));
+            let aside = names.find(|path| !path.exists()).unwrap_or_default();
+            fs::rename(&live, &aside).map_err(StoreError::io(&aside))?;
+            restored.replaced_keys = Some(aside);
+        }
+        remove(&live)?;
+        write_synced(&staged.join(RESTORED), b"")?;
+        restored.data_keys = true;
+        restored.faulty_key_files.clone_from(&self.faulty_key_files);
+        self.move_in("erase")
+    }
+
+    /// Files in a folder of the data directory that the backup lacks or has otherwise.
+    fn differing(&self, name: &str) -> Result<Vec<String>, StoreError> {
+        let mut files = files_in(&self.data_dir.join(name))?;
+        files.retain(|(file, path)| digest(path).ok() != digest(&self.folder(name).join(file)).ok());
+        Ok(files.into_iter().map(|(file, _)| file).collect())
+    }
+
+    fn add_missing(&self, name: &str) -> Result<(), StoreError> {
+        let (files, folder) = (files_in(&self.folder(name))?, self.data_dir.join(name));
+        if files.is_empty() {
+            return Ok(());
+        }
+        create_private(&folder)?;
+        for (file, staged) in files.into_iter().filter(|(file, _)| !folder.join(file).exists()) {
+            fs::rename(&staged, folder.join(file)).map_err(StoreError::io(&folder))?;
+        }
+        sync_folder(&folder)
+    }
+
+    fn move_in(&self, name: &str) -> Result<(), StoreError> {
+        let (staged, target) = (self.folder(name), self.data_dir.join(name));
+        sync_folder(&staged)?;
+        fs::rename(&staged, &target).map_err(StoreError::io(&target))?;
+        sync_folder(&self.data_dir)
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        if let Err(error) = remove(&self.staging) {
+            tracing::warn!(%error, "cannot remove the temporary files of the restore");
+        }
+    }
+}
+
 fn is_restored(name: &str) -> bool {
     let is_file = |file: &str| !file.is_empty() && !file.contains('/') && file != "." && file != "..";
-    name.split_once('/').is_some_and(|(folder, file)| matches!(folder, "db" | "roster" | "keys") && is_file(file))
-}
-
-/// The database last: with it the restore is complete.
-fn put_in_place(staging: &Path, data_dir: &Path) -> Result<(), StoreError> {
-    let folders = fs::read_dir(staging).map_err(StoreError::io(staging))?;
-    let mut names: Vec<_> = folders.flatten().map(|entry| entry.file_name()).collect();
-    names.sort_by_key(|name| name == "db");
-    for name in names {
-        let (staged, target) = (staging.join(&name), data_dir.join(&name));
-        if has_nothing_else(&target, &staged) {
-            remove(&target)?;
-            fs::rename(&staged, &target).map_err(StoreError::io(&target))?;
-        }
-    }
-    sync_folder(data_dir)?;
-    remove(staging)
-}
-
-/// Whether every file of a folder is in the backup, too: `cresset init` has written the consortium id again.
-fn has_nothing_else(folder: &Path, staged: &Path) -> bool {
-    let is_staged = |name: &OsStr| {
-        let there = fs::read(folder.join(name));
-        there.is_ok_and(|there| fs::read(staged.join(name)).is_ok_and(|staged| staged == there))
-    };
-    fs::read_dir(folder).map_or(true, |entries| entries.flatten().all(|entry| is_staged(&entry.file_name())))
+    name.split_once('/').is_some_and(|(folder, file)| FOLDERS.contains(&folder) && is_file(file))
 }

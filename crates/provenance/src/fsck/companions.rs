@@ -12,11 +12,12 @@ use super::{Fsck, Progress};
 use crate::db::decode_row;
 use crate::envelopes::{EnvelopeHolding, EnvelopeStanding};
 use crate::error::{Result, StoreError};
-use crate::large::BulkReader;
+use crate::large::{BulkReader, PayloadReader};
 use crate::leaf_index::{by_hash, by_header, log_of_header_key};
 use crate::objects::ObjectRecord;
 use crate::schema::{Cf, LocalLog, last_number};
 use crate::store::Store;
+use crate::unreadable::Item;
 
 /// What the leaves say must be there.
 #[derive(Default)]
@@ -66,6 +67,10 @@ pub(super) fn check(store: &Store, plan: &Fsck<'_>, expected: &Expected, report:
     }
     envelopes(store, plan, report);
     objects(store, plan, report);
+    // Rows that cannot be read at all are reported below.
+    if store.check_documents().is_ok() && store.unreadable().documents > 0 {
+        report.add(Finding::lost(Cf::Document.name()));
+    }
     for cf in Cf::ALL.iter().filter(|cf| !LOOKED_AT.contains(cf)) {
         if let Some(Err(fault)) = store.db.scan(*cf, &[], None).find(Result::is_err) {
             report.add(Finding::rows(cf.name(), &fault));
@@ -160,18 +165,19 @@ fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
         report.objects += 1;
         (plan.progress)(Progress { part: "objects", done: report.objects, total: None });
         let object = record.object;
-        let payload = match record.data_key {
-            // With the data keys at hand the payload is opened, else it is read.
-            Some(_) if store.data_keys().is_ok() => match store.read_payload(&object) {
-                Ok(Some(payload)) => payload.check().map(|()| true),
-                payload => payload.map(|_| false),
-            },
-            Some(_) => store.db.holds(Cf::Payload, &key),
-            None => continue,
+        let Some(id) = record.data_key else { continue };
+        // With the data keys at hand the payload is decrypted, else it is only looked for.
+        let checked = if store.data_keys().is_ok() {
+            store.read_payload(&object).and_then(|payload| payload.map_or(Ok(()), PayloadReader::check))
+        } else {
+            let is_held = store.check_locked_key(id).and_then(|()| store.db.holds(Cf::Payload, &key));
+            is_held.and_then(|is_held| is_held.then_some(()).ok_or(StoreError::PayloadLost))
         };
-        let fault = match payload {
-            Ok(true) => continue,
-            Ok(false) | Err(StoreError::PayloadLost | StoreError::Erased) => Fault::Missing,
+        store.note_read(Item::Object(object), &checked);
+        let fault = match checked {
+            // Erased after the backup that this database came from: a repair must not bring it back.
+            Ok(()) | Err(StoreError::Erased) => continue,
+            Err(StoreError::PayloadLost) => Fault::Missing,
             Err(fault) => Fault::of(&fault),
         };
         let remedy = opened_again(store, plan, &object.log, object.index);

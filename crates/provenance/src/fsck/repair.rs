@@ -19,6 +19,7 @@ use crate::queues::{Awaits, InboxEntry};
 use crate::rot::CorrectedByte;
 use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::{Store, StoreLock, StoreOptions};
+use crate::unreadable::KeyAccess;
 
 /// What a repair did.
 #[derive(Clone, Debug)]
@@ -53,6 +54,19 @@ impl Store {
     /// [`crate::StoreError::Locked`] while a node runs; [`crate::StoreError::Damaged`] if nothing at all can be read;
     /// the disk's.
     pub fn repair(path: &Path, options: &StoreOptions, plan: &Fsck<'_>) -> Result<(Self, Repair)> {
+        Self::repair_with(path, options, plan, None)
+    }
+
+    /// The same with the data keys: objects whose key is lost are found, too, and received again where that is possible.
+    ///
+    /// # Errors
+    /// As [`Store::repair`].
+    pub fn repair_with(
+        path: &Path,
+        options: &StoreOptions,
+        plan: &Fsck<'_>,
+        keys: Option<KeyAccess>,
+    ) -> Result<(Self, Repair)> {
         // Held from before the first byte is changed until the repaired store is closed.
         let lock = StoreLock::take(path)?;
         let Mended { corrected, mut holes, skipped, set_aside } = db::mend(path, options)?;
@@ -63,6 +77,9 @@ impl Store {
             .map(|hole| Finding::lost(hole.family.name()))
             .collect();
         let mut store = Self::open_locked(path, options, lock)?;
+        if let Some(keys) = keys {
+            store.attach_key_access(keys);
+        }
         if skipped || holes.iter().any(|hole| hole.family == Cf::Meta) {
             store.skip_numbers()?;
         }

@@ -12,6 +12,7 @@ use crate::error::{Result, StoreError};
 use crate::objects::{ObjectRecord, ObjectRef, payload_context};
 use crate::schema::Cf;
 use crate::store::Store;
+use crate::unreadable::Item;
 
 /// Reads a payload or document in the clear, from its beginning on. At most one piece of it is in memory, unless it is one row.
 ///
@@ -136,6 +137,12 @@ impl Store {
     /// # Errors
     /// As [`Store::payload`].
     pub fn read_payload(&self, object: &ObjectRef) -> Result<Option<PayloadReader>> {
+        let reader = self.open_payload(object);
+        self.note_read(Item::Object(*object), &reader);
+        reader
+    }
+
+    fn open_payload(&self, object: &ObjectRef) -> Result<Option<PayloadReader>> {
         let key = self.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
         let id = record.data_key.ok_or(StoreError::Erased)?;

@@ -1,0 +1,141 @@
+//! The copy of the data keys that the backups of one directory share.
+//!
+//! Each backup updates that copy, so a key destroyed on the hub is gone from all older backups, too. A copy is only updated with keys
+//! that supersede it. After `erase/` was lost or damaged it holds keys that exist nowhere else: it then stays, and a new copy is started.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use super::files::{copy_synced, create_private, read_checksummed, sync_folder, write_checksummed};
+use crate::erasure::segments;
+use crate::error::{Result, StoreError};
+
+/// Folder of the copies. Each is named after the backup that started it.
+const COPIES: &str = "data-keys";
+/// File in a backup's `erase/` with the name of its copy and, one per line, the numbers of the segments that it needs.
+pub(super) const REFERENCE: &str = "shared-copy";
+
+/// Brings the shared copy up to date with the segments in `keys`. Returns the content of [`REFERENCE`] and the bytes written.
+pub(super) fn update(directory: &Path, backup: &str, keys: &Path) -> Result<(String, u64)> {
+    let existing = copies(directory)?;
+    let mut chosen = None;
+    for (name, copy) in existing.iter().rev() {
+        if supersedes(keys, copy, |path| {
+            Ok(read_checksummed(path)?.filter(|file| file.is_intact).map(|file| file.content))
+        })? {
+            chosen = Some(name.clone());
+            break;
+        }
+    }
+    let mut name = chosen.clone().unwrap_or_else(|| backup.to_owned());
+    while chosen.is_none() && existing.contains_key(&name) {
+        name.push('+');
+    }
+    let copy = directory.join(COPIES).join(&name);
+    create_private(&copy)?;
+    let (mut reference, mut written) = (name, 0);
+    for (number, path) in segments::list(keys)? {
+        let content = fs::read(&path).map_err(StoreError::io(&path))?;
+        let target = segments::path(&copy, number);
+        if !read_checksummed(&target)?.is_some_and(|there| there.is_intact && there.content == content) {
+            write_checksummed(&target, &content)?;
+            written += content.len() as u64;
+        }
+        reference.push_str(&format!("\n{number}"));
+    }
+    sync_folder(&directory.join(COPIES))?;
+    Ok((reference, written))
+}
+
+/// Copies of data keys in a backup directory that the named backup does not use. Erasures no longer reach them.
+///
+/// # Errors
+/// I/O errors.
+pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> {
+    let reference = read_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
+    let mut copies = copies(directory)?;
+    copies.remove(reference.lines().next().unwrap_or_default());
+    Ok(copies.into_values().collect())
+}
+
+/// Adds the shared segments to the staged `erase/` of a backup. Returns those that are missing or damaged.
+///
+/// A damaged segment is used all the same: each key in it is authenticated by itself, and there is no second copy.
+pub(super) fn stage(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
+    let Some(reference) = read_reference(staged)? else { return Ok(Vec::new()) };
+    fs::remove_file(staged.join(REFERENCE)).map_err(StoreError::io(staged))?;
+    let mut lines = reference.lines();
+    // Looked up, not joined: the name must not lead out of the backup directory.
+    let Some(copy) = copies(directory)?.remove(lines.next().unwrap_or_default()) else {
+        return Ok(vec![directory.join(COPIES)]);
+    };
+    // Later segments, too, so that their slots are not used again.
+    let mut wanted = segments::list(&copy)?;
+    wanted.extend(lines.filter_map(|line| line.parse().ok()).map(|number| (number, segments::path(&copy, number))));
+    let mut faulty = Vec::new();
+    for (number, path) in wanted {
+        let file = read_checksummed(&path)?;
+        if let Some(file) = &file {
+            super::files::write_synced(&segments::path(staged, number), &file.content)?;
+        }
+        if !file.is_some_and(|file| file.is_intact) {
+            faulty.push(path);
+        }
+    }
+    Ok(faulty)
+}
+
+/// Whether the data keys in `live` make those in `staged` unnecessary.
+pub(super) fn is_current(live: &Path, staged: &Path) -> Result<bool> {
+    Ok(live.join(crate::erasure::KEK).is_file() && supersedes(live, staged, read_if_present)?)
+}
+
+/// Copies the key-encryption key and the segments of `erase/`.
+pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
+    create_private(to)?;
+    for (number, path) in segments::list(from)? {
+        // Not synced: the hub waits for this copy, and it is deleted after the backup.
+        fs::copy(&path, segments::path(to, number)).map_err(StoreError::io(to))?;
+    }
+    let kek = from.join(crate::erasure::KEK);
+    if kek.is_file() { copy_synced(&kek, &to.join(crate::erasure::KEK)) } else { Ok(()) }
+}
+
+fn supersedes(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<Option<Vec<u8>>>) -> Result<bool> {
+    let (mut compared, mut damaged) = (false, false);
+    for (number, path) in segments::list(older)? {
+        let Some(old) = read_older(&path)? else {
+            damaged = true;
+            continue;
+        };
+        if !segments::supersedes(&read_if_present(&segments::path(newer, number))?.unwrap_or_default(), &old) {
+            return Ok(false);
+        }
+        compared = true;
+    }
+    // Damaged segments are only replaced where intact ones show that these are the same keys.
+    Ok(compared || !damaged)
+}
+
+fn copies(directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
+    let folder = directory.join(COPIES);
+    let entries = match fs::read_dir(&folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
+        entries => entries.map_err(StoreError::io(&folder))?,
+    };
+    let folders = entries.flatten().filter(|entry| entry.path().is_dir());
+    Ok(folders.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path()))).collect())
+}
+
+fn read_reference(folder: &Path) -> Result<Option<String>> {
+    Ok(read_if_present(&folder.join(REFERENCE))?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(StoreError::io(path)),
+    }
+}

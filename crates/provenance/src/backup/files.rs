@@ -1,0 +1,93 @@
+//! File operations of backup and restore. Whatever is written is synced and private to its owner.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{ErrorKind, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use aws_lc_rs::digest::{self, Context, SHA256};
+
+use crate::error::{Result, StoreError};
+
+pub(super) const DIGEST_BYTES: usize = 32;
+/// Largest file with a checksum in front: a manifest of some 500,000 files.
+pub(super) const CHECKSUMMED_BYTES_MAX: usize = 64 << 20;
+
+/// A file that starts with the SHA-256 of the rest.
+pub(super) struct Checksummed {
+    pub(super) content: Vec<u8>,
+    pub(super) is_intact: bool,
+}
+
+/// Writes SHA-256(content) and content, atomically.
+pub(super) fn write_checksummed(path: &Path, content: &[u8]) -> Result<()> {
+    let new = path.with_extension("new");
+    write_synced(&new, &[digest::digest(&SHA256, content).as_ref(), content].concat())?;
+    fs::rename(&new, path).map_err(StoreError::io(path))?;
+    sync_folder(path.parent().unwrap_or(Path::new(".")))
+}
+
+/// `None` if there is no such file.
+pub(super) fn read_checksummed(path: &Path) -> Result<Option<Checksummed>> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file.map_err(StoreError::io(path))?,
+    };
+    let mut bytes = Vec::new();
+    file.take((CHECKSUMMED_BYTES_MAX + DIGEST_BYTES) as u64).read_to_end(&mut bytes).map_err(StoreError::io(path))?;
+    let content = bytes.split_off(DIGEST_BYTES.min(bytes.len()));
+    Ok(Some(Checksummed { is_intact: digest::digest(&SHA256, &content).as_ref() == bytes, content }))
+}
+
+pub(super) fn digest(path: &Path) -> Result<[u8; DIGEST_BYTES]> {
+    let mut file = File::open(path).map_err(StoreError::io(path))?;
+    let mut context = Context::new(&SHA256);
+    let mut buffer = vec![0; 1 << 20];
+    loop {
+        let read = file.read(&mut buffer).map_err(StoreError::io(path))?;
+        if read == 0 {
+            break;
+        }
+        context.update(buffer.get(..read).unwrap_or_default());
+    }
+    context.finish().as_ref().try_into().map_err(|_| StoreError::Inconsistent { what: "digest" })
+}
+
+/// The regular files of a folder, without those that are being written. A missing folder has none.
+pub(super) fn files_in(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(StoreError::io(folder))?,
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        let entry = entry.map_err(StoreError::io(folder))?;
+        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        if path.is_file() && ![".new", ".partial", ".lock"].iter().any(|suffix| name.ends_with(suffix)) {
+            files.push((name, path));
+        }
+    }
+    Ok(files)
+}
+
+pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> Result<()> {
+    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all())).map_err(StoreError::io(path))
+}
+
+pub(super) fn copy_synced(from: &Path, to: &Path) -> Result<()> {
+    fs::copy(from, to).map_err(StoreError::io(to))?;
+    File::open(to).and_then(|file| file.sync_all()).map_err(StoreError::io(to))
+}
+
+pub(super) fn create_private(folder: &Path) -> Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(StoreError::io(folder))
+}
+
+pub(super) fn remove(folder: &Path) -> Result<()> {
+    if folder.exists() { fs::remove_dir_all(folder).map_err(StoreError::io(folder)) } else { Ok(()) }
+}
+
+pub(super) fn sync_folder(folder: &Path) -> Result<()> {
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(StoreError::io(folder))
+}

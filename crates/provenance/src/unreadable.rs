@@ -1,0 +1,194 @@
+//! Objects and documents that the store lists but cannot decrypt, because their data key or their content is lost.
+//!
+//! They are counted so that no answer passes for complete. What was erased on purpose does not count.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{MutexGuard, PoisonError};
+
+use crate::db::decode_row;
+use crate::desk::Desk;
+use crate::erasure::{DataKeyId, DataKeys, KEK, segments};
+use crate::error::{Result, StoreError};
+use crate::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+use crate::queues::QueueNumber;
+use crate::schema::{Cf, last_number};
+use crate::store::Store;
+
+/// Cursor that only the current key-encryption key decrypts. It is set once everything was decrypted under that key.
+const VERIFIED: &str = "data-keys/verified";
+
+/// How much of a store cannot be read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unreadable {
+    /// Stored versions of objects.
+    pub objects: u64,
+    /// Drafts, publishes on hold and documents in review.
+    pub documents: u64,
+}
+
+/// What an offline check has of the data keys.
+#[derive(Debug)]
+pub enum KeyAccess {
+    /// The keys: everything is decrypted.
+    Open(Box<DataKeys>),
+    /// Only their directory, without the token: missing keys are found, wrong ones are not.
+    Locked(PathBuf),
+}
+
+/// Something that is encrypted under a data key of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Item {
+    Object(ObjectRef),
+    Document(Desk, QueueNumber),
+}
+
+impl Store {
+    /// Gives a store that is being checked what there is of its data keys.
+    pub fn attach_key_access(&self, access: KeyAccess) {
+        match access {
+            KeyAccess::Open(keys) => self.attach_data_keys(*keys),
+            KeyAccess::Locked(dir) => drop(self.locked_keys.set(dir)),
+        }
+    }
+
+    /// What is known to be unreadable: from [`Store::find_unreadable`], from [`Store::fsck`], and from reads that failed since.
+    pub fn unreadable(&self) -> Unreadable {
+        let items = self.unreadable_items();
+        let objects = items.iter().filter(|item| matches!(item, Item::Object(_))).count() as u64;
+        Unreadable { objects, documents: items.len() as u64 - objects }
+    }
+
+    /// Checks the data key of every object and document; `go_on` can end that early. Payloads are only decrypted until a check under
+    /// the same key-encryption key has passed: a slot that was used again after a loss holds a valid key, but not theirs.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] without data keys, the database's, I/O errors.
+    pub fn find_unreadable(&self, go_on: impl Fn() -> bool) -> Result<Unreadable> {
+        let keys = self.data_keys()?;
+        let marker = self.cursor(VERIFIED)?;
+        let was_verified = marker.is_some_and(|marker| keys.unwrap(VERIFIED.as_bytes(), &marker).is_ok());
+        for keyed in self.keyed_objects().chain(self.keyed_documents()) {
+            if !go_on() {
+                return Ok(self.unreadable());
+            }
+            let (item, id) = keyed?;
+            keys.reserve(id);
+            if !(was_verified && keys.holds(id) && self.has_content(item)?) {
+                self.check_item(item)?;
+            }
+        }
+        let found = self.unreadable();
+        let is_verified = found == Unreadable::default();
+        if is_verified != was_verified {
+            let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
+            // A full disk takes no write; the next start then decrypts everything again.
+            if let Err(error) = self.set_cursor(VERIFIED, &marker) {
+                tracing::warn!(%error, "cannot record the result of the data key check");
+            }
+        }
+        Ok(found)
+    }
+
+    /// Tries everything unreadable again: it may have been received again or deleted.
+    ///
+    /// # Errors
+    /// The database's, I/O errors.
+    pub fn recheck_unreadable(&self) -> Result<Unreadable> {
+        let items = self.unreadable_items().clone();
+        items.into_iter().try_for_each(|item| self.check_item(item))?;
+        Ok(self.unreadable())
+    }
+
+    /// Gives up what is known to be unreadable: objects are emptied as if withdrawn, documents are deleted. Returns how many.
+    ///
+    /// # Errors
+    /// The database's; the call can be repeated.
+    pub fn discard_unreadable(&self) -> Result<Unreadable> {
+        let (found, items) = (self.unreadable(), self.unreadable_items().clone());
+        let _commit = self.lock_commit();
+        let mut batch = self.db.batch();
+        for item in &items {
+            match item {
+                Item::Object(object) => drop(self.empty_object(&mut batch, object, ObjectStanding::Withdrawn)?),
+                Item::Document(desk, number) => desk.delete(&mut batch, *number)?,
+            }
+        }
+        batch.commit()?;
+        self.unreadable_items().retain(|item| !items.contains(item));
+        self.forget_replaced_values();
+        Ok(found)
+    }
+
+    /// Records the outcome of a read.
+    pub(crate) fn note_read<T>(&self, item: Item, outcome: &Result<T>) {
+        match outcome {
+            Ok(_) | Err(StoreError::Erased) => drop(self.unreadable_items().remove(&item)),
+            Err(error) if error.is_of_one_payload() => drop(self.unreadable_items().insert(item)),
+            Err(_) => {}
+        }
+    }
+
+    /// Whether a key is present, for a store that has only the directory of its keys. Succeeds if it has not even that.
+    pub(crate) fn check_locked_key(&self, id: DataKeyId) -> Result<()> {
+        match self.locked_keys.get() {
+            None => Ok(()),
+            Some(dir) if !dir.join(KEK).is_file() => Err(StoreError::DataKeys { path: dir.clone() }),
+            Some(dir) => segments::read_slot(dir, id).map(drop),
+        }
+    }
+
+    /// Checks all documents with whatever the store has of the data keys.
+    pub(crate) fn check_documents(&self) -> Result<()> {
+        for keyed in self.keyed_documents() {
+            let (item, id) = keyed?;
+            if self.data_keys().is_ok() {
+                self.check_item(item)?
+            } else {
+                self.note_read(item, &self.check_locked_key(id))
+            }
+        }
+        Ok(())
+    }
+
+    /// Reading records the outcome.
+    fn check_item(&self, item: Item) -> Result<()> {
+        let read = match item {
+            Item::Object(object) => self.read_payload(&object),
+            Item::Document(desk, number) => self.read_desk_document(desk, number),
+        };
+        match read {
+            Err(error) if !error.is_of_one_payload() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn has_content(&self, item: Item) -> Result<bool> {
+        match item {
+            Item::Object(object) => self.db.holds(Cf::Payload, self.object_key(&object)?),
+            // Its key's number and its content are one row.
+            Item::Document(..) => Ok(true),
+        }
+    }
+
+    fn keyed_objects(&self) -> impl Iterator<Item = Result<(Item, DataKeyId)>> {
+        let records = self.db.scan(Cf::Object, &[], None).map(|row| decode_row::<ObjectRecord>(Cf::Object, &row?.1));
+        records.filter_map(|record| {
+            record.map(|record| record.data_key.map(|id| (Item::Object(record.object), id))).transpose()
+        })
+    }
+
+    fn keyed_documents(&self) -> impl Iterator<Item = Result<(Item, DataKeyId)>> {
+        self.db.scan(Cf::Document, &[], None).map(|row| {
+            let (key, value) = row?;
+            let desk = Desk::ALL.into_iter().find(|desk| key.first() == Some(&(*desk as u8)));
+            let id = value.first_chunk().map(|id| DataKeyId(u64::from_be_bytes(*id)));
+            let item = desk.zip(last_number(&key)).map(|(desk, number)| Item::Document(desk, QueueNumber(number)));
+            item.zip(id).ok_or(StoreError::Inconsistent { what: "document" })
+        })
+    }
+
+    fn unreadable_items(&self) -> MutexGuard<'_, BTreeSet<Item>> {
+        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
