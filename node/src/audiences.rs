@@ -3,6 +3,8 @@
 //! A key serves one set of members under one roster version, for one day. After a restart its secret is still in the
 //! store, but the set is not: a new grant is made, so a restored hub never resumes an old key.
 
+pub(crate) mod expiry;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -18,15 +20,13 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_protocol::suite::Suite;
-use cresset_provenance::keys::AudienceKeyInfo;
+use cresset_provenance::keys::{AUDIENCE_LIFE_S, AudienceKeyInfo};
 use cresset_provenance::{NewLeaf, Store, StoreError};
 use thiserror::Error;
 
 use crate::membership::Snapshot;
 use crate::records::{LeafMaker, record};
 
-/// How long a hub encrypts under one audience key, in seconds.
-const AUDIENCE_LIFE_S: u64 = 86_400;
 const HOUR_S: u64 = 3_600;
 
 /// The audiences in use.
@@ -145,7 +145,7 @@ impl State {
 
     /// Serials ascend for ever, across restarts and restores: after the highest in the store.
     fn take_serial(&mut self, store: &Store, maker: &LeafMaker<'_>) -> Result<GrantSerial, AudienceError> {
-        let highest = store.audiences(maker.log)?.iter().map(|(_, info)| info.serial.0).max().unwrap_or(0);
+        let highest = store.highest_grant_serial(maker.log)?.0;
         let next = highest.max(self.last_serial) + 1;
         self.last_serial = next;
         Ok(GrantSerial(next))

@@ -155,7 +155,7 @@ pub(crate) enum Command {
     Export(ExportArguments),
     /// Back the hub up, also while it runs; later backups in the same directory add only what is new.
     Backup(BackupArguments),
-    /// Bring a backup back into an empty data directory.
+    /// Bring a backup back into an empty data directory: objects, accounts and wrapped keys.
     Restore(RestoreArguments),
     /// Check token, clock, disk, ports, roster and daemon, and say what to do.
     Doctor,
@@ -426,6 +426,9 @@ pub(crate) struct FsckArguments {
     /// has is listed.
     #[arg(long)]
     pub(crate) repair: bool,
+    /// Give up the objects and drafts that cannot be decrypted, so that the hub stops reporting them. Try a backup first.
+    #[arg(long, requires = "repair")]
+    pub(crate) discard_unreadable: bool,
 }
 
 #[derive(Debug, Args)]
@@ -784,7 +787,7 @@ pub(crate) struct RenewArguments {
     /// Let the next encryption key begin as soon as the officers list it, not when the current one's time is over.
     #[arg(long)]
     pub(crate) at_once: bool,
-    /// Where to write the new encryption keys, encrypted to the recovery key. Keep that file with the recovery file.
+    /// Where to write the new encryption keys, encrypted to the recovery key, and the wrapped `software_keys`. Keep that file with the recovery file.
     #[arg(long, value_name = "FILE")]
     pub(crate) recovery_out: Option<PathBuf>,
     /// Where to write the request.
@@ -803,7 +806,7 @@ pub(crate) struct RecoverArguments {
     /// What `renew` wrote with --recovery-out since then; repeatable.
     #[arg(long, value_name = "FILE")]
     pub(crate) supplement: Vec<PathBuf>,
-    /// Welcome bundle of the officers, if roster and certificates are gone too.
+    /// Welcome bundle of the officers, if roster and certificates are gone too, or older than the keys.
     #[arg(long, value_name = "FILE")]
     pub(crate) welcome: Option<PathBuf>,
 }

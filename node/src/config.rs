@@ -305,7 +305,7 @@ impl Config {
         self.log.fence_dir.clone().unwrap_or_else(|| self.data_dir.join("fence"))
     }
 
-    /// Data keys of opened objects, outside the database and its backups.
+    /// Data keys of opened objects, outside the database.
     pub(crate) fn erase_dir(&self) -> PathBuf {
         self.data_dir.join("erase")
     }

@@ -81,6 +81,7 @@ pub(crate) fn run(path: &Path, output: Output) -> Outcome {
 
     let mut checks = vec![environment::daemon(&daemon)];
     checks.extend(daemon.as_ref().ok().and_then(environment::store));
+    checks.extend(environment::data_keys(&config, daemon.as_ref().ok()));
     checks.extend(daemon.as_ref().ok().and_then(environment::contributions));
     checks.extend(token::check(&config, &home));
     checks.extend(membership::check(&home, &config.network.networks));

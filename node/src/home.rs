@@ -31,6 +31,7 @@ use crate::config::Config;
 use crate::leaving::LeavingOrder;
 use crate::membership::brake::Brake;
 use crate::membership::past;
+use crate::software_keys::SoftwareKeys;
 
 /// Certificates of a hub's own chain: leaf, issuing CA, root.
 const CERTIFICATES_BYTES_MAX: usize = 64 << 10;
@@ -53,6 +54,7 @@ const NEXT_MANIFEST: &str = "next-manifest-";
 pub(crate) struct Home {
     roster: PathBuf,
     keys: PathBuf,
+    software_keys: SoftwareKeys,
 }
 
 /// A hub's certificates.
@@ -67,7 +69,12 @@ pub(crate) struct Certificates {
 impl Home {
     /// The home of a configured hub.
     pub(crate) fn new(config: &Config) -> Self {
-        Self { roster: config.roster_dir(), keys: config.keys_dir() }
+        Self { roster: config.roster_dir(), keys: config.keys_dir(), software_keys: SoftwareKeys::new(config) }
+    }
+
+    /// Where the wrapped ML-DSA keys of a token without ML-DSA are.
+    pub(crate) const fn software_keys(&self) -> &SoftwareKeys {
+        &self.software_keys
     }
 
     /// Creates the folders, readable by the hub's user only.

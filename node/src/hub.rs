@@ -134,6 +134,8 @@ pub(crate) struct Figures {
     pub(crate) refused: std::collections::BTreeMap<String, u64>,
     /// What is wrong with the disk: `full`, `damaged`, `refused`.
     pub(crate) disk_trouble: Option<&'static str>,
+    /// What is stored and cannot be read.
+    pub(crate) unreadable: cresset_provenance::unreadable::Unreadable,
     /// Damaged bundles that are being fetched again.
     pub(crate) gaps: u64,
     /// POSIX seconds at which the hub's certificate ends.
@@ -275,6 +277,8 @@ impl Hub {
             backed_up: backup::backed_up(&self.parts)?.0,
             peers,
             objects: self.parts.store.objects_since(UnixSeconds(0), COUNTED_MAX)?.len() as u64,
+            unreadable_objects: self.unreadable().objects,
+            unreadable_documents: self.unreadable().documents,
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,
             outbox: self.parts.store.deliveries(COUNTED_MAX)?.len() as u64,
@@ -318,7 +322,8 @@ impl Hub {
     /// What a person should look at, the worst first.
     fn warnings(&self, now: UnixSeconds) -> Vec<String> {
         let snapshot = self.parts.membership.snapshot();
-        let mut warnings = brake::warnings(&snapshot, &self.parts.me);
+        let mut warnings = Vec::from_iter(self.unreadable_warning());
+        warnings.extend(brake::warnings(&snapshot, &self.parts.me));
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };
             if let LogStanding::Frozen(_) = evidence::standing(&self.parts, &log.id, None) {
@@ -529,6 +534,7 @@ impl Hub {
             holds: self.parts.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
             refused: replication.refused,
             disk_trouble: self.disk_trouble(),
+            unreadable: self.unreadable(),
             gaps: self.parts.store.gaps().map_or(0, |gaps| gaps.len() as u64),
             certificate_expires: certificate::expires(&self.parts).0,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),

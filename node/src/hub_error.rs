@@ -108,9 +108,10 @@ impl From<&StoreError> for HubError {
             text.split_once("\nhint: ").map_or((text.as_str(), None), |(text, hint)| (text, Some(hint)));
         let refusal = match error {
             StoreError::UnknownLog { .. } => Self::not_found("the log"),
-            StoreError::Inconsistent { .. } | StoreError::RootMismatch { .. } | StoreError::Damaged { .. } => {
-                Self::integrity(message)
-            }
+            StoreError::Inconsistent { .. }
+            | StoreError::RootMismatch { .. }
+            | StoreError::Damaged { .. }
+            | StoreError::DataKeys { .. } => Self::integrity(message),
             StoreError::DiskFull { .. } => Self::new("disk-full", 507, message),
             StoreError::Gap { .. } => Self::new("busy", 503, message),
             StoreError::Closed => Self::usage(message),

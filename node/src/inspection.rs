@@ -5,6 +5,7 @@ use cresset_protocol::ids::LogId;
 use cresset_protocol::sync::directory::Directory;
 use cresset_provenance::fsck::{Finding, Fsck, FsckReport, Progress, Remedy, Repair};
 use cresset_provenance::logs::StoredHead;
+use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
 
 use crate::api::disk::{FsckAnswer, FsckFinding, RepairAnswer};
@@ -34,10 +35,12 @@ impl Scope<'_> {
     pub(crate) fn repair(
         self,
         path: &std::path::Path,
+        keys: KeyAccess,
         progress: &(dyn Fn(Progress<'_>) + Sync),
     ) -> Result<(Store, Repair), StoreError> {
         let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
-        let (store, repair) = Store::repair(path, &StoreOptions::default(), &self.plan(&is_signed, progress))?;
+        let (store, repair) =
+            Store::repair_with(path, &StoreOptions::default(), &self.plan(&is_signed, progress), Some(keys))?;
         if repair.lost_something() {
             let leaves = match store.log_size(&self.own) {
                 // Its first leaf was lost: the log comes back whole, or not at all.
@@ -74,18 +77,21 @@ pub(crate) fn answer(store: &Store, report: &FsckReport) -> FsckAnswer {
         envelopes: report.envelopes,
         objects: report.objects,
         findings: report.findings.iter().map(|finding| finding_answer(store, finding)).collect(),
+        unreadable_objects: store.unreadable().objects,
+        not_decrypted: None,
         repair: None,
     }
 }
 
 /// What a repair did, with what is left.
-pub(crate) fn repair_answer(store: &Store, repair: &Repair) -> FsckAnswer {
+pub(crate) fn repair_answer(store: &Store, repair: &Repair, discarded: u64) -> FsckAnswer {
     let corrected = repair.corrected.iter().map(|byte| format!("{}:{}", byte.file, byte.offset));
     let done = RepairAnswer {
         corrected: corrected.collect(),
         dropped: repair.dropped.iter().map(ToString::to_string).collect(),
         found: repair.found.findings.len(),
         set_aside: repair.set_aside.as_ref().map(|path| path.display().to_string()),
+        discarded,
     };
     FsckAnswer { repair: Some(done), ..answer(store, &repair.left) }
 }

@@ -60,6 +60,8 @@ mod replicate;
 mod review;
 mod serve;
 mod sightings;
+mod software_keys;
 mod startup;
 mod stored_view;
 mod telemetry;
+mod unreadable;

@@ -139,6 +139,14 @@ fn render(figures: &Figures) -> Result<String, fmt::Error> {
     }
     registry.register("disk_trouble", "Whether the disk is full, holds damaged files, or refuses writes", trouble);
     gauge(&mut registry, "damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
+    let unreadable = figures.unreadable;
+    gauge(&mut registry, "unreadable_objects", "Stored objects whose data key or content is lost", unreadable.objects);
+    gauge(
+        &mut registry,
+        "unreadable_documents",
+        "Drafts and waiting documents whose data key is lost",
+        unreadable.documents,
+    );
 
     gauge(
         &mut registry,
@@ -183,6 +191,7 @@ mod tests {
             refused: [("bad-signature".to_owned(), 5)].into(),
             disk_trouble: Some("full"),
             gaps: 6,
+            unreadable: cresset_provenance::unreadable::Unreadable { objects: 7, documents: 0 },
             certificate_expires: 1_800_000_000,
             barred: ["lu.hub.example".to_owned()].into(),
             stopped: true,
@@ -202,6 +211,7 @@ mod tests {
             "cresset_disk_trouble{reason=\"full\"} 1",
             "cresset_disk_trouble{reason=\"damaged\"} 0",
             "cresset_damaged_bundles 6",
+            "cresset_unreadable_objects 7",
             "cresset_certificate_expires_timestamp_seconds 1800000000",
             "cresset_peer_barred{peer=\"lu.hub.example\"} 1",
             "cresset_peer_barred{peer=\"ee.hub.example\"} 0",

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_provenance::fsck::{Fault, Part};
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, Api, Asked, REQUEST_BYTES_MAX, asked, read};
@@ -43,6 +44,12 @@ pub(crate) struct FsckAnswer {
     pub(crate) objects: u64,
     /// What is wrong; empty if everything is as it was written.
     pub(crate) findings: Vec<FsckFinding>,
+    /// Objects that cannot be read, because their data key or their content is lost.
+    #[serde(default)]
+    pub(crate) unreadable_objects: u64,
+    /// Why payloads were looked for but not decrypted.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub(crate) not_decrypted: Option<String>,
     /// What a repair did before that.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub(crate) repair: Option<RepairAnswer>,
@@ -67,6 +74,13 @@ pub(crate) struct FsckFinding {
     pub(crate) backup_only: bool,
 }
 
+impl FsckFinding {
+    /// Whether it is about objects that are there and cannot be decrypted.
+    pub(crate) fn is_lost_key(&self) -> bool {
+        self.part == Part::Objects.to_string() && self.fault == Fault::Unreadable.to_string()
+    }
+}
+
 /// What a repair did.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RepairAnswer {
@@ -78,6 +92,9 @@ pub(crate) struct RepairAnswer {
     pub(crate) found: usize,
     /// The damaged database, if a copy took its place.
     pub(crate) set_aside: Option<String>,
+    /// Unreadable objects and documents that were given up.
+    #[serde(default)]
+    pub(crate) discarded: u64,
 }
 
 /// Routes of this part.
@@ -120,6 +137,9 @@ pub(crate) struct BackupAnswer {
     pub(crate) new_bytes: u64,
     /// Leaves of the own log under the last signed head.
     pub(crate) signed_size: u64,
+    /// What the backup lacks, or what the restore did not bring back.
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
 }
 
 async fn backup(State(api): State<Arc<Api>>, body: Body) -> Answer<BackupAnswer> {

@@ -57,7 +57,7 @@ pub(crate) struct RenewalAnswer {
     pub(crate) digest: String,
     /// The request file in hexadecimal.
     pub(crate) request: String,
-    /// The new encryption keys under the recovery key, in hexadecimal, if there are any.
+    /// The new encryption keys under the recovery key and the wrapped software keys, in hexadecimal, if there are any.
     pub(crate) supplement: Option<String>,
 }
 

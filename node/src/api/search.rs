@@ -83,17 +83,33 @@ pub(crate) struct FoundUnit {
     pub(crate) value: String,
 }
 
+/// A result with what could not be searched.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SearchResponse {
+    /// What was found.
+    #[serde(flatten)]
+    pub(crate) found: SearchAnswer,
+    /// Stored objects that cannot be read; any of them may hold a value.
+    #[serde(default)]
+    pub(crate) unreadable_objects: u64,
+}
+
 pub(super) fn routes() -> Router<Arc<Api>> {
     Router::new().route("/v1/search", get(one).post(many))
 }
 
-async fn one(State(api): State<Arc<Api>>, query: Asked<SearchQuery>) -> Answer<SearchAnswer> {
+async fn one(State(api): State<Arc<Api>>, query: Asked<SearchQuery>) -> Answer<SearchResponse> {
     let SearchQuery { q, limit } = asked(query)?;
-    Ok(Json(api.hub.search(SearchOrder { values: vec![q], limit })?))
+    search(&api, SearchOrder { values: vec![q], limit })
 }
 
-async fn many(State(api): State<Arc<Api>>, body: Body) -> Answer<SearchAnswer> {
+async fn many(State(api): State<Arc<Api>>, body: Body) -> Answer<SearchResponse> {
     let body = read(body, ORDER_BYTES_MAX).await?;
     let order = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
-    Ok(Json(api.hub.search(order)?))
+    search(&api, order)
+}
+
+fn search(api: &Api, order: SearchOrder) -> Answer<SearchResponse> {
+    let found = api.hub.search(order)?;
+    Ok(Json(SearchResponse { found, unreadable_objects: api.hub.unreadable().objects }))
 }

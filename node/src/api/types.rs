@@ -429,6 +429,12 @@ pub(crate) struct StatusAnswer {
     pub(crate) peers: usize,
     /// Objects stored.
     pub(crate) objects: u64,
+    /// Those that cannot be read, because their data key or their content is lost.
+    #[serde(default)]
+    pub(crate) unreadable_objects: u64,
+    /// Likewise drafts, publishes on hold and documents in review.
+    #[serde(default)]
+    pub(crate) unreadable_documents: u64,
     /// Leaves of others not yet held.
     pub(crate) lag: u64,
     /// Envelopes not yet fetched.

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use cresset_provenance::backup::{latest, restore as restore_files};
+use cresset_provenance::backup::{Staged, latest};
 use cresset_provenance::{Store, StoreOptions};
 
 use super::{CommandError, Outcome, block_on, init};
 use crate::api::disk::{BackupAnswer, BackupRequest};
-use crate::backup::{answer, back_up};
+use crate::backup::{answer, back_up, restore_warnings};
 use crate::cli::{BackupArguments, RestoreArguments};
 use crate::client::{Client, ClientError, Query};
 use crate::clock::system_clock;
@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::exit_code::ExitCode;
 use crate::home::{Home, HomeError};
 use crate::output::{Output, disk};
+use crate::software_keys::SoftwareKeys;
 
 /// Through the daemon if it runs, else from the files themselves.
 pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> Outcome {
@@ -25,7 +26,7 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
     let made: BackupAnswer = match block_on(client.post("/v1/backup", Query::default(), body)) {
         Err(CommandError::Client(ClientError::Unreachable { .. })) => {
             let store = Store::open(&config.database_dir(), &StoreOptions::default())?;
-            back_up(&store, &directory, system_clock()())?
+            back_up(&store, &SoftwareKeys::new(config), &directory, system_clock()())?
         }
         made => made?,
     };
@@ -46,11 +47,21 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         (Err(HomeError::Missing { .. }), None) => return Err(CommandError::ConsortiumUnknown),
         (known, _) => known?,
     };
-    let manifest = restore_files(&directory, Some(&name), &config.data_dir, &consortium)?;
+    let mut warnings = Vec::new();
+    let staged = Staged::new(&directory, Some(&name), &config.data_dir, &consortium)?;
+    if let Some(keys) = SoftwareKeys::of_backup(|name| staged.folder(name)).snapshot(staged.manifest().created)? {
+        if !home.software_keys().has_place_for(&keys) {
+            warnings.push("the backup has wrapped keys for which the configuration names no `software_keys`; they are not restored".into());
+        }
+        home.software_keys().restore(&keys)?;
+    }
+    let restored = staged.commit()?;
+    warnings.extend(restore_warnings(&restored, &config.data_dir));
     // The roster in the backup could be another one's than its manifest says.
     home.set_consortium(&consortium)?;
     let fenced = config.fence_dir().read_dir().is_ok_and(|mut files| files.next().is_some());
-    output.print(&answer(&directory, &name, &manifest, 0), |restored| disk::restored(restored, fenced));
+    let answer = BackupAnswer { warnings, ..answer(&directory, &name, &restored.manifest, 0) };
+    output.print(&answer, |answer| disk::restored(answer, fenced));
     Ok(ExitCode::Ok)
 }
 

@@ -78,7 +78,9 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
     }
     if made_recovery_key {
         let held = home.encryption_keys(&*keys, &wrapping_key()?)?;
-        recovery::complete(&arguments.recovery_key_out, &held, &home.manifest()?).map_err(EnrolError::from)?;
+        let software_keys = home.software_keys().snapshot(system_clock()())?;
+        recovery::complete(&arguments.recovery_key_out, &held, &home.manifest()?, software_keys.as_ref())
+            .map_err(EnrolError::from)?;
     }
     files::write(&arguments.out, &request.to_bytes())?;
     let recovery_file = arguments.recovery_key_out.display().to_string();

@@ -146,6 +146,9 @@ pub(crate) enum CommandError {
     /// Roster and certificates are gone too.
     #[error("this hub has neither roster nor certificates any more")]
     WelcomeMissing,
+    /// The wrapped ML-DSA keys went with the disk.
+    #[error("this hub's ML-DSA keys are not on the token, and neither this disk nor the recovery file has them")]
+    SoftwareKeysMissing,
     /// New encryption keys without a copy for the recovery file.
     #[error("new encryption keys need --recovery-out FILE: without it nobody opens them after a loss")]
     RecoveryOutMissing,
@@ -232,6 +235,10 @@ impl CommandError {
             }
             Self::RecoveryFile(_) => "use the file that `cresset enrol request` completed when the request was made",
             Self::WelcomeMissing => "name the officers' welcome bundle with --welcome; they can make it again",
+            Self::SoftwareKeysMissing => {
+                "`cresset restore` a backup first, name a newer --supplement, or put a copy of the `software_keys` directory back; \
+                 without any, follow docs/guides/lose-a-token.md"
+            }
             Self::Metrics { .. } => "set [metrics] listen to a free address",
             Self::National(error) => error.hint(),
             _ => return None,

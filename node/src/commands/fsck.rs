@@ -5,8 +5,10 @@ use std::time::Duration;
 use cresset_crypto::Verifier;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::sync::directory::Directory;
-use cresset_provenance::fsck::Progress;
-use cresset_provenance::{Store, StoreOptions};
+use cresset_provenance::erasure::DataKeys;
+use cresset_provenance::fsck::{Part, Progress};
+use cresset_provenance::unreadable::{KeyAccess, Unreadable};
+use cresset_provenance::{Store, StoreError, StoreOptions};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CommandError, Outcome, block_on};
@@ -16,8 +18,9 @@ use crate::client::{Client, ClientError, Query};
 use crate::clock::system_clock;
 use crate::config::Config;
 use crate::exit_code::ExitCode;
-use crate::home::Home;
+use crate::home::{Home, wrapping_key};
 use crate::inspection::{Scope, answer, repair_answer};
+use crate::key_stores;
 use crate::output::{Output, disk};
 
 /// How often the daemon is asked how far it is.
@@ -39,7 +42,7 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     bar.finish_and_clear();
     output.print(&found, disk::fsck);
     let needs_a_person = match &found.repair {
-        Some(_) => found.findings.iter().any(|finding| finding.backup_only),
+        Some(_) => found.findings.iter().any(|finding| finding.backup_only || finding.is_lost_key()),
         None => !found.findings.is_empty(),
     };
     Ok(if needs_a_person { ExitCode::Integrity } else { ExitCode::Ok })
@@ -62,12 +65,34 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
     let scope = Scope { directory: &directory, own: LogManifest::log_id(&home.manifest()?) };
     let progress = |progress: Progress<'_>| show(bar, progress.part, progress.done, progress.total);
     let path = config.database_dir();
-    if arguments.repair {
-        let (store, repair) = scope.repair(&path, &progress)?;
-        return Ok(repair_answer(&store, &repair));
+    let (keys, not_decrypted) = key_access(config)?;
+    let found = if arguments.repair {
+        let (store, mut repair) = scope.repair(&path, keys, &progress)?;
+        let mut discarded = Unreadable::default();
+        if arguments.discard_unreadable {
+            discarded = store.discard_unreadable()?;
+            repair.left.findings.retain(|finding| !matches!(finding.part, Part::Objects | Part::Rows("document")));
+        }
+        repair_answer(&store, &repair, discarded.objects + discarded.documents)
+    } else {
+        let store = Store::open(&path, &StoreOptions::default())?;
+        store.attach_key_access(keys);
+        answer(&store, &scope.look(&store, &progress)?)
+    };
+    Ok(FsckAnswer { not_decrypted, ..found })
+}
+
+/// The data keys, or why they stay locked: the store of a hub that has lost its token can be checked, too.
+fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), CommandError> {
+    let dir = config.erase_dir();
+    let open = || DataKeys::open_existing(&dir, &*key_stores::open(config)?, &wrapping_key()?);
+    match open() {
+        Ok(Some(keys)) => Ok((KeyAccess::Open(Box::new(keys)), None)),
+        Ok(None) => Ok((KeyAccess::Locked(dir), None)),
+        // A wrong PIN must not go unnoticed: each try brings the token closer to locking.
+        Err(StoreError::KeyStore(error)) if error.forbids_login() => Err(error.into()),
+        Err(error) => Ok((KeyAccess::Locked(dir), Some(error.with_causes()))),
     }
-    let store = Store::open(&path, &StoreOptions::default())?;
-    Ok(answer(&store, &scope.look(&store, &progress)?))
 }
 
 /// On stderr, and only for people at a terminal.

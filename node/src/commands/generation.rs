@@ -33,7 +33,7 @@ fn text(answer: &GenerationAnswer, arguments: &NextGenerationArguments) -> Strin
     }
     format!(
         "{}\nNext: send it to the officers, who list it with `cresset-pki roster next --generation FILE`. This hub goes on by \
-         itself once their roster arrives.\n",
+         itself once their roster arrives. Run `cresset backup` now: the new log has new keys.\n",
         table.render()
     )
 }

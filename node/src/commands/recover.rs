@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::KeyStore;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
@@ -23,6 +24,7 @@ use crate::output::table::Table;
 use crate::own_log::current;
 use crate::own_log::envelopes::Envelopes;
 use crate::own_log::recover::{self, Openings, Recovered};
+use crate::renewal::connection_keys::authentication_keys;
 use crate::renewal::request::certificate;
 use crate::renewal::supplement::Supplement;
 use crate::startup::{self, Node, StartError};
@@ -32,11 +34,23 @@ const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 const THREADS_DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output) -> Outcome {
-    let keys = key_stores::open(config)?;
+    let home = Home::new(config);
     let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
+    let mut snapshots = Vec::from_iter(file.software_keys.take());
     for path in &arguments.supplement {
         let supplement = Supplement::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?).map_err(EnrolError::from)?;
         file.encryption_keys.extend(supplement.open(&file.pair).map_err(EnrolError::from)?);
+        snapshots.extend(supplement.software_keys);
+    }
+    // The key store makes its directory, often `keys/software`, but not the parents.
+    home.create()?;
+    // Each snapshot has all keys of its time; older ones would only add keys that were destroyed since.
+    if let Some(newest) = snapshots.iter().max_by_key(|snapshot| snapshot.taken) {
+        home.software_keys().restore(newest)?;
+    }
+    let keys = key_stores::open(config)?;
+    if keys.pq_custody() == PqCustody::Software && matches!(authentication_keys(&*keys).as_deref(), Ok([])) {
+        return Err(CommandError::SoftwareKeysMissing);
     }
     if let Some(path) = &arguments.request {
         return ask(&*keys, &file, arguments, path, output);
@@ -78,7 +92,7 @@ struct Asked {
     digest: String,
 }
 
-/// Writes back what recovery file and welcome hold and the data directory lacks. Nothing that is there is replaced.
+/// Writes back what recovery file and welcome hold and the data directory lacks. Only a valid welcome replaces anything.
 fn restore_files(
     config: &Config,
     keys: &dyn KeyStore,
@@ -86,7 +100,6 @@ fn restore_files(
     arguments: &RecoverArguments,
 ) -> Result<(), CommandError> {
     let home = Home::new(config);
-    home.create()?;
     let manifest = file.manifest.as_ref().ok_or_else(|| CommandError::RecoveryFile(arguments.recovery_key.clone()))?;
     home.set_consortium(&manifest.value().consortium)?;
     if matches!(home.manifest(), Err(HomeError::Missing { .. })) {
@@ -101,10 +114,16 @@ fn restore_files(
             home.add_encryption_key(keys, &wrapping_key()?, *period, pair)?;
         }
     }
-    if matches!(home.certificates(), Err(HomeError::Missing { .. })) {
-        let welcome = arguments.welcome.as_ref().ok_or(CommandError::WelcomeMissing)?;
-        let welcome = files::read(welcome, WELCOME_BYTES_MAX)?;
-        finish::finish(&home, keys, &welcome, system_clock()(), finish::Occasion::Recovery)?;
+    let is_needed = matches!(home.certificates(), Err(HomeError::Missing { .. }));
+    let Some(welcome) = &arguments.welcome else {
+        return if is_needed { Err(CommandError::WelcomeMissing) } else { Ok(()) };
+    };
+    // Roster and certificate of a backup may be older than the keys on the token.
+    let welcome = files::read(welcome, WELCOME_BYTES_MAX)?;
+    match finish::finish(&home, keys, &welcome, system_clock()(), finish::Occasion::Recovery) {
+        Err(error) if is_needed => return Err(error.into()),
+        Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),
+        Ok(_) => {}
     }
     Ok(())
 }

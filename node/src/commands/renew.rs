@@ -69,6 +69,12 @@ fn text(answer: &RenewalAnswer, order: &RenewalOrder, arguments: &RenewArguments
         table.row(["for recovery", &format!("{}: keep it with the recovery file", path.display())]);
     }
     let has_keys = answer.log_keys || answer.tls_key || answer.authentication_key;
+    if has_keys && answer.supplement.is_some() && arguments.recovery_out.is_none() {
+        table.row([
+            "warning",
+            "new ML-DSA keys are on this disk only: run `cresset backup` now, or repeat this with --recovery-out",
+        ]);
+    }
     let list = match has_keys || !answer.encryption_periods.is_empty() {
         true => {
             "  2. They list the keys (`cresset-pki roster next --renewal FILE`) and issue a certificate (`cresset-pki issue`)."

@@ -1,12 +1,15 @@
 //! `cresset search`: one value, or a list of them.
 
+use cresset_provenance::unreadable::Unreadable;
+
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::search::{SearchAnswer, SearchOrder};
+use crate::api::search::{SearchAnswer, SearchOrder, SearchResponse};
 use crate::cli::SearchArguments;
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
 use crate::hub::VALUES_MAX;
 use crate::output::{Output, search};
+use crate::unreadable;
 
 /// Largest list.
 const LIST_BYTES_MAX: usize = 16 << 20;
@@ -19,17 +22,28 @@ pub(crate) fn run(client: &Client, arguments: &SearchArguments, output: Output) 
         values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
     }
     let mut answer = SearchAnswer { values: Vec::new(), indexing: false };
+    let mut unreadable_objects = 0;
     for values in values.chunks(VALUES_MAX) {
         let order = SearchOrder { values: values.to_vec(), limit: arguments.limit };
         let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
-        let part: SearchAnswer = block_on(client.post("/v1/search", Query::default(), body))?;
+        let response: SearchResponse = block_on(client.post("/v1/search", Query::default(), body))?;
+        unreadable_objects = response.unreadable_objects;
+        let part = response.found;
         answer.values.extend(part.values);
         answer.indexing |= part.indexing;
     }
     if answer.indexing {
         eprintln!("this hub is still making its index anew after an update; ask again in a while for what came before");
     }
-    output.print(&answer, search::text);
     let is_found = answer.values.iter().any(|value| !value.objects.is_empty());
-    Ok(if is_found { ExitCode::Ok } else { ExitCode::NotFound })
+    let loss = unreadable::summary(Unreadable { objects: unreadable_objects, documents: 0 });
+    let warning =
+        loss.map(|loss| format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n")).unwrap_or_default();
+    let response = SearchResponse { found: answer, unreadable_objects };
+    output.print(&response, |response| format!("{}{warning}", search::text(&response.found)));
+    Ok(match (is_found, unreadable_objects) {
+        (true, _) => ExitCode::Ok,
+        (false, 0) => ExitCode::NotFound,
+        (false, _) => ExitCode::Integrity,
+    })
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cresset_crypto::Verifier;
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
+use cresset_provenance::unreadable::Unreadable;
 
 use super::Finding;
 use crate::api::types::{PeersAnswer, StatusAnswer};
@@ -16,6 +17,7 @@ use crate::config::Config;
 use crate::home::Home;
 use crate::hub::STORE_WORKS;
 use crate::output::{bytes, span, time};
+use crate::unreadable;
 
 const DISK_WARN_BYTES: u64 = 10 << 30;
 const DISK_FAIL_BYTES: u64 = 1 << 30;
@@ -52,6 +54,27 @@ pub(super) fn store(status: &StatusAnswer) -> Option<Finding> {
     let is_well = status.disk == STORE_WORKS || status.disk.is_empty();
     (!is_well)
         .then(|| Finding::fail("store", status.disk.clone(), "publishes wait or are refused until this is mended"))
+}
+
+/// Whether what is stored can be decrypted. Of a stopped hub only the loss of all keys shows; `log fsck` looks at each.
+pub(super) fn data_keys(config: &Config, status: Option<&StatusAnswer>) -> Option<Finding> {
+    const CHECK: &str = "data keys";
+    let of_status = |status: &StatusAnswer| Unreadable {
+        objects: status.unreadable_objects,
+        documents: status.unreadable_documents,
+    };
+    let kek = config.erase_dir().join("kek");
+    // Errors are no finding: this user may not be allowed into the data directory.
+    let is_lost = config.database_dir().join("CURRENT").exists() && matches!(kek.try_exists(), Ok(false));
+    match status.map(of_status).and_then(unreadable::summary) {
+        Some(summary) => Some(Finding::fail(CHECK, summary, unreadable::REMEDY)),
+        None if is_lost => Some(Finding::fail(
+            CHECK,
+            format!("{} is missing: stored objects cannot be read", kek.display()),
+            unreadable::REMEDY,
+        )),
+        None => status.map(|_| Finding::ok(CHECK, "no stored object is known to be unreadable")),
+    }
 }
 
 /// Events that people behind this hub handed in; nothing to add while none waits.

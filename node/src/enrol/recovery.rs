@@ -2,7 +2,7 @@
 //!
 //! It holds what a hub could not get back from anybody after its data directory is gone: the recovery key, which opens the
 //! backups of private openings, the encryption keys, without which nothing that was sent to this hub opens, and the manifest,
-//! which names hub and log. The token has all other keys.
+//! which names hub and log. The token has all other keys, except that a token without ML-DSA only wraps those: the file has them wrapped.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Write};
@@ -10,16 +10,19 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cresset_crypto::{EncryptionKeyPair, HpkeError};
-use cresset_protocol::codec::Canonical;
+use cresset_protocol::codec::{self, Canonical};
 use cresset_protocol::ids::KeyPeriod;
 use cresset_protocol::log::manifest::LogManifest;
 use data_encoding::HEXLOWER;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
+use crate::software_keys::KeySnapshot;
+
 const TITLE: &str = "cresset recovery key, keep offline: ";
 const ENCRYPTION_KEY: &str = "encryption key of period ";
 const MANIFEST: &str = "log manifest: ";
+const SOFTWARE_KEYS: &str = "software keys, wrapped by the token: ";
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// What the file holds.
@@ -30,6 +33,8 @@ pub(crate) struct RecoveryFile {
     pub(crate) encryption_keys: Vec<(KeyPeriod, EncryptionKeyPair)>,
     /// Manifest of the hub's log; absent while a request is being made.
     pub(crate) manifest: Option<Canonical<LogManifest>>,
+    /// The hub's `software_keys`, if it has any.
+    pub(crate) software_keys: Option<KeySnapshot>,
 }
 
 /// Reads the key pair that an earlier run left, or makes one and writes it, readable by its owner only.
@@ -48,11 +53,12 @@ pub(crate) fn read(path: &Path) -> Result<RecoveryFile, RecoveryError> {
     parse(&text).ok_or_else(|| RecoveryError::NoKey(path.to_owned()))
 }
 
-/// Adds encryption keys and manifest once they exist. What is there already stays as it is.
+/// Adds keys and manifest once they exist. What is there already stays as it is.
 pub(crate) fn complete(
     path: &Path,
     encryption_keys: &[(KeyPeriod, EncryptionKeyPair)],
     manifest: &Canonical<LogManifest>,
+    software_keys: Option<&KeySnapshot>,
 ) -> Result<(), RecoveryError> {
     let known = read(path)?;
     let mut lines = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX as usize));
@@ -64,6 +70,9 @@ pub(crate) fn complete(
     }
     if known.manifest.is_none() {
         lines.push_str(&format!("{MANIFEST}{}\n", HEXLOWER.encode(manifest.bytes())));
+    }
+    if let Some(snapshot) = software_keys.filter(|_| known.software_keys.is_none()) {
+        lines.push_str(&format!("{SOFTWARE_KEYS}{}\n", HEXLOWER.encode(&codec::encode(snapshot))));
     }
     let at = |source| RecoveryError::Io { path: path.to_owned(), source };
     let mut file = OpenOptions::new().append(true).open(path).map_err(at)?;
@@ -77,10 +86,13 @@ fn parse(text: &str) -> Option<RecoveryFile> {
     };
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let recovery = pair(lines.next()?.strip_prefix(TITLE)?)?;
-    let mut file = RecoveryFile { pair: recovery, encryption_keys: Vec::new(), manifest: None };
+    let mut file = RecoveryFile { pair: recovery, encryption_keys: Vec::new(), manifest: None, software_keys: None };
     for line in lines {
         if let Some((period, hex)) = line.strip_prefix(ENCRYPTION_KEY).and_then(|rest| rest.split_once(": ")) {
             file.encryption_keys.push((KeyPeriod(period.parse().ok()?), pair(hex)?));
+        } else if let Some(hex) = line.strip_prefix(SOFTWARE_KEYS) {
+            let snapshot = HEXLOWER.decode(hex.as_bytes()).ok()?;
+            file.software_keys = Some(codec::decode(&snapshot, snapshot.len()).ok()?);
         } else {
             let manifest = HEXLOWER.decode(line.strip_prefix(MANIFEST)?.as_bytes()).ok()?;
             file.manifest = Some(LogManifest::decode(&manifest).ok()?);

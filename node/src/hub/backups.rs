@@ -15,7 +15,7 @@ impl Hub {
             return Err(HubError::usage("the directory must be an absolute path"));
         }
         let parts = self.parts.clone();
-        let work = move || crate::backup::back_up(&parts.store, &directory, parts.now());
+        let work = move || crate::backup::back_up(&parts.store, parts.home.software_keys(), &directory, parts.now());
         Ok(tokio::task::spawn_blocking(work).await.map_err(|_| HubError::internal("the backup stopped"))??)
     }
 }

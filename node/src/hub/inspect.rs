@@ -2,11 +2,13 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cresset_provenance::unreadable::Unreadable;
 use cresset_provenance::{DiskTrouble, StoreError};
 
 use crate::api::disk::FsckState;
 use crate::hub_error::HubError;
 use crate::inspection::{Scope, answer};
+use crate::unreadable;
 
 use super::Hub;
 
@@ -85,7 +87,17 @@ impl Hub {
         }
     }
 
-    /// The same for metrics.
+    /// What is stored and cannot be read.
+    pub(crate) fn unreadable(&self) -> Unreadable {
+        self.parts.store.unreadable()
+    }
+
+    /// The same in words, with what to do.
+    pub(super) fn unreadable_warning(&self) -> Option<String> {
+        unreadable::summary(self.unreadable()).map(|summary| format!("{summary}: {}", unreadable::REMEDY))
+    }
+
+    /// Trouble with the disk, for metrics.
     pub(super) fn disk_trouble(&self) -> Option<&'static str> {
         self.parts.store.trouble().map(|trouble| match trouble {
             DiskTrouble::Full => "full",

@@ -17,6 +17,7 @@ mod certificate;
 pub(crate) mod contributions;
 mod crowd;
 mod drain;
+mod incomplete;
 pub(crate) mod link;
 mod listener;
 pub(crate) mod local_tags;

@@ -17,7 +17,7 @@ use utoipa_axum::routes;
 use super::authenticate::{Doorkeeper, authenticate, hang_up};
 use super::drain::drain_body;
 use super::openapi::{self, Routes};
-use super::{Side, administration, misp, records};
+use super::{Side, administration, incomplete, misp, records};
 
 /// The beginning of an answer. Searching everything takes a while; beyond this nobody waits any more.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -29,6 +29,7 @@ pub(crate) fn router(side: Arc<Side>) -> Router {
         .fallback(misp::no_such_route)
         .method_not_allowed_fallback(misp::no_such_route)
         .layer(from_fn(misp::word_refusals))
+        .layer(from_fn_with_state(side.clone(), incomplete::flag))
         .layer(from_fn_with_state(doorkeeper, authenticate));
     Router::from(for_anybody())
         .layer(map_response(hang_up))

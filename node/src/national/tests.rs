@@ -15,6 +15,7 @@ mod matrix;
 mod principals;
 mod servers;
 mod sightings;
+mod unreadable;
 mod writing;
 
 use std::collections::BTreeSet;

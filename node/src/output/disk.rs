@@ -11,6 +11,9 @@ pub(crate) fn fsck(answer: &FsckAnswer) -> String {
         "Looked at {} leaves, {} signed heads, {} openings, {} envelopes, {} objects.\n",
         answer.leaves, answer.heads, answer.openings, answer.envelopes, answer.objects
     ));
+    if let Some(reason) = &answer.not_decrypted {
+        text.push_str(&format!("Payloads were not decrypted, so a wrong data key would not show: {}\n", clean(reason)));
+    }
     if answer.findings.is_empty() {
         text.push_str("Everything is as it was written.\n");
         return text;
@@ -21,6 +24,13 @@ pub(crate) fn fsck(answer: &FsckAnswer) -> String {
         table.row([log, &finding.part, &range(finding), &finding.fault, &finding.remedy]);
     }
     text.push_str(&table.render());
+    if answer.findings.iter().any(FsckFinding::is_lost_key) {
+        text.push_str(&format!(
+            "{} objects cannot be read. If their data keys are lost, a backup from before the loss brings all of them back: move db/ \
+             and erase/ aside and run `cresset restore`. `--repair --discard-unreadable` gives up those that nobody has.\n",
+            answer.unreadable_objects
+        ));
+    }
     text.push_str(match &answer.repair {
         Some(_) => "Start the node: what peers have comes back by itself, and is refused until then.\n",
         None => "Stop the node and run `cresset log fsck --repair`.\n",
@@ -35,6 +45,9 @@ fn repair(repair: &RepairAnswer) -> String {
         repair.dropped.len(),
         repair.found
     );
+    if repair.discarded > 0 {
+        text.push_str(&format!("Gave up {} unreadable objects and documents.\n", repair.discarded));
+    }
     if let Some(path) = &repair.set_aside {
         text.push_str(&format!("The damaged database is in {}; delete it when all is well.\n", clean(path)));
     }
@@ -53,13 +66,14 @@ fn range(finding: &FsckFinding) -> String {
 pub(crate) fn backup(answer: &BackupAnswer) -> String {
     format!(
         "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n\
-         On another disk or machine it survives this one. The fence and the data keys of objects are not in it.\n",
+         Keep the whole directory on another disk or machine. To restore it you also need the token and the configuration.\n{}",
         answer.signed_size,
         answer.files,
         bytes(answer.bytes),
         bytes(answer.new_bytes),
         clean(&answer.directory),
-        clean(&answer.name)
+        clean(&answer.name),
+        warnings(answer)
     )
 }
 
@@ -74,12 +88,17 @@ pub(crate) fn restored(answer: &BackupAnswer, fenced: bool) -> String {
         "Restored {} files with {} signed leaves of the own log from {}/{}\n\
          {fence}: it signs nothing until a majority of the hubs has told it the newest head of its log, and takes back \
          from them what the backup lacks. Start it with `systemctl start cresset` while peers can be reached, and watch \
-         `cresset status`. The guide docs/guides/recovery.md has the rest.\n",
+         `cresset status`. The guide docs/guides/recovery.md has the rest.\n{}",
         answer.files,
         answer.signed_size,
         clean(&answer.directory),
-        clean(&answer.name)
+        clean(&answer.name),
+        warnings(answer)
     )
+}
+
+fn warnings(answer: &BackupAnswer) -> String {
+    answer.warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
 }
 
 /// A log as static files.

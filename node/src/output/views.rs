@@ -117,7 +117,11 @@ pub(crate) fn status(answer: &StatusAnswer) -> String {
         &format!("on {}", if answer.pq == "token" { "the token" } else { "disk, wrapped by the token" }),
     ]);
     table.row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
-    table.row(["objects", &answer.objects.to_string()]);
+    let objects = match answer.unreadable_objects {
+        0 => answer.objects.to_string(),
+        unreadable => format!("{}, {unreadable} UNREADABLE", answer.objects),
+    };
+    table.row(["objects", &objects]);
     let waiting = format!(
         "{} envelopes to fetch, {} deliveries to make, {} publishes on hold",
         answer.envelopes_missing, answer.outbox, answer.holds

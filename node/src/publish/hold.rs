@@ -133,6 +133,19 @@ pub(crate) fn undo(parts: &Parts, number: QueueNumber) -> Result<HeldPublish, Ho
     Ok(held)
 }
 
+/// Stops the publishes that came back with the data keys of a backup: they may have been cancelled since.
+pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), StoreError> {
+    const REASON: &str =
+        "it came back with a backup and may have been cancelled since; publish it again if it is still wanted";
+    for (number, entry) in store.on_desk(Desk::Hold, HOLDS_MAX)? {
+        // A damaged entry is never released.
+        let Ok(mut held) = codec::decode::<HeldPublish>(&entry, ENTRY_BYTES_MAX) else { continue };
+        held.refused.get_or_insert_with(|| REASON.to_owned());
+        store.change_desk_entry(Desk::Hold, number, &codec::encode(&held))?;
+    }
+    Ok(())
+}
+
 /// Releases each publish when its time has come.
 pub(crate) async fn run(parts: Arc<Parts>) {
     loop {

@@ -152,6 +152,7 @@ fn look(parts: &Parts, log: &LogId, index: LeafIndex, entry: Entry) -> Result<Lo
     // Not worth reading the envelope before its key is here.
     let awaits_key = match header.terms().addressing {
         Addressing::Audience { audience } => {
+            parts.store.reopen_grant(&parts.consortium, log, &audience, index)?;
             parts.store.audience_key(log, &audience)?.is_none() && !is_excluded(parts, log, &audience)?
         }
         _ => false,

@@ -152,7 +152,10 @@ pub(super) fn is_erased(parts: &Parts, received: &Received) -> Result<bool, Stor
 /// Whether what an own leaf binds is here: its opening may have come back alone, out of a backup, or have outlived damage.
 pub(crate) fn is_held(parts: &Parts, index: LeafIndex, header: &EnvelopeHeader, opening: &Opening) -> bool {
     let held = match &header.terms().addressing {
-        Addressing::Grant { audience, .. } => parts.store.audience_key(&parts.log, audience).map(|key| key.is_some()),
+        Addressing::Grant { audience, .. } => parts
+            .store
+            .audience_key(&parts.log, audience)
+            .and_then(|key| Ok(key.is_some() || parts.store.has_audience_expired(&parts.log, audience)?)),
         _ => own_object(parts, index, opening),
     };
     // What cannot be read is stored anew.

@@ -49,7 +49,7 @@ pub(crate) struct Renewal {
     pub(crate) authentication_key: bool,
     /// Periods of the new encryption keys.
     pub(crate) periods: Vec<KeyPeriod>,
-    /// The new encryption keys for the recovery file, if there are any.
+    /// The new encryption keys and the software keys for the recovery file, if there are any.
     pub(crate) supplement: Option<Vec<u8>>,
 }
 
@@ -159,11 +159,13 @@ pub(crate) fn make(parts: &Parts, order: &Order) -> Result<Renewal, RenewalFault
         next_authentication: next_authentication.as_ref().map(|(name, _)| name),
     };
     let request = sign(&*parts.keys, &body, &signers)?;
-    let supplement = if pairs.is_empty() {
+    let software_keys = parts.home.software_keys().snapshot(parts.now())?;
+    let supplement = if pairs.is_empty() && software_keys.is_none() {
         None
     } else {
         let keys = pairs.iter().map(|(period, pair)| (*period, &**pair));
-        Some(Supplement::seal(parts.consortium, parts.me, &hub.recovery_key, keys)?.to_bytes())
+        let sealed = Supplement::seal(parts.consortium, parts.me, &hub.recovery_key, keys)?;
+        Some(Supplement { software_keys, ..sealed }.to_bytes())
     };
     Ok(Renewal {
         digest: request.digest(),

@@ -1,4 +1,5 @@
-//! Encryption keys for the recovery file: encrypted to the recovery key, which stays offline.
+//! Encryption keys for the recovery file: encrypted to the recovery key, which stays offline. With them go the
+//! wrapped keys of a token without ML-DSA.
 
 use cresset_crypto::{EncryptionKeyPair, HpkeError, hpke_open, hpke_seal};
 use cresset_protocol::codec::{self, CodecError};
@@ -8,6 +9,8 @@ use cresset_protocol::limits::{KEYS_PER_HUB_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::signing::EncryptionPublicKey;
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
+
+use crate::software_keys::KeySnapshot;
 
 const PERIOD_BYTES: usize = 8;
 /// A period and the seed of its key.
@@ -26,6 +29,9 @@ pub(crate) struct Supplement {
     /// HPKE encapsulation and ciphertext of rows: period (8 octets, big-endian), seed (32).
     #[cbor(n(2), with = "minicbor::bytes")]
     pub(crate) sealed: Vec<u8>,
+    /// The hub's `software_keys`, if it has any.
+    #[n(3)]
+    pub(crate) software_keys: Option<KeySnapshot>,
 }
 
 impl Supplement {
@@ -42,7 +48,7 @@ impl Supplement {
             rows.extend_from_slice(&*pair.to_secret_bytes());
         }
         let sealed = hpke_seal(recovery_key, &info(&consortium, &hub), &[], &rows)?;
-        Ok(Self { consortium, hub, sealed })
+        Ok(Self { consortium, hub, sealed, software_keys: None })
     }
 
     /// Gives the keys back.

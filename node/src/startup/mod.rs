@@ -19,10 +19,10 @@ use cresset_provenance::store::Identity as StoreIdentity;
 use cresset_provenance::{Store, StoreError, StoreOptions};
 use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::audiences::Audiences;
+use crate::audiences::{self, Audiences};
 use crate::clock::system_clock;
 use crate::config::{Config, ConfigError};
 use crate::contacts;
@@ -49,6 +49,7 @@ use crate::review::ReviewTerms;
 use crate::serve::StoreServer;
 use crate::sightings;
 use crate::transport::Clock;
+use crate::unreadable;
 use credentials::Credentials;
 
 const DAY_S: u64 = 86_400;
@@ -56,7 +57,9 @@ const DAY_S: u64 = 86_400;
 const WRITER_EVENTS_MAX: usize = 1_024;
 /// Notes of deliveries that wait to be compared; beyond it they are dropped, since heads are compared anyway.
 const SEEN_NOTES_MAX: usize = 64;
-/// How often envelopes past their retention are looked for.
+/// How long the start waits for the check of the data keys; in a large store it goes on beside everything else.
+const KEY_CHECK_WAIT: Duration = Duration::from_secs(5);
+/// How often envelopes past their retention and expired audience keys are looked for.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
 const EXPIRED_PER_ROUND: usize = 4_096;
 /// How long a stopping node waits for its database to close, and how often it looks.
@@ -136,6 +139,7 @@ impl Node {
         parts.own_log.begin(parts.now());
         erasures::apply(&parts)?;
         receive::resume_deferred(&parts)?;
+        DataKeys::after_restore(&config.erase_dir(), || hold::stop_restored(&parts.store))?;
         server.attach(parts.clone());
         writer::start(&parts, &manifest)?;
 
@@ -143,8 +147,10 @@ impl Node {
         let (status, replication_status) = watch::channel(ReplicationStatus::default());
         let replication = Replication::resume(parts.clone(), noteworthy, status)?;
         let sign_us = Arc::new(std::sync::atomic::AtomicU64::new(0));
+        let (keys_checked, key_check) = oneshot::channel();
         let tasks = vec![
             network.task,
+            tokio::spawn(unreadable::watch(parts.store.clone(), config.erase_dir(), keys_checked)),
             tokio::spawn(replication.run(network.events, seen_notes)),
             tokio::spawn(announce::run(parts.clone(), writer_events, sign_us.clone())),
             tokio::spawn(pull::run(parts.clone())),
@@ -165,6 +171,8 @@ impl Node {
             tokio::spawn(leaving::run(parts.clone())),
             tokio::spawn(renewal::certificate::run(parts.clone(), config.certificate.desk.clone())),
         ];
+        // The first answer should already know what is unreadable.
+        let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
         let hub = Arc::new(Hub::new(parts.clone(), replication_status, sign_us));
         Ok(Self { hub, parts, tasks })
     }
@@ -236,6 +244,7 @@ async fn housekeeping(parts: Arc<Parts>, relay_bytes: u64) {
     let mut tick = tokio::time::interval(HOUSEKEEPING_PERIOD);
     loop {
         tick.tick().await;
+        tokio::task::block_in_place(|| audiences::expiry::run(&parts));
         let expired =
             tokio::task::block_in_place(|| parts.store.expire_envelopes(parts.now(), relay_bytes, EXPIRED_PER_ROUND));
         match expired {

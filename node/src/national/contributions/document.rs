@@ -47,8 +47,7 @@ pub(crate) fn published(parts: &Parts, event: &ObjectUuid) -> Result<Option<Publ
     Ok(Some(PublishedDocument { version: record.object.version, native }))
 }
 
-/// What a contribution consists of now; `None` if it has no document, or one that came back with a backup of the database: the keys of
-/// such documents are in none.
+/// What a contribution consists of now; `None` if it has no document, or if the data key of that was destroyed or is lost.
 pub(crate) fn draft(parts: &Parts, entry: &Entry) -> Result<Option<Vec<u8>>, StoreError> {
     match parts.store.desk_document(Desk::Contribution, entry.number) {
         Err(StoreError::Erased | StoreError::DataKeys { .. }) => Ok(None),
