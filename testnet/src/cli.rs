@@ -13,8 +13,8 @@ use crate::network::Network;
 use crate::process::{self, Lifetime, Programs};
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
-    desk, files, first_light, fork, large, members, national, policy, policy_examples, renewal, restore, ring,
-    standing, token_faults, upgrade,
+    desk, disk_loss, files, first_light, fork, large, members, national, policy, policy_examples, renewal, restore,
+    ring, standing, token_faults, upgrade,
 };
 use crate::simulate::{self, Simulate};
 use crate::story::Story;
@@ -153,6 +153,8 @@ enum Scenario {
     Renewal,
     /// Hubs lose disks, fences, directories and their way; each comes back by the steps of the recovery guide.
     Restore,
+    /// A hub loses its whole disk and comes back from backup, token and recovery file, on tokens with and without ML-DSA.
+    DiskLoss,
     /// A hub's token hangs, fails, lies and crashes while the hub publishes.
     TokenFaults,
     /// Officers suspend, reinstate and remove hubs; how soon does every other hub act on it?
@@ -205,6 +207,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Restore, dir, keep, seed, rounds, only, .. } => {
             in_directory(dir, "restore", keep, |directory| restore::run(directory, rounds, seed, &only))
+        }
+        Command::Scenario { scenario: Scenario::DiskLoss, dir, keep, .. } => {
+            in_directory(dir, "disk-loss", keep, disk_loss::run)
         }
         Command::Scenario { scenario: Scenario::TokenFaults, dir, keep, rounds, .. } => {
             in_directory(dir, "token-faults", keep, |directory| token_faults::run(directory, rounds))

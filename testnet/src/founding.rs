@@ -80,6 +80,19 @@ pub(crate) fn list_renewal(
     Ok(office.roster(version))
 }
 
+/// Replaces a hub's welcome bundle with one for its renewal request, under a roster version.
+pub(crate) fn issue_again(
+    programs: &Programs,
+    topology: &Topology,
+    consortium: &str,
+    version: u64,
+    site: &HubSite,
+    request: &Path,
+) -> Result<()> {
+    let welcome = Office { programs, topology }.issue(site, consortium, version, request, "renewed")?;
+    std::fs::rename(welcome, site.directory.join("welcome.cbor")).context("cannot replace the welcome bundle")
+}
+
 /// Makes a version of the roster that changes nothing but its dates; gives the chain's file.
 pub(crate) fn extend_roster(
     programs: &Programs,

@@ -20,7 +20,7 @@ pub(crate) const NOT_FOUND: i32 = 5;
 /// Exit code: the daemon does not answer.
 const UNREACHABLE: i32 = 8;
 /// Exit code: something does not verify, or only a backup has it.
-const INTEGRITY: i32 = 9;
+pub(crate) const INTEGRITY: i32 = 9;
 /// Leaves asked for at a time.
 const LEAVES_PER_CALL: u64 = 256;
 

@@ -1,6 +1,7 @@
 //! Stories that run from nothing to their end.
 
 pub(crate) mod desk;
+pub(crate) mod disk_loss;
 pub(crate) mod files;
 pub(crate) mod first_light;
 pub(crate) mod fork;

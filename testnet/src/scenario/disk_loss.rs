@@ -1,0 +1,243 @@
+//! A hub loses its whole disk and comes back from a backup, its token and its recovery file, on a token with ML-DSA and on one without.
+
+mod holdings;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::disk;
+use crate::fixture;
+use crate::founding;
+use crate::hub::{Hub, INTEGRITY, PENDING};
+use crate::network::Network;
+use crate::preload::ShiftedClock;
+use crate::process::{Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::{HubSite, Topology};
+use holdings::Holdings;
+
+/// The hub that loses its disk.
+const AUSTRIA: usize = 0;
+const LUXEMBOURG: usize = 1;
+const HUBS: usize = 2;
+const OFFICERS: usize = 3;
+const DEADLINE: Duration = Duration::from_secs(90);
+const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
+/// An audience key serves one day and is kept for seven more.
+const DAYS_UNTIL_EXPIRY: i64 = 9;
+
+/// Runs the scenario in a new directory.
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let (story, programs) = (Story::new(), Programs::locate()?);
+    println!("Disk loss, with ML-DSA keys on the token.");
+    on_token(&story, programs.clone(), &directory.join("native"))?;
+    let softhsm = std::env::var_os("CRESSET_SOFTHSM").map_or_else(|| PathBuf::from(SOFTHSM), PathBuf::from);
+    if !softhsm.is_file() {
+        return crate::skip::skip("scenario disk-loss", "SoftHSM 2", "softhsm");
+    }
+    println!("Disk loss, with ML-DSA keys in files that SoftHSM wraps.");
+    let mut programs = programs;
+    programs.softtoken = Some(softhsm);
+    on_token(&story, programs, &directory.join("wrapped"))
+}
+
+fn on_token(story: &Story, mut programs: Programs, directory: &Path) -> Result<()> {
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let clock = ShiftedClock::create(directory)?;
+    programs.clock = Some(clock.clone());
+    let consortium = founding::found(story, &programs, &topology, None)?.consortium;
+    move_software_keys_into_data_dir(&topology.hubs[AUSTRIA])?;
+    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+    let holdings = story.step("Austria gets objects, an account, a draft, a policy and contacts", || {
+        Holdings::create(&mut network, directory)
+    })?;
+    let mut drill = Drill { programs: &programs, topology: &topology, network, consortium, holdings };
+    drill.austria().backup(&drill.backups())?;
+    story.step("The disk is lost; the backup brings everything back", || drill.restore_alone())?;
+    story.step("Keys are renewed after the backup, then the disk is lost", || drill.restore_after_renewal())?;
+    story.step("There is no backup: recovery file and supplement bring the hub back", || drill.recover_alone())?;
+    story.step("Audience keys expire; a hub that was away misses nothing", || drill.expire_keys(&clock))?;
+    story.step("The data keys are lost: the hub says so, and gets back what others keep", || drill.lose_data_keys())?;
+    drill.network.stop_all()
+}
+
+/// Where the packaged configuration has them.
+fn move_software_keys_into_data_dir(site: &HubSite) -> Result<()> {
+    let (from, to) = (site.directory.join("software-keys"), site.data().join("keys/software"));
+    if from.exists() {
+        std::fs::rename(&from, &to)?;
+    }
+    let config = std::fs::read_to_string(site.config())?.replace(text(&from)?, text(&to)?);
+    Ok(std::fs::write(site.config(), config)?)
+}
+
+struct Drill<'a> {
+    programs: &'a Programs,
+    topology: &'a Topology,
+    network: Network<'a>,
+    consortium: String,
+    holdings: Holdings,
+}
+
+impl<'a> Drill<'a> {
+    fn restore_alone(&mut self) -> Result<()> {
+        let later = self.publish(AUSTRIA, "after the backup")?;
+        self.wait_for(LUXEMBOURG, &later)?;
+        self.lose_disk()?;
+        self.restore()?;
+        self.start()?;
+        self.holdings.check(self.austria())?;
+        self.wait_for(AUSTRIA, &later)?;
+        self.exchange("restored")
+    }
+
+    fn restore_after_renewal(&mut self) -> Result<()> {
+        let (site, programs, topology) = (self.austria().site, self.programs, self.topology);
+        let request = site.directory.join("renewal.cbor");
+        self.austria().renew("log,encryption,authentication", &request)?;
+        let chain = founding::list_renewal(programs, topology, &self.consortium, 2, &request, "5s")?;
+        self.austria().import_roster(&chain)?;
+        let mut round = 0;
+        self.network.wait(AUSTRIA, "the former keys to be destroyed", DEADLINE, |hub| {
+            // Log keys change with the first signature after their time.
+            round += 1;
+            hub.publish(&fixture::write_small(&topology.root, &format!("renewing {round}"))?.1, &[])?;
+            let log = std::fs::read_to_string(site.log())?;
+            let signs = ["old log keys are destroyed", "the former authentication key is destroyed"];
+            Ok(signs.iter().all(|sign| log.contains(sign)).then_some(()))
+        })?;
+        let received = self.publish(LUXEMBOURG, "to the new encryption key")?;
+        self.network.wait_until_equal()?;
+        self.lose_disk()?;
+        self.restore()?;
+        founding::issue_again(programs, topology, &self.consortium, 2, site, &request)?;
+        self.recover()?;
+        self.start()?;
+        self.holdings.check(self.austria())?;
+        self.wait_for(AUSTRIA, &received)?;
+        self.exchange("renewed")
+    }
+
+    fn recover_alone(&mut self) -> Result<()> {
+        self.network.wait_until_equal()?;
+        self.lose_disk()?;
+        self.recover()?;
+        self.start()?;
+        self.wait_for(AUSTRIA, &fixture::uuid_of("renewed at LU"))?;
+        self.exchange("recovered")
+    }
+
+    fn expire_keys(&mut self, clock: &ShiftedClock) -> Result<()> {
+        let keys_of_others =
+            |hub: Hub<'_>| ask(hub, &["leave", "--dry-run"], 0).map(|plan| plan["audience_keys"].as_u64());
+        self.network.wait_until_equal()?;
+        ensure!(keys_of_others(self.austria())? > Some(0), "Austria has no audience key of Luxembourg");
+        self.network.stop(AUSTRIA)?;
+        // Under the key that Austria already has.
+        let missed = self.publish(LUXEMBOURG, "while Austria is away")?;
+        clock.set_ahead(DAYS_UNTIL_EXPIRY)?;
+        // A new head tells Austria that Luxembourg has stopped using the old keys; it comes with one new key.
+        self.publish(LUXEMBOURG, "nine days later")?;
+        self.start()?;
+        self.wait_for(AUSTRIA, &missed)?;
+        self.network.wait_until_equal()?;
+        // Keys are looked at after a start, and then once a minute.
+        self.network.stop(AUSTRIA)?;
+        self.start()?;
+        self.network.wait(AUSTRIA, "old keys to be destroyed", DEADLINE, |hub| {
+            Ok((keys_of_others(hub)? == Some(1)).then_some(()))
+        })
+    }
+
+    fn lose_data_keys(&mut self) -> Result<()> {
+        let hub = self.austria();
+        let (_, event) = fixture::small("recovered at LU");
+        let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?;
+        self.network.stop(AUSTRIA)?;
+        disk::remove(&hub.site.data().join("erase"))?;
+        self.start()?;
+        let lost = ask(hub, &["status"], 0)?["unreadable_objects"].as_u64();
+        ensure!(lost == Some(hub.status()?.objects), "status counts {lost:?} unreadable objects");
+        ensure!(
+            ask(hub, &["search", value], INTEGRITY)?["unreadable_objects"].as_u64() == lost,
+            "search hides the loss"
+        );
+        let doctor = ask(hub, &["doctor"], 1)?;
+        let fails = |check: &Value| check["check"] == "data keys" && check["verdict"] == "fail";
+        ensure!(doctor["checks"].as_array().is_some_and(|checks| checks.iter().any(fails)), "doctor says {doctor}");
+        self.network.stop(AUSTRIA)?;
+        let repair = ask(hub, &["log", "fsck", "--repair"], INTEGRITY)?;
+        ensure!(repair["unreadable_objects"].as_u64() == lost, "the repair says {repair}");
+        self.start()?;
+        // Its audience key has expired, so the grant is opened again.
+        self.network.wait(AUSTRIA, "every object to be readable again", DEADLINE, |hub| {
+            let left = ask(hub, &["status"], 0)?["unreadable_objects"].as_u64();
+            ensure!(left == Some(0), "{left:?} objects are still unreadable");
+            Ok(Some(()))
+        })?;
+        ensure!(hub.search(value)? == 1, "the object is not found");
+        Ok(())
+    }
+
+    fn austria(&self) -> Hub<'a> {
+        self.network.hub(AUSTRIA)
+    }
+
+    fn backups(&self) -> PathBuf {
+        self.topology.root.join("backups")
+    }
+
+    fn lose_disk(&mut self) -> Result<()> {
+        self.network.kill(AUSTRIA)?;
+        disk::remove(&self.austria().site.data())
+    }
+
+    fn restore(&self) -> Result<()> {
+        self.austria().run(&["restore", text(&self.backups())?, "--consortium", &self.consortium], &[0]).map(drop)
+    }
+
+    fn recover(&self) -> Result<()> {
+        let file = |name: &str| self.austria().site.directory.join(name);
+        let (key, supplement, welcome) = (file("recovery.key"), file("recovery.supplement"), file("welcome.cbor"));
+        let files = ["--recovery-key", text(&key)?, "--supplement", text(&supplement)?, "--welcome", text(&welcome)?];
+        // Pending: the private openings of the last minutes are in no backup.
+        self.austria().run(&[&["recover"], files.as_slice()].concat(), &[0, PENDING]).map(drop)
+    }
+
+    fn start(&mut self) -> Result<()> {
+        self.network.restart(AUSTRIA)?;
+        self.network.wait_until_connected()
+    }
+
+    /// Publishes a small event and gives its UUID.
+    fn publish(&self, hub: usize, name: &str) -> Result<String> {
+        let (uuid, file) = fixture::write_small(&self.topology.root, name)?;
+        self.network.hub(hub).publish(&file, &["--lane", "urgent"]).map(|_| uuid)
+    }
+
+    fn wait_for(&mut self, hub: usize, uuid: &str) -> Result<()> {
+        self.network.wait(hub, &format!("the event {uuid}"), DEADLINE, |hub| Ok(hub.show(uuid)?.map(drop)))
+    }
+
+    /// Austria signs and decrypts: an event goes each way.
+    fn exchange(&mut self, name: &str) -> Result<()> {
+        let sent = self.publish(AUSTRIA, &format!("{name} at AT"))?;
+        let received = self.publish(LUXEMBOURG, &format!("{name} at LU"))?;
+        self.wait_for(LUXEMBOURG, &sent)?;
+        self.wait_for(AUSTRIA, &received)
+    }
+}
+
+/// The JSON answer of a command that must end with this exit code.
+fn ask(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
+    let output = hub.run(&[&["--json"], arguments].concat(), &[code])?;
+    serde_json::from_slice(&output.stdout).context("invalid JSON")
+}
+
+fn text(path: &Path) -> Result<&str> {
+    path.to_str().context("the path is not UTF-8")
+}
