@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use serde::Deserialize;
 use thiserror::Error;
 
+use crate::national::default_pap::DefaultPap;
 use crate::national::link::{FeedSettings, MispSettings};
 use crate::quality::{Checks, Demands, ListsError};
 use crate::{duration, outbound};
@@ -144,6 +145,8 @@ pub(crate) struct National {
     pub(crate) oidc: Option<Oidc>,
     /// Directory of taxonomies in MISP's own form.
     pub(crate) taxonomies: Option<PathBuf>,
+    /// PAP of events that state none, by source.
+    pub(crate) default_pap: DefaultPap,
 }
 
 impl Default for National {
@@ -156,6 +159,7 @@ impl Default for National {
             connections_per_address: 64,
             oidc: None,
             taxonomies: None,
+            default_pap: DefaultPap::default(),
         }
     }
 }

@@ -24,6 +24,7 @@ SERVER_SAYS = {
     "id": "its own numbers",
     "event_id": "its own numbers",
     "object_id": "its own numbers",
+    "referenced_id": "its own numbers",
     "org_id": "its own numbers",
     "orgc_id": "its own numbers",
     "sharing_group_id": "its own numbers",
@@ -145,11 +146,21 @@ def why_not_the_same(key, value, got):
         return None
     if key in SERVER_SAYS:
         return SERVER_SAYS[key]
+    if key in got.get("x_original", {}) and got["x_original"][key] == value:
+        return "not valid in MISP: it is kept beside a valid one"
+    if as_misp_writes(value) == as_misp_writes(got.get(key)):
+        return "the same in the JSON type that MISP uses"
     if not got.get(key):
         return STAYS.get(key)
     if key == "uuid" and isinstance(value, str) and not is_uuid(value):
         return "not a UUID: it gets one"
     return None
+
+
+def as_misp_writes(value):
+    if value is None:
+        return ""
+    return str(int(value)) if isinstance(value, int) else value
 
 
 def is_victims(member):

@@ -45,6 +45,7 @@ mod bundles;
 mod db;
 mod leaf_index;
 mod lost_copies;
+mod numbers;
 mod rot;
 mod schema;
 

@@ -46,6 +46,7 @@ fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String
         ("log.gate_wait_s", config.log.gate_wait_s.to_string()),
         ("log.fence_dir", config.fence_dir().display().to_string()),
         ("national.listen", config.national.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
+        ("national.default_pap", or_none(&config.national.default_pap.entries())),
         ("storage.relay_retention_days", config.storage.relay_retention_days.to_string()),
         ("storage.relay_bytes", bytes(config.storage.relay_bytes)),
         ("policy.internal_networks", or_none(&config.policy.internal_networks)),

@@ -107,7 +107,7 @@ async fn live(
     let (listener, tokens) = national.unzip();
     let side =
         Side::new(node.parts.clone(), node.hub.clone(), accounts.clone(), local_tags).with_tokens(tokens.flatten());
-    let side = side.with_taxonomies(taxonomies);
+    let side = side.with_taxonomies(taxonomies).with_default_pap(config.national.default_pap.clone());
     let side = Arc::new(side);
     let links = Arc::new(Links::new(&config.misp, &config.feed, &side));
     let control_api =

@@ -16,6 +16,7 @@ mod budget;
 mod certificate;
 pub(crate) mod contributions;
 mod crowd;
+pub(crate) mod default_pap;
 mod drain;
 mod incomplete;
 pub(crate) mod link;
@@ -23,6 +24,7 @@ mod listener;
 pub(crate) mod local_tags;
 mod misp;
 mod neighbourhood;
+mod numbers;
 pub(crate) mod openapi;
 mod pace;
 mod places;
@@ -41,13 +43,14 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cresset_interop::misp::server::{Organisation, Taxonomy, portable_uuid};
+use cresset_interop::misp::server::{Numbering, Organisation, Taxonomy, portable_uuid};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use thiserror::Error;
 use tokio::sync::Semaphore;
 
 use accounts::Accounts;
 use budget::Budget;
+use default_pap::DefaultPap;
 use local_tags::LocalTags;
 use places::Places;
 use pushed_clusters::PushedClusters;
@@ -80,10 +83,12 @@ pub(crate) struct Side {
     tokens: Option<Arc<Tokens>>,
     local_tags: LocalTags,
     taxonomies: Vec<Taxonomy>,
+    default_pap: DefaultPap,
     shelf: Shelf,
     drafts: Shelf,
     retired: reader::RetiredCache,
     clusters: PushedClusters,
+    numbering: Numbering,
     readers: Arc<Semaphore>,
     uploads: Arc<Semaphore>,
     /// Documents on their way in, for each organisation: whoever sends slowly holds up their own.
@@ -102,10 +107,12 @@ impl Side {
             tokens: None,
             local_tags,
             taxonomies: Vec::new(),
+            default_pap: DefaultPap::default(),
             shelf: Shelf::default(),
             drafts: Shelf::default(),
             retired: reader::RetiredCache::default(),
             clusters: PushedClusters::default(),
+            numbering: Numbering::default(),
             readers: Arc::new(readers),
             uploads: Arc::new(uploads),
             arriving: Places::new(1),
@@ -121,6 +128,11 @@ impl Side {
     /// Also shows these vocabularies of tags.
     pub(crate) fn with_taxonomies(self, taxonomies: Vec<Taxonomy>) -> Self {
         Self { taxonomies, ..self }
+    }
+
+    /// Applies these to events that state no PAP.
+    pub(crate) fn with_default_pap(self, default_pap: DefaultPap) -> Self {
+        Self { default_pap, ..self }
     }
 }
 

@@ -8,6 +8,7 @@ mod current;
 mod extent;
 mod history;
 mod holders;
+mod pap;
 mod shown;
 mod sightings;
 
@@ -61,6 +62,8 @@ pub(super) struct Reader<'a> {
     account: &'a Account,
     client: Client,
     surface: Surface,
+    /// See [`Self::without_pap`].
+    ignores_pap: bool,
     engine: Arc<Engine>,
     local_tags: Arc<OwnTags>,
     confirmations: Arc<Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
@@ -80,6 +83,7 @@ impl<'a> Reader<'a> {
             account,
             client: account.client(),
             surface,
+            ignores_pap: false,
             engine: side.parts.policy.current(),
             local_tags,
             confirmations: Arc::default(),
@@ -114,7 +118,7 @@ impl<'a> Reader<'a> {
         &self.side.drafts
     }
 
-    /// The index line of each event that the caller may see, in the order of their numbers.
+    /// The index line of each event that the caller may see, in the order of their UUIDs.
     pub(super) fn index(
         &self,
         visit: &mut dyn FnMut(&ObjectRecord, Arc<IndexEntry>) -> Step,
@@ -127,7 +131,7 @@ impl<'a> Reader<'a> {
 
     /// One event; `None` where there is none for this caller.
     pub(super) fn event(&self, name: EventName) -> Result<Option<Shown>, StoreError> {
-        let name = match name {
+        let name = match self.side.resolve(name)? {
             EventName::Uuid(uuid) => EventName::Uuid(stored_uuid(&self.side.parts.store, &uuid)?),
             number => number,
         };
@@ -244,7 +248,7 @@ impl<'a> Reader<'a> {
         situation.object.kind = card.kind;
         situation.object.anchoring = self.anchoring(record);
         let mut verdict: Vec<Option<BTreeSet<Obligation>>> =
-            card.classes.iter().map(|class| self.decide(class, &situation)).collect();
+            card.classes.iter().map(|class| self.decide_in(card, class, &situation)).collect();
         verdict.get(card.container)?.as_ref()?;
         // Whose information it is stands in the container, also where one unit alone is not to be attributed.
         if verdict.iter().flatten().any(|duties| duties.contains(&Obligation::StripAttribution)) {
@@ -300,7 +304,8 @@ impl<'a> Reader<'a> {
         let is_named = !verdict.0.iter().flatten().any(|duties| duties.contains(&Obligation::StripAttribution));
         let creator = if is_named { self.organisation(&record.origin) } else { None };
         let place = Place { host: &host, creator: creator.as_ref().unwrap_or(&host), published: record.stored };
-        Portions::new(excerpt, place).and_then(Shown::of).map_err(|error| unmade(&record.object.uuid, error)).ok()
+        let portions = Portions::new(excerpt, place).map(|event| event.with_numbering(self.side.numbering().clone()));
+        portions.and_then(Shown::of).map_err(|error| unmade(&record.object.uuid, error)).ok()
     }
 
     fn organisation(&self, hub: &HubId) -> Option<Organisation> {
@@ -382,7 +387,13 @@ impl Side {
     fn open(&self, record: &ObjectRecord) -> Result<Option<Opened>, StoreError> {
         match stored_view::open(&self.parts, &record.object) {
             Ok(view) => Ok(view.and_then(|view| {
-                let card = Card::of(&view, &self.parts.detectors.sources)?;
+                let mut card = Card::of(&view, &self.parts.detectors.sources)?;
+                if self.shelf.get(&record.object).is_none() {
+                    self.register_event(&view);
+                    let country =
+                        self.parts.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.country.to_string());
+                    card.default_pap = self.default_pap.of_event(view.units(), &country.unwrap_or_default());
+                }
                 Some((view, self.shelf.keep(record.object, card)))
             })),
             Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),

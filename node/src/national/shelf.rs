@@ -12,6 +12,7 @@ use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{NationalSources, Victims, stated_kind};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{ObjectKind, Unit, UnitKind};
+use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectRef;
 
@@ -36,6 +37,8 @@ pub(super) struct Card {
     pub(super) container: usize,
     /// Class of each unit, by its position.
     pub(super) by_unit: Vec<usize>,
+    /// What the operator set for its source in place of an assumed PAP:AMBER.
+    pub(super) default_pap: Option<Pap>,
     /// Class of each attribute, by UUID.
     attributes: Box<[(ObjectUuid, usize)]>,
     entries: Mutex<Vec<(Verdict, Arc<IndexEntry>)>>,
@@ -97,10 +100,18 @@ impl Card {
         attributes.sort_unstable();
         let source = if sources.is_empty() { None } else { source_of(units) };
         let kind = stated_kind(units).max(sources.kind_of(source.as_deref()));
-        Some(Self { kind, classes, container, by_unit, attributes: attributes.into(), entries: Mutex::default() })
+        Some(Self {
+            kind,
+            classes,
+            container,
+            by_unit,
+            default_pap: None,
+            attributes: attributes.into(),
+            entries: Mutex::default(),
+        })
     }
 
-    /// The attributes with a UUID or number, each with its class.
+    /// The attributes with a UUID or legacy id, each with its class.
     pub(super) fn attributes(&self, name: EventName) -> impl Iterator<Item = &(ObjectUuid, usize)> {
         let from = match name {
             EventName::Uuid(uuid) => Some(uuid),

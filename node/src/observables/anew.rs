@@ -13,7 +13,7 @@ use crate::stored_view::{self, StoredViewError};
 /// Where the store says in which form the keys are.
 pub(super) const CURSOR: &str = "observables";
 /// Changes whenever one value gets another key.
-const FORM: &[u8] = &[2];
+const FORM: &[u8] = &[3];
 /// Objects between two moments at which the node can stop.
 const AT_A_TIME: usize = 50;
 

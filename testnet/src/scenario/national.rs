@@ -3,6 +3,7 @@
 
 mod described;
 mod intelmq;
+mod odd_events;
 mod round_trip;
 mod sightings;
 mod stix;
@@ -90,6 +91,9 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
             })?;
             story.step("Events of many tools go round", || {
                 round_trip::compare(&story, &client, &network.hub(AUSTRIA))
+            })?;
+            story.step("PyMISP loads events with invalid fields", || {
+                odd_events::load(&story, &client, &network.hub(AUSTRIA))
             })?;
         }
         None => skipped("PyMISP from PyPI", "pymisp")?,

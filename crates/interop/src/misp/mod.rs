@@ -15,6 +15,7 @@ mod references;
 mod roles;
 mod schema;
 pub mod server;
+mod stated_pap;
 mod steps;
 mod types;
 mod units;
@@ -40,6 +41,7 @@ pub use correct::{CorrectError, Corrected, Correction, correct};
 pub use distribution::Distribution;
 pub(crate) use labels::tags_beside_tlp;
 pub use labels::{MispLabels, Receiver, SAYABLE, write_labels};
+pub use stated_pap::states_pap_amber;
 
 /// Media type of MISP events.
 pub const MISP_MEDIA_TYPE: &str = "application/vnd.misp.event+json";

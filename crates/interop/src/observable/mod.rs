@@ -20,6 +20,7 @@ mod identifier;
 mod key;
 mod mailbox;
 mod name;
+mod plain;
 mod refang;
 mod sought;
 #[cfg(test)]
@@ -36,8 +37,11 @@ pub use digest::Digest;
 pub use identifier::CveId;
 pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
+pub use plain::plain_value;
+pub(crate) use plain::refanged;
 pub use sought::{KeyRange, Sought};
-pub use unit::{of_unit, of_value, values};
+pub(crate) use unit::split_composite;
+pub use unit::{of_unit, of_value, spellings, values};
 pub use web::WebAddress;
 
 /// Longer texts are texts and nothing else.
@@ -81,6 +85,16 @@ impl Observable {
         let folded = fold(&text);
         // Making letters small can turn one of another alphabet into an ASCII one.
         recognise(&text).or_else(|| recognise(&folded)).unwrap_or(Self::Text(folded))
+    }
+
+    /// As [`Self::read`], and reads the two parts of a composite value such as `evil[.]example|198.51.100.7` each by itself.
+    pub(crate) fn read_value(text: &str) -> Self {
+        match (Self::read(text), text.rsplit_once('|')) {
+            (Self::Text(_), Some((first, second))) => {
+                Self::read(&format!("{}|{}", Self::read(first), Self::read(second)))
+            }
+            (whole, _) => whole,
+        }
     }
 
     /// A file name.

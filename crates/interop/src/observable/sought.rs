@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::key::{DOMAIN, inside, network_key};
-use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, refang};
+use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
 /// A value that is looked for, in every sense that it can have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sought {
     first: Aim,
-    /// `evil.exe` is a host name and a file name.
-    file_name: Option<Observable>,
+    /// `evil.exe` is a host name and a file name; `64500` is a text and an autonomous system.
+    others: Vec<Observable>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,11 +38,17 @@ impl Sought {
     /// Reads a value as somebody types or pastes it. `*.evil.example` stands for all names below a domain.
     pub fn read(text: &str) -> Self {
         if let Some(domain) = names_below(&refang::visible(text)) {
-            return Self { first: Aim::Below(domain), file_name: None };
+            return Self { first: Aim::Below(domain), others: Vec::new() };
         }
-        match Observable::read(text) {
-            Observable::Network(network) => Self { first: Aim::Network(network), file_name: None },
-            other => Self { first: Aim::Exactly(other), file_name: Some(Observable::file_name(text)) },
+        match Observable::read_value(text) {
+            Observable::Network(network) => Self { first: Aim::Network(network), others: Vec::new() },
+            other => {
+                let system = identifier::as_number(text.trim()).map(Observable::AutonomousSystem);
+                Self {
+                    first: Aim::Exactly(other),
+                    others: system.into_iter().chain([Observable::file_name(text)]).collect(),
+                }
+            }
         }
     }
 
@@ -57,7 +63,7 @@ impl Sought {
 
     /// Where an index may have it. Whatever is found there counts only if [`Self::accepts`] says so.
     pub fn keys(&self) -> Vec<KeyRange> {
-        let file_name = self.file_name.iter().map(|name| KeyRange::Exactly(name.key()));
+        let others = self.others.iter().map(|other| KeyRange::Exactly(other.key()));
         let first: Vec<KeyRange> = match &self.first {
             Aim::Exactly(observable) => {
                 let around =
@@ -67,7 +73,7 @@ impl Sought {
             Aim::Network(network) => inside(network).map(KeyRange::Prefix).chain(around(network)).collect(),
             Aim::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reversed()))],
         };
-        first.into_iter().chain(file_name).collect()
+        first.into_iter().chain(others).collect()
     }
 
     /// Whether an observable is what is sought.
@@ -82,7 +88,7 @@ impl Sought {
             (Aim::Below(domain), Observable::Domain(name)) => name.is_below(domain),
             _ => false,
         };
-        is_first || self.file_name.as_ref() == Some(observable)
+        is_first || self.others.contains(observable)
     }
 }
 

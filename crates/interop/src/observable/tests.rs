@@ -89,7 +89,11 @@ fn types_say_what_a_value_is() {
         assert_eq!(found, expected.iter().map(|text| (*text).to_owned()).collect(), "{type_name} {value}");
     };
     check("filename", r"C:\Temp\Evil.exe", &[r"file name: c:\temp\evil.exe", "file name: evil.exe"]);
-    check("ip-dst|port", "198.51.100.7|443", &["IPv4 address: 198.51.100.7", "port of a host: 198.51.100.7:443"]);
+    check(
+        "ip-dst|port",
+        "198.51.100.7|443",
+        &["IPv4 address: 198.51.100.7", "port of a host: 198.51.100.7:443", "text: 443"],
+    );
     check(
         "domain|ip",
         "evil.example|198.51.100.7",

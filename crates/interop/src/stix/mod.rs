@@ -16,7 +16,10 @@ use crate::json::{self, Kind, Value};
 use crate::labels::{MarkedDocument, MarkedElement, Reading, Stated, printable};
 use crate::stix::definition::Definitions;
 pub use crate::stix::definition::{SAYABLE, StixLabels, TlpVersion, write_labels};
-pub use crate::stix::event::{BUNDLE_BEGINNING, Converted, Shared, convert_attributes, convert_event, convert_objects};
+pub use crate::stix::event::{
+    BUNDLE_BEGINNING, BundleWriter, Converted, EventConverter, Shared, convert_attributes, convert_event,
+    convert_objects,
+};
 use crate::stix::selector::{Selector, Step};
 
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.

@@ -29,7 +29,7 @@ pub(in crate::national) struct Drafts {
 impl Reader<'_> {
     /// The contribution that an event of the caller's organisation is, whether the caller sees it or not.
     pub(in crate::national) fn own_contribution(&self, name: EventName) -> Result<Option<Entry>, ContributionError> {
-        let parts = self.parts();
+        let (parts, name) = (self.parts(), self.side().resolve(name)?);
         let is_it = |of: &Contribution| name.is_of(&of.event) && self.is_own(of);
         let entry = match name {
             EventName::Uuid(uuid) => {
@@ -106,7 +106,8 @@ impl Reader<'_> {
     fn undisclosed(&self, entry: &Entry) -> Option<ServedEvent> {
         let Contribution { event, version, account, .. } = entry.of;
         let is_author = account == self.account().id;
-        is_author.then(|| ServedEvent::undisclosed(event, version).into_draft(entry.of.standing()))
+        let stub = || ServedEvent::undisclosed(event, version).with_id(self.side().number_of(&event));
+        is_author.then(|| stub().into_draft(entry.of.standing()))
     }
 
     /// An event as the caller may see it now: with what its own organisation is changing in it, or as it is out.
@@ -137,6 +138,9 @@ impl Reader<'_> {
         match view_of(parts, &document) {
             Ok(view) => {
                 let object = entry.stand_in(parts).object;
+                if self.drafts_shelf().get(&object).is_none() {
+                    self.side().register_event(&view);
+                }
                 Ok(Card::of(&view, &parts.detectors.sources).map(|card| (view, self.drafts_shelf().keep(object, card))))
             }
             Err(error) => {

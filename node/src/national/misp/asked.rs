@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use axum::RequestPartsExt;
 use axum::body::Body;
-use axum::extract::{FromRequest, Query, RawPathParams, Request};
+use axum::extract::{FromRequest, MatchedPath, Query, RawPathParams, Request};
 use axum::http::StatusCode;
 use cresset_interop::json::marks;
 use cresset_interop::misp::server::Fields;
 use futures::StreamExt;
+use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
 use super::refusal::Refusal;
@@ -31,6 +32,8 @@ pub(super) struct Asked {
     pub(super) subject: String,
     /// By name.
     pub(super) fields: Fields,
+    /// Segments of the path's tail that have no name.
+    pub(super) positional: Vec<String>,
 }
 
 impl<S: Send + Sync> FromRequest<S> for Asked {
@@ -38,11 +41,16 @@ impl<S: Send + Sync> FromRequest<S> for Asked {
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Refusal> {
         let (mut parts, body) = request.into_parts();
-        let mut asked = Self { subject: String::new(), fields: Fields::new() };
+        let mut asked = Self { subject: String::new(), fields: Fields::new(), positional: Vec::new() };
         let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable("path"))?;
         for (name, value) in &path {
             match name {
-                "named" => value.split('/').for_each(|parameter| asked.add_named(parameter)),
+                "named" => {
+                    let route = parts.extensions.get::<MatchedPath>().ok_or_else(|| unreadable("path"))?.as_str();
+                    let before = route.matches('/').count();
+                    let raw = parts.uri.path().splitn(before + 1, '/').nth(before).unwrap_or_default();
+                    asked.add_tail(raw, value);
+                }
                 _ => asked.subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
             }
         }
@@ -55,22 +63,37 @@ impl<S: Send + Sync> FromRequest<S> for Asked {
 }
 
 impl Asked {
-    /// `name:value`, the way of CakePHP.
-    fn add_named(&mut self, parameter: &str) {
-        let parameter = parameter.strip_suffix(".json").unwrap_or(parameter);
-        if let Some((name, value)) = parameter.split_once(':') {
-            self.add(name, value.to_owned());
+    /// `value/name:value`, the way of CakePHP. Segments are split before they are decoded, so that a tag may contain `%2F`.
+    fn add_tail(&mut self, raw: &str, decoded: &str) {
+        // Clients that are generated from the OpenAPI description encode the tail as a whole.
+        let is_encoded_whole = !raw.contains([':', '/']) && decoded.contains(':');
+        let decode = |text: &str| match is_encoded_whole {
+            true => text.to_owned(),
+            false => percent_decode_str(text).decode_utf8_lossy().into_owned(),
+        };
+        let tail = if is_encoded_whole { decoded } else { raw }.trim_end_matches('/');
+        for segment in tail.strip_suffix(".json").unwrap_or(tail).split('/') {
+            // MISP's URLs write a colon in a value as a semicolon.
+            let value = |text: &str| decode(text).replace(';', ":");
+            match segment.split_once(':') {
+                Some((name, text)) => self.add(&decode(name), value(text)),
+                None => self.positional.push(value(segment)),
+            }
         }
     }
 
-    /// `name[]` may come several times.
+    /// A name that comes several times, or as `name[]` or `name[0]`, has a list.
     fn add(&mut self, name: &str, value: String) {
-        match name.strip_suffix("[]") {
-            Some(name) => match self.fields.entry(name).or_insert_with(|| Value::Array(Vec::new())) {
-                Value::Array(list) => list.push(value.into()),
-                other => *other = value.into(),
-            },
-            None => drop(self.fields.insert(name.to_owned(), value.into())),
+        let list = name.strip_suffix(']').and_then(|name| name.rsplit_once('['));
+        let list = list.filter(|(_, index)| index.bytes().all(|byte| byte.is_ascii_digit())).map(|(name, _)| name);
+        let name = list.unwrap_or(name);
+        match self.fields.get_mut(name) {
+            Some(Value::Array(values)) => values.push(value.into()),
+            Some(known) if *known == value => {}
+            Some(known) => *known = json!([known.take(), value]),
+            None => {
+                drop(self.fields.insert(name.to_owned(), if list.is_some() { json!([value]) } else { value.into() }))
+            }
         }
     }
 }
@@ -135,7 +158,6 @@ fn unreadable(part: &str) -> Refusal {
 mod tests {
     use axum::routing::any;
     use axum::{Json, Router};
-    use serde_json::json;
     use tokio::time::timeout;
     use tower::ServiceExt;
 
@@ -156,6 +178,9 @@ mod tests {
         assert_eq!(ask("/view/7.json/deleted[]:0/deleted[]:1/excludeGalaxy:1?limit=5", "").await, json!(["7", fields]));
         assert_eq!(ask("/view/7", r#"{"deleted": 1}"#).await, json!(["7", {"deleted": 1}]));
         assert_eq!(ask("/view/7", r#"{"request": {"value": "x"}}"#).await, json!(["7", {"value": "x"}]));
+        let fields = json!({"tags": "a:b=\"c/d\"", "org": "tlp:x", "type": ["a", "b"]});
+        assert_eq!(ask("/view/7/tags:a:b=%22c%2Fd%22/org:tlp;x.json?type=a&type=b", "").await, json!(["7", fields]));
+        assert_eq!(ask("/view/7/limit%3A5%2Fpage%3A2", "").await, json!(["7", {"limit": "5", "page": "2"}]));
         assert_eq!(ask("/view/7", "[]").await, json!(["7", {}]));
     }
 

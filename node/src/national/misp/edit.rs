@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::response::Response;
-use cresset_interop::misp::server::{EventName, Revision, number_of};
+use cresset_interop::misp::server::{EventName, Revision};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -83,7 +83,7 @@ pub(super) async fn publish(
 ) -> Result<Json<Value>, Refusal> {
     let work = async move {
         let ready = match at(&side, &upload.writer, upload.name()?).await? {
-            Next::Nothing(event) => return Ok(done(uri.path(), &event, "Event published already")),
+            Next::Nothing(event) => return Ok(done(uri.path(), side.number_of(&event), "Event published already")),
             Next::Share(ready) => *ready,
         };
         let Saved { event, state, release, .. } = save(&side, &upload.writer, ready).await?;
@@ -93,7 +93,7 @@ pub(super) async fn publish(
             Standing::OnHold => "Event published: it goes out when its hold ends",
             _ => warning.unwrap_or("Event published without alerts"),
         };
-        let Json(mut answer) = done(uri.path(), &event, words);
+        let Json(mut answer) = done(uri.path(), side.number_of(&event), words);
         if let (Some(release), Some(fields)) = (release, answer.as_object_mut()) {
             fields.insert("Release".to_owned(), release);
         }
@@ -148,7 +148,11 @@ pub(super) async fn unpublish(
     let work = async move {
         let ready = change(&side, &upload.writer, upload.name()?, false, b"{}".to_vec()).await?;
         let saved = save(&side, &upload.writer, ready).await?;
-        Ok(done(uri.path(), &saved.event, &format!("Event unpublished: it is a draft now. {STAYS_OUT}")))
+        Ok(done(
+            uri.path(),
+            side.number_of(&saved.event),
+            &format!("Event unpublished: it is a draft now. {STAYS_OUT}"),
+        ))
     };
     carry_out(work).await
 }
@@ -189,8 +193,8 @@ pub(super) async fn delete(
             parts.contributions.close(&parts.store, before).map_err(HubError::from)?;
             Ok((event, format!("Draft of the next version deleted. {STAYS_OUT}")))
         };
-        let (event, words) = reading(side, upload.writer.clone(), Surface::Misp, delete).await?;
-        Ok(done(uri.path(), &event, &words))
+        let (event, words) = reading(side.clone(), upload.writer.clone(), Surface::Misp, delete).await?;
+        Ok(done(uri.path(), side.number_of(&event), &words))
     };
     carry_out(work).await
 }
@@ -212,7 +216,7 @@ pub(super) async fn delete_in_place(
 }
 
 /// How MISP says that something was done.
-fn done(path: &str, event: &ObjectUuid, words: &str) -> Json<Value> {
-    let id = number_of(event).to_string();
+fn done(path: &str, id: u64, words: &str) -> Json<Value> {
+    let id = id.to_string();
     Json(json!({ "saved": true, "success": true, "name": words, "message": words, "url": path, "id": id }))
 }

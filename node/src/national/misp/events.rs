@@ -9,7 +9,7 @@ use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_interop::misp::server::{
-    Criteria, DocumentWriter, EventName, Fields, IndexEntry, Scope, ServedEvent, SightingsByAttribute, is_true,
+    Criteria, DocumentWriter, EventName, Fields, IndexEntry, ServedEvent, SightingsByAttribute, is_true,
 };
 use cresset_policy::Surface;
 use cresset_protocol::domain;
@@ -51,14 +51,17 @@ pub(super) async fn index(
     headers: HeaderMap,
     asked: Asked,
 ) -> Result<Response, Refusal> {
-    let criteria = Criteria::read(&asked.fields, Scope::Events, side.parts.now().0)?;
+    let criteria = Criteria::read_index(&asked.fields, side.parts.now().0)?;
+    if !asked.positional.is_empty() {
+        return Err(Refusal::bad_request("The index takes parameters as `name:value`."));
+    }
     let is_minimal = is_true(asked.fields.get("minimal"));
     // Servers that pull take what is out, and nothing that somebody still works on.
     let with_drafts = !is_minimal && !is_true(asked.fields.get("published"));
     let is_pull = is_minimal && is_true(asked.fields.get("published"));
     let answer = reading(side, caller, Surface::Misp, move |reader| {
         let (mut count, mut text) = (0, "[".to_owned());
-        let mut add = |entry: &IndexEntry, sighted: Option<UnixSeconds>| {
+        let mut append = |entry: &IndexEntry, sighted: Option<UnixSeconds>| {
             if criteria.page.holds(count) {
                 let mut line = if is_minimal { entry.minimal() } else { entry.full() };
                 // A server that pulls asks for sightings when this moves on.
@@ -70,10 +73,18 @@ pub(super) async fn index(
             count += 1;
             if text.len() > ANSWER_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
+        let mut ordered = Vec::new();
+        let mut add = |entry: Arc<IndexEntry>, sighted: Option<UnixSeconds>| match &criteria.order {
+            Some(order) => {
+                ordered.push((order.key(entry.fields(), entry.fields()), entry, sighted));
+                ControlFlow::Continue(())
+            }
+            None => append(&entry, sighted),
+        };
         let drafts = if with_drafts { reader.drafts().map_err(HubError::from)? } else { Drafts::default() };
         // Drafts are found by their own fields.
         let is_asked = |draft: &&IndexEntry| !criteria.asks_for_content() && criteria.may_hold(draft);
-        let is_full = drafts.lines.values().filter(is_asked).any(|draft| add(draft, None).is_break());
+        let is_full = drafts.lines.values().filter(is_asked).any(|draft| add(Arc::new(draft.clone()), None).is_break());
         reader.index(&mut |record, entry| {
             let is_asked = !is_full
                 && !drafts.lines.contains_key(&record.object.uuid)
@@ -85,8 +96,8 @@ pub(super) async fn index(
             }
             let sighted = reader.last_sighting(record)?;
             Ok(match drafts.overtaken.get(&record.object.uuid) {
-                Some(standing) => add(&entry.in_place_of_own(standing.clone()), sighted),
-                None => add(&entry, sighted),
+                Some(standing) => add(Arc::new(entry.in_place_of_own(standing.clone())), sighted),
+                None => add(entry, sighted),
             })
         })?;
         if is_pull {
@@ -94,9 +105,12 @@ pub(super) async fn index(
             reader.retired(&mut |event, was_fetched| {
                 let entry = IndexEntry::from(&event);
                 let is_asked = was_fetched || (!criteria.asks_for_content() && criteria.may_hold(&entry));
-                Ok(if is_asked { add(&entry, None) } else { ControlFlow::Continue(()) })
+                Ok(if is_asked { add(Arc::new(entry), None) } else { ControlFlow::Continue(()) })
             })?;
         }
+        ordered.sort_by(|(one, ..), (other, ..)| one.cmp(other));
+        // It breaks off at the length that is refused below.
+        let _ = ordered.iter().try_for_each(|(_, entry, sighted)| append(entry, *sighted));
         if text.len() > ANSWER_BYTES_MAX {
             return Err(Refusal::too_long());
         }

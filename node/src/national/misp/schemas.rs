@@ -12,7 +12,7 @@ pub(super) struct Terms(Value);
 #[derive(ToSchema)]
 pub(super) struct Moments(Value);
 
-/// What to look for. Other fields of MISP's searches are refused where leaving them out would answer too widely.
+/// What to look for. `docs/reference/search.md` lists all parameters; any other is refused.
 #[derive(ToSchema)]
 pub(super) struct Filters {
     /// Value of an attribute.
@@ -66,7 +66,7 @@ pub(super) struct Filters {
     /// Last day of an event.
     #[schema(required = false)]
     to: Moments,
-    /// 1: deleted elements only; `[0, 1]`: those, too.
+    /// 1 or `only`: deleted elements only; `[0, 1]`: those, too.
     #[schema(required = false)]
     deleted: Value,
     /// Leave attributes and objects out.

@@ -1,7 +1,11 @@
 //! `restSearch`: events, attributes and objects, in MISP's own JSON and in the forms that other tools read.
 
+mod detail;
+pub(super) mod download;
 mod form;
+mod matches;
 mod results;
+mod url;
 
 use std::borrow::Cow;
 use std::io::Write;
@@ -10,12 +14,12 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use cresset_interop::misp::server::{Criteria, EventName, Fields, Scope, ServedEvent, SightingsByAttribute, is_true};
+use cresset_interop::misp::server::{Criteria, EventName, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
 use cresset_interop::misp::warninglist::WarningLists;
+use cresset_interop::stix::{BundleWriter, EventConverter, Shared};
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
-use super::ANSWER_BYTES_MAX;
 use super::asked::Asked;
 use super::events::{unread, write};
 use super::outlet::{Outlet, telling};
@@ -25,7 +29,7 @@ use crate::national::authenticate::Caller;
 use crate::national::reader::{Reader, Shown};
 use crate::national::{Side, host};
 use form::{Form, Format};
-use results::{Place, Results, find, find_event};
+use results::{Place, Results};
 
 pub(super) use form::RESULT_COUNT;
 
@@ -38,7 +42,7 @@ pub(super) use form::RESULT_COUNT;
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn events(side: State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
-    search(side, caller, asked, Scope::Events).await
+    search(side, caller, url::parameters(asked, url::positions(Scope::Events))?, Scope::Events).await
 }
 
 /// Attributes, whatever event they stand in.
@@ -50,7 +54,7 @@ pub(super) async fn events(side: State<Arc<Side>>, caller: Caller, asked: Asked)
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn attributes(side: State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
-    search(side, caller, asked, Scope::Attributes).await
+    search(side, caller, url::parameters(asked, url::positions(Scope::Attributes))?, Scope::Attributes).await
 }
 
 /// Objects, whatever event they stand in.
@@ -62,32 +66,30 @@ pub(super) async fn attributes(side: State<Arc<Side>>, caller: Caller, asked: As
     responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
 )]
 pub(super) async fn objects(side: State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
-    search(side, caller, asked, Scope::Objects).await
+    search(side, caller, url::parameters(asked, url::positions(Scope::Objects))?, Scope::Objects).await
 }
 
 async fn search(
     State(side): State<Arc<Side>>,
     caller: Caller,
-    asked: Asked,
+    asked: Fields,
     scope: Scope,
 ) -> Result<Response, Refusal> {
-    let form = Form::of(&asked.fields, scope)?;
-    let criteria = Criteria::read(&asked.fields, scope, side.parts.now().0)?;
-    let is_without_listed = is_true(asked.fields.get("enforceWarninglist"));
+    let criteria = Criteria::read(&asked, scope, side.parts.now().0)?;
+    let form = Form::of(&asked, scope)?;
+    let criteria = if form.format.is_for_detection() { criteria.for_detection() } else { criteria };
+    if form.format == Format::Suricata && !criteria.admits_indicators() {
+        let message =
+            "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
+        return Err(Refusal::bad_request(message));
+    }
     let answer = telling(side, caller, form.surface(), move |reader, out| {
-        let search = Search { reader, criteria, form, is_without_listed };
-        let mut page = Results::default();
-        reader.index(&mut |record, entry| {
-            let event = if search.criteria.may_hold(&entry) { reader.content(record)? } else { None };
-            let has_room = event.map_or(Ok(true), |event| search.look_into(&event, &mut page))?;
-            let goes_on = has_room && page.bytes() <= ANSWER_BYTES_MAX;
-            Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-        })?;
-        if page.bytes() > ANSWER_BYTES_MAX {
-            return Err(Refusal::too_long());
-        }
-        out.headers = search.form.headers(page.count);
-        search.write(page, out)
+        let search = Search { reader, criteria: &criteria, form: &form };
+        let page = search.run()?;
+        let is_emptied_by_pap = form.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
+        out.headers = form.headers(page.count, page.skipped, is_emptied_by_pap);
+        search.write(page, out)?;
+        out.write_all(form.ending(is_emptied_by_pap).as_bytes()).map_err(unread)
     });
     answer.await
 }
@@ -95,28 +97,59 @@ async fn search(
 /// A search under way.
 struct Search<'r, 'a> {
     reader: &'r Reader<'a>,
-    criteria: Criteria,
-    form: Form,
-    is_without_listed: bool,
+    criteria: &'r Criteria,
+    form: &'r Form,
 }
 
 impl Search<'_, '_> {
+    fn run(&self) -> Result<Results, Refusal> {
+        let Self { reader, criteria, form } = *self;
+        let mut page = Results::new(criteria, form.format);
+        let mut visit = |event: Option<Shown>| -> Result<ControlFlow<()>, StoreError> {
+            let has_room = event.map_or(Ok(true), |event| self.look_into(&event, &mut page))?;
+            Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        };
+        // Events are put in order by their index lines, before any is opened.
+        let (order, mut ordered) = (criteria.order.as_ref().filter(|order| order.is_by_event()), Vec::new());
+        reader.index(&mut |record, entry| {
+            match (criteria.may_hold(&entry), order) {
+                (false, _) => {}
+                (true, Some(order)) => ordered.push((order.key(entry.fields(), entry.fields()), record.object.uuid)),
+                (true, None) => return visit(reader.content(record)?),
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        ordered.sort_unstable();
+        for (_, uuid) in ordered {
+            if visit(reader.event(EventName::Uuid(uuid))?)?.is_break() {
+                break;
+            }
+        }
+        if page.is_too_long() {
+            return Err(Refusal::too_long());
+        }
+        page.finish_sorting();
+        Ok(page)
+    }
+
+    /// Whether the search would have a result if PAP allowed it.
+    fn is_limited_by_pap(&self) -> Result<bool, Refusal> {
+        let mut criteria = self.criteria.clone();
+        (criteria.page, criteria.order) = (Page { limit: Some(1), before: 0 }, None);
+        let probe = Search { reader: &self.reader.without_pap(), criteria: &criteria, form: self.form };
+        Ok(!probe.run()?.is_empty())
+    }
+
     /// Adds what an event holds to the results. Whether there is room for more on the page.
     fn look_into(&self, event: &Shown, page: &mut Results) -> Result<bool, StoreError> {
-        let Self { criteria, form, .. } = self;
-        let of_events = form.scope == Scope::Events;
-        if of_events && !event.readable().any(|portion| criteria.accept_event(&self.without_listed(portion))) {
-            return Ok(true);
-        }
-        match (form.format, event) {
-            (Format::Json, _) if of_events => return self.add_event(event, page),
-            // Its report names all of it: that is made of one portion, or not at all.
-            (Format::Stix, Shown::Large(_)) if of_events => {
-                let place = page.place_next(criteria.page, form.format);
-                page.is_too_long = place == Place::On;
-                return Ok(place == Place::Before);
+        let Self { criteria, form, .. } = *self;
+        if form.scope == Scope::Events {
+            if !event.readable().any(|portion| criteria.accept_event(&self.without_listed(portion))) {
+                return Ok(true);
             }
-            _ => {}
+            if matches!(form.format, Format::Json | Format::Stix) {
+                return self.add_event(event, page);
+            }
         }
         let mut sightings = self.sightings(event)?;
         for portion in event.readable() {
@@ -124,11 +157,7 @@ impl Search<'_, '_> {
             if form.with_sightings {
                 portion.to_mut().add_sightings(&mut sightings);
             }
-            let found = match form.format {
-                Format::Stix if of_events => find_event(portion.into_owned(), criteria),
-                _ => find(&portion, criteria, form),
-            };
-            if !page.add(found, criteria.page, form.format) || page.bytes() > ANSWER_BYTES_MAX {
+            if !page.add(matches::find(&portion, criteria, form, self.lists())) || page.is_too_long() {
                 return Ok(false);
             }
         }
@@ -137,7 +166,7 @@ impl Search<'_, '_> {
 
     /// Adds a whole event; a large one is made when it is written.
     fn add_event(&self, event: &Shown, page: &mut Results) -> Result<bool, StoreError> {
-        match (page.place_next(self.criteria.page, self.form.format), event) {
+        match (page.place_next(), event) {
             (Place::Before, _) => Ok(true),
             (Place::Behind, _) => Ok(false),
             (Place::On, Shown::Large(_)) => {
@@ -145,7 +174,9 @@ impl Search<'_, '_> {
                 Ok(true)
             }
             // Into memory this always works.
-            (Place::On, Shown::Small(_)) => Ok(self.write_event(event, self.sightings(event)?, &mut page.text).is_ok()),
+            (Place::On, Shown::Small(_)) => {
+                Ok(self.write_event(event, self.sightings(event)?, &mut page.shared, &mut page.text).is_ok())
+            }
         }
     }
 
@@ -153,31 +184,44 @@ impl Search<'_, '_> {
         &self,
         event: &Shown,
         mut sightings: SightingsByAttribute,
+        shared: &mut Shared,
         out: &mut dyn Write,
     ) -> Result<(), Refusal> {
         let change = |portion: &mut ServedEvent| {
             portion.add_sightings(&mut sightings);
-            if self.is_without_listed {
+            if self.form.without_listed {
                 self.leave_out_listed(portion);
             }
-            portion.retain(|element| self.criteria.accept_deleted(element));
+            self.criteria.narrow(portion);
             if self.criteria.metadata {
                 portion.retain_metadata();
             }
+            self.form.detail.event(portion, self.lists());
         };
-        write(event, change, &Fields::new(), out)
+        match self.form.format {
+            Format::Stix => write_stix(event, change, shared, out),
+            _ => write(event, change, &Fields::new(), out),
+        }
     }
 
-    fn write(&self, page: Results, out: &mut Outlet) -> Result<(), Refusal> {
+    fn write(&self, mut page: Results, out: &mut Outlet) -> Result<(), Refusal> {
+        if self.form.format != Format::Stix {
+            return self.write_results(&mut page, out);
+        }
+        let mut bundle = BundleWriter::new(out);
+        self.write_results(&mut page, &mut bundle)?;
+        bundle.finish(page.shared, &host(self.reader.parts())).map_err(unread)
+    }
+
+    fn write_results(&self, page: &mut Results, out: &mut dyn Write) -> Result<(), Refusal> {
         out.write_all(self.form.beginning().as_bytes()).map_err(unread)?;
         for (before, uuid) in &page.large {
             out.write_all(before).map_err(unread)?;
             // A slow client gets here much later: version and policy of now count. If it is gone, whoever asks again gets an answer without it.
             let event = self.reader.anew().event(EventName::Uuid(*uuid))?.ok_or_else(Refusal::stopped)?;
-            self.write_event(&event, self.sightings(&event)?, out)?;
+            self.write_event(&event, self.sightings(&event)?, &mut page.shared, out)?;
         }
-        let end = page.end(&self.form, &host(self.reader.parts()));
-        out.write_all(&end).map_err(unread)
+        out.write_all(&page.text).map_err(unread)
     }
 
     fn sightings(&self, event: &Shown) -> Result<SightingsByAttribute, StoreError> {
@@ -185,20 +229,40 @@ impl Search<'_, '_> {
         Ok(seen.into_iter().collect())
     }
 
+    fn lists(&self) -> &WarningLists {
+        self.reader.parts().checks.lists()
+    }
+
     fn without_listed<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Cow<'e, ServedEvent> {
-        if self.is_without_listed {
+        if self.form.without_listed {
             self.leave_out_listed(portion.to_mut());
         }
         portion
     }
 
     fn leave_out_listed(&self, portion: &mut ServedEvent) {
-        portion.retain(|element| !is_listed(self.reader.parts().checks.lists(), element));
+        portion.retain(|element| detail::warnings(element, self.lists()).is_empty());
     }
 }
 
-/// Whether an attribute is on a warning list.
-fn is_listed(lists: &WarningLists, attribute: &Fields) -> bool {
-    let text = |key: &str| attribute.get(key).and_then(Value::as_str);
-    text("type").zip(text("value")).is_some_and(|(type_name, value)| !lists.find(type_name, value).is_empty())
+/// Writes the STIX objects of an event, each portion as `change` leaves it.
+fn write_stix(
+    event: &Shown,
+    mut change: impl FnMut(&mut ServedEvent),
+    shared: &mut Shared,
+    out: &mut dyn Write,
+) -> Result<(), Refusal> {
+    let mut separator = "";
+    let mut write = |object: &Value| write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(unread);
+    let (mut converter, mut last) = (EventConverter::default(), None);
+    for portion in event.portions() {
+        let mut portion = portion.map_err(|_| Refusal::no_event())?.into_owned();
+        change(&mut portion);
+        converter.add(&portion).iter().try_for_each(&mut write)?;
+        portion.retain_metadata();
+        last = Some(portion);
+    }
+    let report = converter.finish(&last.ok_or_else(Refusal::no_event)?);
+    report.shared.into_iter().for_each(|object| shared.add(object));
+    report.results.iter().flatten().try_for_each(write)
 }

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_interop::misp::server::portable_uuid;
 use cresset_interop::misp::server::{
-    EventName, ServedSighting, Sighted, SightingCriteria, SightingReport, pushed_sightings,
+    EventName, Numbering, ServedSighting, Sighted, SightingCriteria, SightingReport, pushed_sightings,
 };
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -45,7 +45,7 @@ const OFFERED_BYTES_MAX: usize = 1 << 20;
 pub(super) async fn add(State(side): State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Json<Value>, Refusal> {
     let report = SightingReport::read(&asked.fields, &asked.subject, side.parts.now().0)?;
     let asked_at = Instant::now();
-    let added = reading(side, caller, Surface::Misp, move |reader| {
+    let added = reading(side.clone(), caller, Surface::Misp, move |reader| {
         let places = match &report.subject {
             Sighted::Attribute(name) => reader.place_of(*name)?.into_iter().collect(),
             Sighted::Values(values) => reader.places_with(values)?,
@@ -53,7 +53,7 @@ pub(super) async fn add(State(side): State<Arc<Side>>, caller: Caller, asked: As
         Ok(reader.report(&places, &report)?)
     });
     match added.await?.last() {
-        Some(added) => Ok(Json(json!({ "Sighting": added.fields() }))),
+        Some(added) => Ok(Json(json!({ "Sighting": added.numbered(side.numbering()) }))),
         None => {
             wait_for_beat(asked_at).await;
             Err(Refusal::new(StatusCode::NOT_FOUND, "No valid attributes found that match the criteria."))
@@ -115,7 +115,7 @@ pub(super) async fn list(State(side): State<Arc<Side>>, caller: Caller, asked: A
         return Err(Refusal::bad_request("`id` names the event or attribute that the list is about."));
     }
     let context = Context::of(fields.get("context").and_then(Value::as_str).unwrap_or("attribute"))?;
-    Ok(Json(listed(find(side, caller, criteria, context, false).await?)))
+    Ok(Json(listed(side.numbering(), find(side.clone(), caller, criteria, context, false).await?)))
 }
 
 /// Sightings of everything that the caller sees.
@@ -129,7 +129,7 @@ pub(super) async fn index(State(side): State<Arc<Side>>, caller: Caller, asked: 
     let mut fields = asked.fields;
     fields.insert("last".to_owned(), 0.into());
     let criteria = SightingCriteria::read(&fields, side.parts.now().0)?;
-    Ok(Json(listed(find(side, caller, criteria, Context::Anything, false).await?)))
+    Ok(Json(listed(side.numbering(), find(side.clone(), caller, criteria, Context::Anything, false).await?)))
 }
 
 /// Searches sightings.
@@ -141,7 +141,8 @@ pub(super) async fn index(State(side): State<Arc<Side>>, caller: Caller, asked: 
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
 )]
 pub(super) async fn search(side: State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Response, Refusal> {
-    search_in(side, caller, asked, Context::Anything).await
+    let context = asked.fields.get("context").and_then(Value::as_str).map_or(Ok(Context::Anything), Context::of)?;
+    search_in(side, caller, asked, context).await
 }
 
 /// Searches sightings of events or attributes: what a server that pulls asks for.
@@ -165,19 +166,23 @@ async fn search_in(
     context: Context,
 ) -> Result<Response, Refusal> {
     let criteria = SightingCriteria::read(&asked.fields, side.parts.now().0)?;
+    SightingCriteria::refuse_unknown(&asked.fields)?;
+    if context == Context::Anything && criteria.subjects.is_some() {
+        return Err(Refusal::bad_request("An `id` or `uuid` needs the context `event` or `attribute`."));
+    }
     if context != Context::Anything && criteria.subjects.is_none() {
         return Err(Refusal::bad_request("An `id` or `uuid` must be provided if the context is set."));
     }
     // A parameter of servers that pull: they take what is published.
     let is_pull = asked.fields.contains_key("includeUuid");
-    let found = find(side, caller, criteria, context, is_pull).await?;
+    let found = find(side.clone(), caller, criteria, context, is_pull).await?;
     let count = found.len();
     // A parameter of servers that pull.
     let is_server = asked.fields.contains_key("includeUuid");
     let uuid = |stored: &ObjectUuid| if is_server { portable_uuid(stored) } else { *stored }.hyphenated();
     let line = |found: Found| {
         let Found { sighting, value, attribute, event } = found;
-        let mut fields = sighting.with_reporter();
+        let mut fields = sighting.with_reporter_numbered(side.numbering());
         let stated = [
             ("value", value),
             ("attribute_uuid", uuid(&sighting.sighting.attribute).into()),
@@ -220,8 +225,8 @@ struct Found {
     event: Option<Value>,
 }
 
-fn listed(found: Vec<Found>) -> Value {
-    found.iter().map(|found| found.sighting.listed()).collect()
+fn listed(numbering: &Numbering, found: Vec<Found>) -> Value {
+    found.iter().map(|found| found.sighting.listed_numbered(numbering)).collect()
 }
 
 async fn find(
@@ -270,7 +275,7 @@ async fn find(
             }
         }
         found.sort_by_key(|found| std::cmp::Reverse(found.sighting.sighting.seen));
-        Ok(found)
+        Ok(found.into_iter().skip(criteria.page.skipped()).take(criteria.page.taken()).collect::<Vec<_>>())
     });
     let found = found.await?;
     if found.is_empty() {

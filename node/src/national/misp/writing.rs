@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use cresset_interop::misp::server::{EventName, Fields, ServedEvent, number_of};
+use cresset_interop::misp::server::{EventName, Fields, ServedEvent};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -202,7 +202,7 @@ pub(super) async fn answer(
     Ok(shown.unwrap_or_else(|| {
         // It waits for the log.
         let event = json!({
-            "id": number_of(&saved.event).to_string(),
+            "id": side.number_of(&saved.event).to_string(),
             "uuid": saved.event.hyphenated(),
             "info": saved.title,
             "published": false,

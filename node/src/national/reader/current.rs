@@ -227,6 +227,7 @@ impl<'a> Reader<'a> {
         kind: ElementKind,
         name: EventName,
     ) -> Result<Option<Located>, ContributionError> {
+        let name = self.side.resolve(name)?;
         if kind == ElementKind::Event {
             let own = self.own_contribution(name)?;
             let is_own = own.map_or(Ok(false), |entry| self.is_overtaken(&entry).map(|is_lost| !is_lost))?;

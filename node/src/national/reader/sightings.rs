@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, first_uuid, portable_uuid,
 };
-use cresset_interop::observable::Sought;
+use cresset_interop::observable::{Sought, spellings};
 use cresset_interop::sightings::Sighting;
 use cresset_policy::{MarkingClass, Obligation};
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
@@ -50,6 +50,7 @@ impl Reader<'_> {
         let Some(record) = newest else { return Ok(Vec::new()) };
         let mut reporters = Reporters::new(self);
         let seen = self.seen(&record, &mut reporters)?;
+        self.register_sightings(&seen);
         Ok(seen.into_iter().filter_map(|reported| reporters.serve(reported)).collect())
     }
 
@@ -139,15 +140,18 @@ impl Reader<'_> {
 
     /// Attributes that the caller sees and that have one of these values, alone or as one of two.
     pub(in crate::national) fn places_with(&self, values: &[String]) -> Result<Vec<Place>, ContributionError> {
-        let plain = |text: &str| text.trim().to_ascii_lowercase();
-        let mut places: HashMap<String, BTreeSet<Place>> =
-            values.iter().map(|value| (plain(value), BTreeSet::new())).collect();
+        let plain = |text: &str| text.to_lowercase();
+        let mut places: HashMap<String, BTreeSet<Place>> = values
+            .iter()
+            .flat_map(|value| spellings("", value))
+            .map(|value| (plain(&value), BTreeSet::new()))
+            .collect();
         let mut add = |event: Option<Shown>| {
             for portion in event.iter().flat_map(Shown::readable) {
                 for (_, fields) in portion.attributes() {
-                    let own = fields.get("value").and_then(Value::as_str).unwrap_or_default();
-                    for part in std::iter::once(own).chain(own.split('|')) {
-                        if let Some(found) = places.get_mut(&plain(part)).filter(|found| found.len() < PLACES_MAX) {
+                    let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
+                    for part in spellings(text("type"), text("value")) {
+                        if let Some(found) = places.get_mut(&plain(&part)).filter(|found| found.len() < PLACES_MAX) {
                             found.extend(uuid_of(fields).map(|attribute| Place { event: *portion.uuid(), attribute }));
                         }
                     }
@@ -215,12 +219,18 @@ impl Reader<'_> {
         let mut reported: Vec<Reported> = reported.collect();
         let added: HashSet<ObjectUuid> = sightings::add(&self.parts().store, &reported)?.into_iter().collect();
         reported.retain(|reported| added.contains(&reported.sighting.uuid));
+        self.register_sightings(&reported);
         let mut reporters = Reporters::new(self);
         Ok(reported.into_iter().filter_map(|reported| reporters.serve(reported)).collect())
     }
 
+    fn register_sightings(&self, reported: &[Reported]) {
+        self.side.register(&reported.iter().map(|reported| reported.sighting.uuid).collect::<Vec<_>>());
+    }
+
     /// A sighting that somebody of the caller's organisation reported.
     pub(in crate::national) fn own_sighting(&self, name: EventName) -> Result<Option<SightingName>, StoreError> {
+        let name = self.side.resolve(name)?;
         let from = match name {
             EventName::Uuid(uuid) => Some(uuid),
             EventName::Number(number) => first_uuid(number),

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use super::described::{Call, calls};
 use super::*;
 
-/// An event for the own organisation only, and one for persons who are cleared. Their numbers are their own: MISP's begin like UUIDs.
+/// An event for the own organisation only, and one for persons who are cleared.
 const STRICT: &str = "7a1c2d8e-0d3c-4a3d-9f5e-000000000001";
 const RED: &str = "7b1c2d8e-0d3c-4a3d-9f5e-000000000001";
 /// What must be in no answer to those who may not see it.

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::markings::Markings;
 use super::moment::date_of;
-use super::{Fields, IndexEntry, ServedEvent, TITLE_MISSING, add_lists, number_of};
+use super::{Fields, IndexEntry, Numbering, ServedEvent, TITLE_MISSING, add_lists, number_of};
 
 /// Member of an event that says how far it has come.
 pub(super) const STANDING: &str = "Contribution";
@@ -29,7 +29,14 @@ impl ServedEvent {
         let mut fields: Fields = stated.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect();
         add_lists(&mut fields);
         let markings = Arc::new(Markings::of(&Units::default(), &Marking::new(Tlp::Red)));
-        Self { uuid, fields, markings, groups: Default::default() }
+        Self { uuid, fields, markings, groups: Default::default(), numbering: Numbering::default() }
+    }
+
+    /// An [undisclosed](Self::undisclosed) event under the id that it has on a server.
+    #[must_use]
+    pub fn with_id(mut self, id: u64) -> Self {
+        self.fields.insert("id".into(), id.to_string().into());
+        self
     }
 
     /// The same event, not published; `standing` says why.

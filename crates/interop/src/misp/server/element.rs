@@ -3,24 +3,27 @@
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::Fields;
+use super::conform::conform_tags;
 use super::markings::{ElementLabels, Markings};
-use super::number::{derived_uuid, number_of, number_of_name};
+use super::number::{Numbering, derived_uuid, number_of_name};
+use super::{Fields, members_mut};
 
 /// What an element stands in.
 #[derive(Clone)]
 pub(super) struct Around<'m> {
     pub(super) event: ObjectUuid,
+    pub(super) event_id: u64,
     pub(super) object: Option<ObjectUuid>,
     /// The event's, for elements without one.
     pub(super) timestamp: Value,
     pub(super) labels: &'m ElementLabels,
+    pub(super) numbering: &'m Numbering,
 }
 
 /// Completes an attribute in its place.
 pub(super) fn complete_attribute(attribute: &mut Fields, around: &Around<'_>, markings: &Markings) {
     complete(attribute, around, markings);
-    let object = around.object.map_or(0, |object| number_of(&object));
+    let object = around.object.map_or(0, |object| around.numbering.number_of(&object));
     attribute.insert("object_id".into(), object.to_string().into());
     set_defaults(attribute, [("object_relation", Value::Null), ("to_ids", false.into())]);
     set_defaults(attribute, ["Galaxy", "ShadowAttribute"].map(|list| (list, Value::Array(Vec::new()))));
@@ -34,6 +37,14 @@ pub(super) fn complete_object<'m>(
 ) -> (ObjectUuid, &'m ElementLabels) {
     let (uuid, labels) = complete(object, around, markings);
     set_defaults(object, ["Attribute", "ObjectReference"].map(|list| (list, Value::Array(Vec::new()))));
+    let number = |uuid: ObjectUuid| Value::from(around.numbering.number_of(&uuid).to_string());
+    for reference in members_mut(object, "ObjectReference") {
+        // The ids that a reference had at its source would name other elements here.
+        let target = reference.get("referenced_uuid").and_then(Value::as_str);
+        let target = target.and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
+        reference.insert("referenced_id".into(), target.map_or_else(|| "0".into(), number));
+        reference.insert("object_id".into(), number(uuid));
+    }
     (uuid, labels)
 }
 
@@ -46,8 +57,8 @@ fn complete<'m>(element: &mut Fields, around: &Around<'_>, markings: &'m Marking
     });
     let stated: [(&str, Value); 5] = [
         ("uuid", uuid.hyphenated().into()),
-        ("id", number_of(&uuid).to_string().into()),
-        ("event_id", number_of(&around.event).to_string().into()),
+        ("id", around.numbering.number_of(&uuid).to_string().into()),
+        ("event_id", around.event_id.to_string().into()),
         ("distribution", labels.level_inside(around.labels).into()),
         ("sharing_group_id", "0".into()),
     ];
@@ -68,6 +79,7 @@ fn complete<'m>(element: &mut Fields, around: &Around<'_>, markings: &'m Marking
 
 /// Adds the labels that neither the element nor anything around it has as tags, and completes its tags.
 pub(super) fn label(element: &mut Fields, labels: &ElementLabels, around: Option<&ElementLabels>) {
+    conform_tags(element);
     let has_list = element.contains_key("Tag");
     let tags = element.entry("Tag").or_insert_with(|| Value::Array(Vec::new()));
     let Some(tags) = tags.as_array_mut() else { return };
@@ -141,8 +153,8 @@ pub(super) fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
 pub fn is_true(flag: Option<&Value>) -> bool {
     match flag {
         Some(Value::Bool(flag)) => *flag,
-        Some(Value::Number(number)) => number.as_u64() != Some(0),
-        Some(Value::String(text)) => ["1", "true"].contains(&text.as_str()),
+        Some(Value::Number(number)) => number.as_f64() != Some(0.0),
+        Some(Value::String(text)) => text == "1" || text.eq_ignore_ascii_case("true"),
         _ => false,
     }
 }

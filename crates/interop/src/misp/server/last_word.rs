@@ -37,7 +37,7 @@ impl ServedEvent {
             format!("All that was shared here until {} was deleted.", date_of(timestamp.parse().unwrap_or_default()));
         let word = json!({
             "id": number_of(&uuid).to_string(),
-            "event_id": number_of(&self.uuid).to_string(),
+            "event_id": self.numbering.number_of(&self.uuid).to_string(),
             "object_id": "0",
             "object_relation": null,
             "uuid": uuid.hyphenated(),

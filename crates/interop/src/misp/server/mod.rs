@@ -7,6 +7,7 @@
 mod annotation_event;
 mod annotations;
 mod clusters;
+mod conform;
 mod contribution;
 mod criteria;
 mod deleted;
@@ -57,7 +58,9 @@ pub use annotation_event::{annotation_event_uuid, annotation_events, is_annotati
 pub use annotations::{Annotation, AnnotationError, Annotator, NewAnnotation, Target};
 pub use clusters::{ClusterError, CustomCluster, PushedClusters};
 pub use contribution::{Contribution, Creator};
-pub use criteria::{Criteria, CriteriaError, EventName, Page, Scope, SightingCriteria, TagCriteria};
+pub use criteria::{
+    Criteria, CriteriaError, EventName, Order, Page, Scope, SightingCriteria, SortKey, TagCriteria, refuse_unknown,
+};
 pub use deleted::{DELETABLE, DELETED, forget_all, forget_deleted, nothing_said};
 pub use document::DocumentWriter;
 pub use edits::{Addition, Edit, Element, ElementList};
@@ -68,7 +71,7 @@ pub use galaxies::Galaxies;
 pub use history::History;
 pub use index::IndexEntry;
 pub use merge::{MergeError, Merged, Sender, Stamp, merge};
-pub use number::{first_uuid, number_of, number_of_name};
+pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
 pub use own_notes::is_local;
 pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};
 pub use portions::Portions;
@@ -110,6 +113,7 @@ pub struct ServedEvent {
     fields: Fields,
     markings: Arc<Markings>,
     groups: for_server::Groups,
+    numbering: Numbering,
 }
 
 const TITLE_MISSING: &str = "(not disclosed)";
@@ -120,13 +124,15 @@ impl ServedEvent {
         document: &[u8],
         markings: Arc<Markings>,
         shelf: Shelf<'_>,
+        numbering: Numbering,
     ) -> Result<Self, RebuildError> {
         let (fields, mut groups) = (event_fields(document)?, for_server::Groups::new());
         for_server::collect_groups(&fields, &mut groups);
-        let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups };
+        let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
         event.complete(shelf, share.version, &markings);
         event.complete_elements(&markings);
         event.number_other_elements();
+        conform::conform(&mut event.fields);
         Ok(event)
     }
 
@@ -200,7 +206,7 @@ impl ServedEvent {
         let number = |organisation: &Fields| organisation.get("id").cloned().unwrap_or_default();
         let stated = [
             ("uuid", self.uuid.hyphenated().into()),
-            ("id", number_of(&self.uuid).to_string().into()),
+            ("id", self.numbering.number_of(&self.uuid).to_string().into()),
             ("org_id", number(&host)),
             ("orgc_id", number(&creator)),
             ("Org", host.into()),
@@ -218,7 +224,7 @@ impl ServedEvent {
         fields.retain(|key, _| !["SharingGroup", "sharing_group_uuid"].contains(&key.as_str()));
         let defaults: [(&str, Value); 8] = [
             ("info", TITLE_MISSING.into()),
-            ("date", moment::date_of(version.0).into()),
+            ("date", moment::date_of(moment::in_seconds(version.0)).into()),
             ("threat_level_id", "4".into()),
             ("analysis", "0".into()),
             ("extends_uuid", "".into()),
@@ -233,7 +239,9 @@ impl ServedEvent {
 
     fn complete_elements(&mut self, markings: &Markings) {
         let timestamp = self.fields.get("timestamp").cloned().unwrap_or_default();
-        let around = Around { event: self.uuid, object: None, timestamp, labels: markings.container() };
+        let (numbering, labels) = (&self.numbering, markings.container());
+        let event_id = numbering.number_of(&self.uuid);
+        let around = Around { event: self.uuid, event_id, object: None, timestamp, labels, numbering };
         for attribute in members_mut(&mut self.fields, "Attribute") {
             element::complete_attribute(attribute, &around, markings);
         }

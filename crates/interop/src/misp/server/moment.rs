@@ -1,11 +1,17 @@
-//! Times as MISP's searches write them: POSIX seconds, days, or a span back from now such as `7d`.
+//! Times as MISP writes them, in events and in searches.
+
+use std::sync::LazyLock;
 
 use jiff::Timestamp;
-use jiff::civil::{Date, Time};
+use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
+use regex::Regex;
 use serde_json::Value;
 
-/// Seconds of a moment; `None` if the text is none.
+/// The first second of the year 9999. Calendars of clients end with that year.
+const SECONDS_MAX: u64 = 253_370_764_800;
+
+/// Seconds of a moment in a search: POSIX seconds, ISO 8601, or a span back from now such as `7d`.
 pub(super) fn seconds(value: &Value, now: u64) -> Option<u64> {
     let text = match value {
         Value::Number(number) => return number.as_u64().or_else(|| whole(number.as_f64()?)),
@@ -15,11 +21,10 @@ pub(super) fn seconds(value: &Value, now: u64) -> Option<u64> {
     if let Ok(seconds) = text.parse::<f64>() {
         return whole(seconds);
     }
-    if let Ok(date) = text.parse::<Date>() {
-        let midnight = date.to_zoned(TimeZone::UTC).ok()?.timestamp().as_second();
-        return u64::try_from(midnight).ok();
+    if let Some(seconds) = from_iso(text) {
+        return Some(seconds);
     }
-    let unit = match text.chars().last()? {
+    let unit: u32 = match text.chars().last()?.to_ascii_lowercase() {
         's' => 1,
         'm' => 60,
         'h' => 3_600,
@@ -27,8 +32,61 @@ pub(super) fn seconds(value: &Value, now: u64) -> Option<u64> {
         'w' => 7 * 86_400,
         _ => return None,
     };
-    let count: u64 = text.get(..text.len() - 1)?.parse().ok()?;
-    Some(now.saturating_sub(count.saturating_mul(unit)))
+    let count: f64 = text.get(..text.len() - 1)?.parse().ok()?;
+    Some(now.saturating_sub(whole(count * f64::from(unit))?))
+}
+
+/// Whole seconds of a time in an event: a number with or without a fraction, in seconds or a smaller unit, or ISO 8601.
+pub(super) fn timestamp(value: &Value) -> Option<u64> {
+    let number = match value {
+        Value::String(text) => match text.trim().parse() {
+            Ok(number) => number,
+            Err(_) => return from_iso(text.trim()).filter(|seconds| *seconds < SECONDS_MAX),
+        },
+        other => other.as_f64()?,
+    };
+    (0.0..1e19).contains(&number).then(|| in_seconds(number as u64))
+}
+
+/// A time beyond the calendar was written in milliseconds, microseconds or nanoseconds.
+pub(super) fn in_seconds(mut time: u64) -> u64 {
+    while time >= SECONDS_MAX {
+        time /= 1_000;
+    }
+    time
+}
+
+/// Without an offset it is UTC. Times before 1970 count as 0.
+fn from_iso(text: &str) -> Option<u64> {
+    let local = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let moment = text.parse::<Timestamp>().ok().or_else(local)?;
+    Some(u64::try_from(moment.as_second()).unwrap_or(0))
+}
+
+/// Whether a text is a date, with or without a time, in the part of ISO 8601 that every client reads.
+pub(super) fn is_iso(text: &str) -> bool {
+    const FORM: &str = r"(?-u)^\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:[0-5]\d(\.\d+)?)?(Z|[+-][01]\d:?\d\d)?)?$";
+    static ISO: LazyLock<Regex> = LazyLock::new(|| Regex::new(FORM).expect("a constant expression"));
+    ISO.is_match(text) && !text.starts_with("0000") && from_iso(text).is_some()
+}
+
+/// Whether a text is a date and a time without an offset.
+pub(super) fn is_local_time(text: &str) -> bool {
+    is_iso(text) && text.get(10..).is_some_and(|time| !time.is_empty() && !time.contains(['Z', '+', '-']))
+}
+
+/// A moment in ISO 8601.
+pub(super) fn iso(seconds: u64) -> String {
+    at(seconds).to_string()
+}
+
+/// A moment in UTC as analyst data writes it.
+pub(super) fn local_time(seconds: u64) -> String {
+    at(seconds).strftime("%Y-%m-%d %H:%M:%S").to_string()
+}
+
+fn at(seconds: u64) -> Timestamp {
+    i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_default()
 }
 
 /// Seconds of a day and a time of day in UTC; `None` if they are none.
@@ -39,8 +97,7 @@ pub(super) fn day_and_time(day: &str, time: &str) -> Option<u64> {
 
 /// The day of a moment, as events write it.
 pub(super) fn date_of(seconds: u64) -> String {
-    let moment = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-    moment.unwrap_or_default().to_zoned(TimeZone::UTC).date().to_string()
+    at(seconds).to_zoned(TimeZone::UTC).date().to_string()
 }
 
 fn whole(seconds: f64) -> Option<u64> {
@@ -64,6 +121,9 @@ mod tests {
         check(json!("2026-11-21"), Some(1_795_219_200));
         check(json!("1d"), Some(now - 86_400));
         check(json!("30m"), Some(now - 1_800));
+        check(json!("1.5H"), Some(now - 5_400));
+        check(json!("2026-11-21 01:00:00"), Some(1_795_222_800));
+        check(json!("2026-11-21T01:00:00+01:00"), Some(1_795_219_200));
         for wrong in [
             json!("soon"),
             json!(""),

@@ -1,18 +1,38 @@
-//! Local numbers. MISP's clients want one on everything; here a number is the beginning of the UUID, so that nothing has to be
-//! kept, and lists by number are lists by UUID.
+//! Numeric ids. MISP's clients expect one on everything, and keep it in a signed 32-bit column.
+//!
+//! An id is a hash of the UUID. Hashes of 31 bits collide among some ten thousand elements, so a server records who has which id
+//! and gives a later UUID its next candidate; [`Numbering`] holds these exceptions. Ids are not counted up, since gaps would show how
+//! much is hidden from a reader.
+
+use std::collections::HashMap;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use cresset_protocol::ids::ObjectUuid;
 use sha2::{Digest, Sha256};
 
-/// Octets of a UUID that its number shows: a number is exact in every JSON reader.
-const NUMBER_BYTES: usize = 6;
+/// Largest id.
+const NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
+/// Bytes of a UUID that make its legacy id.
+const LEGACY_BYTES: usize = 6;
 
-/// The number of an element.
+/// The id of a UUID unless another UUID had it first: see [`Numbering`].
 pub fn number_of(uuid: &ObjectUuid) -> u64 {
-    uuid.0.iter().take(NUMBER_BYTES).fold(0, |number, byte| number << 8 | u64::from(*byte))
+    candidate_number(uuid, 0).into()
 }
 
-/// The lowest UUID with a number; `None` if no UUID has it.
+/// The ids that a UUID may get, in order of preference. None is 0, which means "no element" in MISP.
+pub fn candidate_number(uuid: &ObjectUuid, attempt: u32) -> u32 {
+    let hash = Sha256::new().chain_update(uuid.0).chain_update(attempt.to_be_bytes()).finalize();
+    let [a, b, c, d, ..]: [u8; 32] = hash.into();
+    (u32::from_be_bytes([a, b, c, d]) & NUMBER_MAX).max(1)
+}
+
+/// The id that the first release served: the first 48 bits of the UUID. Requests may still use it.
+pub fn legacy_number_of(uuid: &ObjectUuid) -> u64 {
+    uuid.0.iter().take(LEGACY_BYTES).fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// The lowest UUID with a legacy id; `None` if no UUID has it.
 pub fn first_uuid(number: u64) -> Option<ObjectUuid> {
     let [0, 0, a, b, c, d, e, f] = number.to_be_bytes() else { return None };
     let mut uuid = [0; 16];
@@ -20,10 +40,33 @@ pub fn first_uuid(number: u64) -> Option<ObjectUuid> {
     Some(ObjectUuid(uuid))
 }
 
-/// The number of something that has a name and no UUID, for example a tag.
+/// The id of something that has a name and no UUID, for example a tag.
 pub fn number_of_name(name: &str) -> u64 {
-    // MISP's own numbers of tags fit 31 bits.
-    number_of(&derived_uuid(&[b"name", name.as_bytes()])) >> 17
+    legacy_number_of(&derived_uuid(&[b"name", name.as_bytes()])) >> 17
+}
+
+/// The ids of one server: [`number_of`], except for UUIDs that lost their first candidate to another. Clones share their content.
+#[derive(Clone, Debug, Default)]
+pub struct Numbering(Arc<RwLock<HashMap<ObjectUuid, u32>>>);
+
+impl Numbering {
+    /// The id of a UUID.
+    pub fn number_of(&self, uuid: &ObjectUuid) -> u64 {
+        let displaced = self.0.read().unwrap_or_else(PoisonError::into_inner).get(uuid).copied();
+        displaced.map_or_else(|| number_of(uuid), u64::from)
+    }
+
+    /// Records UUIDs that have another id than their first candidate.
+    pub fn extend(&self, displaced: impl IntoIterator<Item = (ObjectUuid, u32)>) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).extend(displaced);
+    }
+}
+
+impl PartialEq for Numbering {
+    fn eq(&self, other: &Self) -> bool {
+        let copy = |of: &Self| of.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        Arc::ptr_eq(&self.0, &other.0) || copy(self) == copy(other)
+    }
 }
 
 /// A UUID (RFC 9562, version 8) for something that has none, the same each time.
@@ -51,13 +94,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_finds_the_uuids_that_have_it() {
+    fn a_legacy_id_finds_the_uuids_that_have_it() {
         let uuid = ObjectUuid::parse_hyphenated("4075a79b-df77-4627-9e48-3a807c357204").unwrap();
-        let number = number_of(&uuid);
+        let number = legacy_number_of(&uuid);
         assert_eq!(number, 0x4075_a79b_df77);
         let first = first_uuid(number).unwrap();
-        assert!(first <= uuid && number_of(&first) == number);
+        assert!(first <= uuid && legacy_number_of(&first) == number);
         assert_eq!(first_uuid(1 << 48), None);
+    }
+
+    /// Older MISP versions begin each UUID with the time.
+    #[test]
+    fn uuids_that_begin_alike_have_distinct_ids_of_31_bits() {
+        let uuid = |n: u32| ObjectUuid::parse_hyphenated(&format!("5a3c2fda-78f4-44b7-8366-{n:012x}")).unwrap();
+        let ids: std::collections::BTreeSet<u64> = (0..1_000).map(|n| number_of(&uuid(n))).collect();
+        assert_eq!(ids.len(), 1_000);
+        assert!(ids.iter().all(|id| i32::try_from(*id).is_ok_and(|id| id > 0)));
+        // Clients store ids: the function must never change.
+        assert_eq!(number_of(&uuid(0)), 1_308_118_610);
     }
 
     #[test]

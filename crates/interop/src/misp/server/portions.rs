@@ -7,7 +7,7 @@ use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
 use super::markings::Markings;
-use super::{Organisation, ServedEvent, Shelf, is_true};
+use super::{Numbering, Organisation, ServedEvent, Shelf, is_true};
 use crate::format::RebuildError;
 use crate::misp::check_format;
 use crate::misp::portions::{CONTENT, Plan};
@@ -24,6 +24,7 @@ pub struct Portions {
     host: Organisation,
     creator: Organisation,
     published: UnixSeconds,
+    numbering: Numbering,
 }
 
 impl Portions {
@@ -44,7 +45,14 @@ impl Portions {
         }
         let markings = Arc::new(Markings::of(view.units(), &view.share().marking));
         let Shelf { host, creator, published } = shelf;
-        Ok(Self { view, plan, markings, host: host.clone(), creator: creator.clone(), published })
+        let numbering = Numbering::default();
+        Ok(Self { view, plan, markings, host: host.clone(), creator: creator.clone(), published, numbering })
+    }
+
+    /// Uses the numeric ids of a server.
+    #[must_use]
+    pub fn with_numbering(self, numbering: Numbering) -> Self {
+        Self { numbering, ..self }
     }
 
     /// The event's identity everywhere.
@@ -75,7 +83,7 @@ impl Portions {
     fn portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
         let document = self.plan.document(&self.view, number)?.finish().unwrap_or_else(|| b"{}".to_vec());
         let shelf = Shelf { host: &self.host, creator: &self.creator, published: self.published };
-        ServedEvent::completed(self.view.share(), &document, self.markings.clone(), shelf)
+        ServedEvent::completed(self.view.share(), &document, self.markings.clone(), shelf, self.numbering.clone())
     }
 }
 

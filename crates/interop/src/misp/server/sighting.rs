@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 use super::element::uuid_of;
-use super::{CriteriaError, EventName, Fields, Organisation, ServedEvent, members_mut, moment, number_of};
+use super::{CriteriaError, EventName, Fields, Numbering, Organisation, ServedEvent, members_mut, moment, number_of};
 use crate::sightings::{Sighting, SightingKind};
 
 /// Longest source; MISP's own column has room for as much.
@@ -173,13 +173,18 @@ pub struct ServedSighting {
 impl ServedSighting {
     /// Its own fields.
     pub fn fields(&self) -> Fields {
+        self.numbered(&Numbering::default())
+    }
+
+    /// Its own fields, with the numeric ids of a server.
+    pub fn numbered(&self, numbering: &Numbering) -> Fields {
         let Sighting { uuid, event, attribute, seen, kind } = &self.sighting;
-        let number = |uuid: &ObjectUuid| number_of(uuid).to_string();
+        let number = |uuid: &ObjectUuid| numbering.number_of(uuid).to_string();
         let fields = [
             ("id", number(uuid)),
             ("attribute_id", number(attribute)),
             ("event_id", number(event)),
-            ("org_id", number(&self.reporter.uuid)),
+            ("org_id", number_of(&self.reporter.uuid).to_string()),
             ("date_sighting", seen.to_string()),
             ("uuid", uuid.hyphenated()),
             ("source", self.source.clone()),
@@ -190,12 +195,22 @@ impl ServedSighting {
 
     /// One of the list of `sightings/listSightings`.
     pub fn listed(&self) -> Value {
-        json!({ "Sighting": self.fields(), "Organisation": { "name": self.reporter.name } })
+        self.listed_numbered(&Numbering::default())
+    }
+
+    /// [`Self::listed`], with the numeric ids of a server.
+    pub fn listed_numbered(&self, numbering: &Numbering) -> Value {
+        json!({ "Sighting": self.numbered(numbering), "Organisation": { "name": self.reporter.name } })
     }
 
     /// With its reporter inside, as everywhere else.
     pub fn with_reporter(&self) -> Fields {
-        let mut fields = self.fields();
+        self.with_reporter_numbered(&Numbering::default())
+    }
+
+    /// [`Self::with_reporter`], with the numeric ids of a server.
+    pub fn with_reporter_numbered(&self, numbering: &Numbering) -> Fields {
+        let mut fields = self.numbered(numbering);
         fields.insert("Organisation".to_owned(), super::organisation(&self.reporter).into());
         fields
     }
@@ -220,7 +235,8 @@ impl ServedEvent {
     pub fn add_sightings(&mut self, waiting: &mut SightingsByAttribute) {
         let mut add = |attribute: &mut Fields| {
             let seen = uuid_of(attribute).and_then(|uuid| waiting.0.remove(&uuid)).unwrap_or_default();
-            let seen: Vec<Value> = seen.iter().map(|sighting| sighting.with_reporter().into()).collect();
+            let seen: Vec<Value> =
+                seen.iter().map(|sighting| sighting.with_reporter_numbered(&self.numbering).into()).collect();
             if !seen.is_empty() {
                 // The own organisation also sees those that stand in the event itself.
                 match attribute.entry("Sighting").or_insert_with(|| Value::Array(Vec::new())) {

@@ -10,8 +10,9 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
 use super::element::uuid_of;
-use super::number::{derived_uuid, number_of};
+use super::number::derived_uuid;
 use super::{Fields, is_true};
+use crate::observable::plain_value;
 
 /// What stands above the rules.
 pub const RULES_HEADING: &str = "# Rules for Suricata 6 and later. $HOME_NET and $EXTERNAL_NET come from its configuration.\n\
@@ -23,11 +24,13 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     if !is_true(attribute.get("to_ids")) || is_true(attribute.get("deleted")) {
         return None;
     }
-    let signatures = signatures(text("type"), text("value").trim())?;
+    let value = plain_value(text("type"), text("value"))?;
+    let signatures = signatures(text("type"), &value)?;
     let (event_uuid, uuid) = (uuid_of(event)?, uuid_of(attribute)?);
     let level = event.get("threat_level_id").and_then(Value::as_str).and_then(|level| level.parse::<u8>().ok());
     let priority = level.filter(|level| (1..=4).contains(level)).unwrap_or(4);
-    let (shown, number) = (shown(text("value")), number_of(&event_uuid));
+    let number: u64 = event.get("id").and_then(Value::as_str).and_then(|id| id.parse().ok()).unwrap_or_default();
+    let shown = shown(&value);
     let (group, first) = identity(&uuid);
     let mut rules = String::new();
     for (sid, Signature { traffic, what, options }) in (first..).zip(signatures) {
@@ -70,6 +73,7 @@ fn signatures(type_name: &str, value: &str) -> Option<Vec<Signature>> {
         "ip-src" => vec![from_address(value, "any")?],
         "ip-dst|port" => vec![to_address(pair()?.0, &port(pair()?.1)?)?],
         "ip-src|port" => vec![from_address(pair()?.0, &port(pair()?.1)?)?],
+        "domain" | "hostname" if value.starts_with("*.") => name(value.get(2..)?, Names::AndBelow)?,
         "domain" => name(value, Names::AndBelow)?,
         "hostname" => name(value, Names::Alone)?,
         "hostname|port" => name(pair()?.0, Names::Alone)?,
@@ -155,7 +159,7 @@ fn name(value: &str, names: Names) -> Option<Vec<Signature>> {
     ])
 }
 
-/// A DNS name in small letters. One in another script has none here: Suricata sees its encoded form.
+/// A DNS name in small letters.
 fn host_name(value: &str) -> Option<String> {
     let name = value.strip_suffix('.').unwrap_or(value).to_ascii_lowercase();
     let is_label = |label: &str| {
@@ -175,10 +179,11 @@ fn url(value: &str) -> Option<Vec<Signature>> {
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     let host =
         authority.rsplit_once(':').filter(|(_, number)| port(number).is_some()).map_or(authority, |(host, _)| host);
+    let bare_host = host.trim_start_matches('[').trim_end_matches(']');
     let is_whole_host = matches!(path, "" | "/");
-    match (host_name(host), host.parse::<IpAddr>()) {
+    match (host_name(host), bare_host.parse::<IpAddr>()) {
         (Some(host), _) if is_whole_host => name(&host, Names::Alone),
-        (None, Ok(_)) if is_whole_host => Some(vec![to_address(host, "any")?]),
+        (None, Ok(_)) if is_whole_host => Some(vec![to_address(bare_host, "any")?]),
         // Others use the same host for something else, so that its name alone says nothing: within TLS the path cannot be seen.
         (Some(_), _) | (None, Ok(_)) => {
             let host = whole(&host.to_ascii_lowercase(), Case::Exact)?;
@@ -323,6 +328,10 @@ mod tests {
             "E7D705A3286E19EA42F587B344EE6865",
             &["tls $HOME_NET any -> $EXTERNAL_NET any ja3.hash; content:\"e7d705a3286e19ea42f587b344ee6865\";"],
         );
+        check("domain", " evil[.]example ", &domain.each_ref().map(String::as_str));
+        check("url", "hxxps://a[.]evil[.]example", &host.each_ref().map(String::as_str));
+        check("url", "http://[2001:DB8:0::7]:8080/", &["ip $HOME_NET any -> 2001:db8::7 any"]);
+        check("ip-dst|port", "198.51.100[.]7 | 443", &["ip $HOME_NET any -> 198.51.100.7 443"]);
         assert_eq!((rules("domain|ip", "evil.example|192.0.2.1").len(), rules("filename", "a.exe").len()), (4, 2));
     }
 

@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use super::moment::date_of;
-use super::{Fields, is_true};
+use super::{CriteriaError, Fields, is_true};
+use crate::observable::plain_value;
 
 /// The columns of a table.
 #[derive(Clone, Debug)]
@@ -35,19 +36,47 @@ const CONTEXT: [&str; 8] = [
     "event_tag",
 ];
 
+/// Columns that are there on request only.
+const FURTHER: [&str; 11] = [
+    "timestamp",
+    "id",
+    "object_id",
+    "distribution",
+    "sharing_group_id",
+    "deleted",
+    "disable_correlation",
+    "first_seen",
+    "last_seen",
+    "event_uuid",
+    "event_timestamp",
+];
+
 impl Table {
-    /// The columns that are asked for, by name, or MISP's own; with or without those of the event.
+    /// The columns that are asked for, by name, or MISP's own; with or without those of the event. Unknown names are left out.
     pub fn new(asked: Option<&Value>, with_context: bool) -> Self {
-        let names: Vec<&str> = match asked {
-            Some(Value::Array(names)) => names.iter().filter_map(Value::as_str).collect(),
-            Some(Value::String(names)) => names.split(',').map(str::trim).collect(),
-            _ => Vec::new(),
-        };
-        let known = COLUMNS.into_iter().chain(CONTEXT);
-        let chosen: Vec<&'static str> =
-            names.iter().filter_map(|name| known.clone().find(|column| column == name)).collect();
-        let all = COLUMNS.into_iter().chain(CONTEXT.into_iter().filter(|_| with_context));
-        Self(if chosen.is_empty() { all.collect() } else { chosen })
+        let mut columns: Vec<&'static str> = requested(asked).into_iter().filter_map(column).collect();
+        if columns.is_empty() {
+            columns.extend(COLUMNS);
+        }
+        let context: Vec<&str> = CONTEXT.into_iter().filter(|name| with_context && !columns.contains(name)).collect();
+        columns.extend(context);
+        Self(columns)
+    }
+
+    /// As [`Self::new`], for requests.
+    ///
+    /// # Errors
+    /// A column that does not exist, or too many.
+    pub fn read(asked: Option<&Value>, with_context: bool) -> Result<Self, CriteriaError> {
+        const COLUMNS_MAX: usize = 64;
+        let names = requested(asked);
+        if names.len() > COLUMNS_MAX || !names.into_iter().all(|name| column(name).is_some()) {
+            return Err(CriteriaError::Invalid(
+                "requested_attributes",
+                "names of columns, such as `value` or `event_info`",
+            ));
+        }
+        Ok(Self::new(asked, with_context))
     }
 
     /// The first line.
@@ -62,13 +91,30 @@ impl Table {
     }
 }
 
+fn requested(asked: Option<&Value>) -> Vec<&str> {
+    match asked {
+        Some(Value::Array(names)) => names.iter().map(|name| name.as_str().unwrap_or_default()).collect(),
+        Some(Value::String(names)) => names.split([',', '|']).map(str::trim).filter(|name| !name.is_empty()).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn column(name: &str) -> Option<&'static str> {
+    let name = name.replace('-', "_");
+    COLUMNS.into_iter().chain(CONTEXT).chain(FURTHER).find(|column| *column == name)
+}
+
 fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
     let text = |fields: &Fields, key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     let of_object = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();
     let organisation =
         |key: &str| event.get(key).and_then(Value::as_object).map(|of| text(of, "name")).unwrap_or_default();
     match column {
-        "to_ids" => u8::from(is_true(attribute.get("to_ids"))).to_string(),
+        "to_ids" | "deleted" | "disable_correlation" => u8::from(is_true(attribute.get(column))).to_string(),
+        "value" => {
+            let value = text(attribute, "value");
+            plain_value(&text(attribute, "type"), &value).unwrap_or(value)
+        }
         "date" => date_of(text(attribute, "timestamp").parse().unwrap_or(0)),
         "attribute_tag" => tags(attribute),
         "object_uuid" => of_object("uuid"),
@@ -114,6 +160,7 @@ mod tests {
         assert_eq!(table.heading(), "value,to_ids,date,event_info,event_source_org,event_tag\n");
         let row = table.row(&event, None, &attribute);
         assert_eq!(row, "\"'=cmd()\",1,2026-11-21,\"a, \"\"b\"\"\",AT,tlp:clear\n");
+        assert!(Table::read(Some(&json!(["value", "nonsense"])), false).is_err());
         assert_eq!(Table::new(None, false).heading().split(',').count(), COLUMNS.len());
         assert_eq!(Table::new(None, true).heading().split(',').count(), COLUMNS.len() + CONTEXT.len());
     }

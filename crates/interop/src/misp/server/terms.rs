@@ -1,10 +1,11 @@
-//! Search terms: one value, several, `{"OR": [..], "AND": [..], "NOT": [..]}`, `!` in front for "not", `%` for anything.
+//! Search terms: one value, a list, `a||b`, `{"OR": [..], "AND": [..], "NOT": [..]}`, `!` in front for "not", `%` for anything.
 
 use std::collections::HashSet;
 
 use serde_json::Value;
 
 use super::CriteriaError;
+use crate::observable::{Observable, refanged};
 
 /// Terms of one field of a search.
 const TERMS_MAX: usize = 10_000;
@@ -19,11 +20,15 @@ pub(super) struct Terms {
     none: Patterns,
 }
 
-/// Whether terms stand for a whole value or for a part of it.
+/// How terms are compared with a value. Letter case never matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Match {
     Whole,
     Part,
+    /// As a whole, in any spelling of an observable.
+    Observable,
+    /// As a part, or as a whole in any spelling.
+    ObservableOrPart,
 }
 
 impl Terms {
@@ -33,9 +38,10 @@ impl Terms {
         match value {
             Value::Object(operators) => {
                 for (operator, list) in operators {
-                    for text in texts(list) {
+                    for text in texts(list)? {
                         match operator.to_ascii_uppercase().as_str() {
                             "OR" => terms.any.add(&text, form)?,
+                            "AND" if terms.all.len() >= WILDCARDS_MAX => return Err(CriteriaError::TooMany),
                             "AND" => terms.all.push(Patterns::one(&text, form)?),
                             "NOT" => terms.none.add(&text, form)?,
                             _ => return Err(CriteriaError::Operator),
@@ -43,37 +49,66 @@ impl Terms {
                     }
                 }
             }
-            list => {
-                for text in texts(list) {
-                    match text.strip_prefix('!') {
-                        Some(text) => terms.none.add(text, form)?,
-                        None => terms.any.add(&text, form)?,
-                    }
+            // MISP reads both separators as "or".
+            Value::String(text) if text.contains("||") || text.contains("&&") => {
+                for term in text.split("||").flat_map(|part| part.split("&&")) {
+                    terms.add(term.trim(), form)?;
+                }
+                // A command line or a URL may contain them.
+                if !terms.any.is_empty() {
+                    terms.any.add(text, form)?;
                 }
             }
-        }
-        if terms.all.len() > WILDCARDS_MAX {
-            return Err(CriteriaError::TooMany);
+            list => texts(list)?.iter().try_for_each(|text| terms.add(text, form))?,
         }
         let is_empty = terms.any.is_empty() && terms.all.is_empty() && terms.none.is_empty();
         Ok((!is_empty).then_some(terms))
     }
 
+    fn add(&mut self, term: &str, form: Match) -> Result<(), CriteriaError> {
+        match term.strip_prefix('!') {
+            _ if term.is_empty() => Ok(()),
+            Some(term) => self.none.add(term, form),
+            None => self.any.add(term, form),
+        }
+    }
+
     /// Whether something with these values is asked for.
     pub(super) fn accept<'v>(&self, values: impl Iterator<Item = &'v str>) -> bool {
         let values: Vec<String> = values.map(str::to_lowercase).collect();
-        let has = |patterns: &Patterns| values.iter().any(|value| patterns.matches(value));
-        (self.any.is_empty() || has(&self.any)) && self.all.iter().all(has) && !has(&self.none)
+        self.accept_by(|patterns| values.iter().any(|value| patterns.matches(value)))
+    }
+
+    /// Whether something with these tags is asked for. A term is a tag's name or its numeric id.
+    pub(super) fn accept_tags<'v>(&self, names: impl Iterator<Item = &'v str>) -> bool {
+        let names: Vec<(&str, String)> = names.map(|name| (name, name.to_lowercase())).collect();
+        self.accept_by(|patterns| {
+            let has_id =
+                |name| patterns.has_number && patterns.exact.contains(&super::number_of_name(name).to_string());
+            names.iter().any(|(name, folded)| patterns.matches(folded) || has_id(name))
+        })
+    }
+
+    fn accept_by(&self, has: impl Fn(&Patterns) -> bool) -> bool {
+        (self.any.is_empty() || has(&self.any)) && self.all.iter().all(&has) && !has(&self.none)
+    }
+
+    /// The terms that demand something, and those that exclude something.
+    pub(super) fn split(self) -> (Self, Option<Self>) {
+        let Self { any, all, none } = self;
+        let excluding = (!none.is_empty()).then(|| Self { none, ..Self::default() });
+        (Self { any, all, ..Self::default() }, excluding)
     }
 }
 
 /// Scalars of a list, or the one that stands alone.
-fn texts(value: &Value) -> Vec<String> {
+fn texts(value: &Value) -> Result<Vec<String>, CriteriaError> {
     let text = |value: &Value| match value {
-        Value::String(text) if !text.is_empty() => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(flag) => Some(u8::from(*flag).to_string()),
-        _ => None,
+        Value::Null => None,
+        Value::String(text) => (!text.is_empty()).then(|| Ok(text.clone())),
+        Value::Number(number) => Some(Ok(number.to_string())),
+        Value::Bool(flag) => Some(Ok(u8::from(*flag).to_string())),
+        Value::Array(_) | Value::Object(_) => Some(Err(CriteriaError::Operator)),
     };
     match value {
         Value::Array(list) => list.iter().filter_map(text).collect(),
@@ -85,6 +120,8 @@ fn texts(value: &Value) -> Vec<String> {
 struct Patterns {
     exact: HashSet<String>,
     wild: Vec<Vec<String>>,
+    count: usize,
+    has_number: bool,
 }
 
 impl Patterns {
@@ -95,23 +132,38 @@ impl Patterns {
     }
 
     fn add(&mut self, text: &str, form: Match) -> Result<(), CriteriaError> {
-        let text = text.trim().to_lowercase();
+        let is_observable = matches!(form, Match::Observable | Match::ObservableOrPart);
+        let folded = text.trim().to_lowercase();
+        let pattern = || if is_observable { refanged(&folded) } else { folded.clone() };
         match form {
-            Match::Whole if !text.contains('%') => drop(self.exact.insert(text)),
-            Match::Whole => self.wild.push(pieces(&text)),
-            Match::Part => self.wild.push(pieces(&format!("%{text}%"))),
+            Match::Part | Match::ObservableOrPart => self.wild.push(pieces(&format!("%{}%", pattern()))),
+            _ if has_wildcard(&folded, is_observable) => self.wild.push(pieces(&pattern())),
+            _ => {}
         }
-        let fits = self.exact.len() <= TERMS_MAX && self.wild.len() <= WILDCARDS_MAX;
+        if is_observable {
+            self.exact.insert(Observable::read_value(text).to_string().to_lowercase());
+        }
+        self.has_number |= folded.parse::<u64>().is_ok();
+        self.exact.insert(folded);
+        self.count += 1;
+        let fits = self.count <= TERMS_MAX && self.wild.len() <= WILDCARDS_MAX;
         fits.then_some(()).ok_or(CriteriaError::TooMany)
     }
 
     fn is_empty(&self) -> bool {
-        self.exact.is_empty() && self.wild.is_empty()
+        self.count == 0
     }
 
     fn matches(&self, value: &str) -> bool {
         self.exact.contains(value) || self.wild.iter().any(|pieces| matches(pieces, value))
     }
+}
+
+/// Inside a URL, `%20` is an escape.
+fn has_wildcard(term: &str, may_be_url: bool) -> bool {
+    let is_escape =
+        |rest: &str| rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+    term.starts_with('%') || term.split('%').skip(1).any(|rest| !may_be_url || !is_escape(rest))
 }
 
 /// What stands between the `%` of a pattern. In the middle each piece has a character, so that looking for a million of them ends
@@ -160,6 +212,16 @@ mod tests {
         check(json!("a%%%%b%"), Match::Whole, &["ab", "a.b."], &["a", "b"]);
         check(json!("ransom"), Match::Part, &["New Ransomware"], &["rans"]);
         check(json!(7), Match::Whole, &["7"], &["77"]);
+        check(json!("a||b"), Match::Whole, &["a", "b", "a||b"], &["c"]);
+        check(json!("a%&&!ab"), Match::Whole, &["a", "ac"], &["ab", "b"]);
+        check(json!("2001:DB8:0::7"), Match::Observable, &["2001:db8::7"], &["2001:db8::70"]);
+        check(json!("%evil[.]example%"), Match::Observable, &["http://evil.example/"], &["evil-example"]);
+        check(
+            json!("http://x.example/a%20b"),
+            Match::Observable,
+            &["http://x.example/a%20b"],
+            &["http://x.example/a120b"],
+        );
     }
 
     #[test]
@@ -175,6 +237,7 @@ mod tests {
         assert!(Terms::read(&json!(many), Match::Whole).is_err());
         let wild: Vec<String> = (0..=WILDCARDS_MAX).map(|n| format!("{n}%")).collect();
         assert!(Terms::read(&json!(wild), Match::Whole).is_err());
+        assert!(Terms::read(&json!({"AND": [["a"]]}), Match::Whole).is_err());
         assert!(Terms::read(&json!({"XOR": ["a"]}), Match::Whole).is_err());
     }
 }

@@ -158,7 +158,7 @@ fn a_search_finds_what_it_asks_for() {
         json!({"value": "gone.example"}),
         json!({"value": "192.0.2.1", "to_ids": 0}),
         json!({"eventinfo": "layer", "to": "2026-11-20"}),
-        json!({"tags": "!tlp:amber"}),
+        json!({"tags": "!tlp:green"}),
         json!({"event_tags": "tlp:amber"}),
         json!({"timestamp": "1h"}),
         json!({"published": false}),
@@ -180,8 +180,9 @@ fn what_cannot_be_searched_is_refused() {
 }
 
 /// Fields that are the server's to say. Everything else of a document stays as it was written.
-const SERVER_FIELDS: [&str; 17] = [
+const SERVER_FIELDS: [&str; 18] = [
     "id",
+    "referenced_id",
     "event_id",
     "object_id",
     "org_id",
@@ -239,7 +240,8 @@ fn assert_kept(before: &Value, after: &Value, path: &Path) {
     match (before, after) {
         (Value::Object(before), Value::Object(after)) => {
             for (key, value) in before.iter().filter(|(key, _)| !SERVER_FIELDS.contains(&key.as_str())) {
-                let kept = after.get(key).unwrap_or_else(|| panic!("{}: `{key}` is gone", path.display()));
+                let original = after.get(conform::ORIGINAL).and_then(|originals| originals.get(key));
+                let kept = original.or(after.get(key)).unwrap_or_else(|| panic!("{}: `{key}` is gone", path.display()));
                 assert_kept(value, kept, path);
             }
         }
@@ -247,6 +249,10 @@ fn assert_kept(before: &Value, after: &Value, path: &Path) {
             assert_eq!(before.len(), after.len(), "{}", path.display());
             before.iter().zip(after).for_each(|(before, after)| assert_kept(before, after, path));
         }
+        // The same meaning in the JSON type that MISP uses.
+        (Value::Number(number), Value::String(text)) => assert_eq!(number.to_string(), *text, "{}", path.display()),
+        (_, Value::Bool(flag)) => assert_eq!(is_true(Some(before)), *flag, "{}", path.display()),
+        (Value::Null, Value::String(text)) => assert_eq!(text, "", "{}", path.display()),
         _ => assert_eq!(before, after, "{}", path.display()),
     }
 }

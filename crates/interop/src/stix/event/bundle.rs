@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::io::{self, Write};
 
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::SPEC_VERSION;
@@ -53,19 +55,57 @@ impl Shared {
     }
 
     /// Writes what is shared, and the end of the bundle. Whose server answers is always in it: STIX knows no empty lists.
-    pub fn finish(mut self, server: &Organisation, bundle: &mut String) {
+    pub fn finish(self, server: &Organisation, bundle: &mut String) {
+        let digest = Sha256::new_with_prefix(bundle.as_bytes());
+        let end = self.end(server, bundle.len() > BUNDLE_BEGINNING.len(), digest);
+        bundle.push_str(&end);
+    }
+
+    /// `digest` is that of the bundle so far.
+    fn end(mut self, server: &Organisation, has_results: bool, digest: Sha256) -> String {
         // Whoever gets an answer knows whose it is: no event's marking limits that.
         let server = identity(&server.uuid, &server.name);
         self.by_id.insert(text(&server, "id"), server.into());
-        for object in self.by_id.into_values() {
-            if bundle.len() > BUNDLE_BEGINNING.len() {
-                bundle.push(',');
-            }
-            bundle.push_str(&object.to_string());
-        }
+        let objects = self.by_id.values().map(Value::to_string).collect::<Vec<_>>().join(",");
         // The same answer has the same id.
-        let id = Uuid::new_v5(&BUNDLES, bundle.as_bytes());
-        bundle.push_str(&format!("],\"id\":\"bundle--{id}\"}}"));
+        let id = Uuid::new_v5(&BUNDLES, &digest.chain_update(&objects).finalize());
+        format!("{}{objects}],\"id\":\"bundle--{id}\"}}", if has_results { "," } else { "" })
+    }
+}
+
+/// Writes a bundle that need not fit into memory: [`BUNDLE_BEGINNING`] and the results go through it, then [`Self::finish`].
+#[derive(Debug)]
+pub struct BundleWriter<W> {
+    out: W,
+    digest: Sha256,
+    len: usize,
+}
+
+impl<W: Write> BundleWriter<W> {
+    /// Nothing is written yet.
+    pub fn new(out: W) -> Self {
+        Self { out, digest: Sha256::new(), len: 0 }
+    }
+
+    /// Writes what [`Shared::finish`] does.
+    ///
+    /// # Errors
+    /// The writer's.
+    pub fn finish(mut self, shared: Shared, server: &Organisation) -> io::Result<()> {
+        self.out.write_all(shared.end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
+    }
+}
+
+impl<W: Write> Write for BundleWriter<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.out.write(bytes)?;
+        self.digest.update(bytes.get(..written).unwrap_or(bytes));
+        self.len += written;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
     }
 }
 

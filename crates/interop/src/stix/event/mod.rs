@@ -19,17 +19,20 @@ mod references;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use cresset_protocol::object::marking::Marking;
 use serde_json::{Value, json};
 
 use crate::misp::server::{Fields, ServedEvent, is_true};
+use crate::observable::plain_value;
 use bundle::identity;
 use element::{derived, id_of, moment, object, ordinary_tags, text, time, uuid_of};
 use observed::Observed;
 
-pub use bundle::{BUNDLE_BEGINNING, Shared};
+use references::References;
+
+pub use bundle::{BUNDLE_BEGINNING, BundleWriter, Shared};
 
 /// What results of a search in one event become.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -42,11 +45,51 @@ pub struct Converted {
 
 /// An event with everything in it, as one result. What STIX has no place for is named in a note.
 pub fn convert_event(event: &ServedEvent) -> Converted {
-    let mut writer = Writer::new(event);
-    event.attributes().filter(|(object, _)| object.is_none()).for_each(|(_, attribute)| writer.attribute(attribute));
-    event.objects().for_each(|object| writer.object(object));
-    writer.report();
-    Converted { results: vec![writer.objects], shared: writer.shared }
+    let mut converter = EventConverter::default();
+    let mut objects = converter.add(event);
+    let Converted { results, shared } = converter.finish(event);
+    objects.extend(results.into_iter().flatten());
+    Converted { results: vec![objects], shared }
+}
+
+/// Converts an event portion by portion, so that only the ids of its objects stay in memory.
+#[derive(Debug, Default)]
+pub struct EventConverter {
+    references: References,
+    losses: BTreeSet<String>,
+    shared: Vec<Value>,
+}
+
+impl EventConverter {
+    /// The objects for the attributes and objects of the next portion.
+    pub fn add(&mut self, portion: &ServedEvent) -> Vec<Value> {
+        let mut writer = Writer::new(portion);
+        portion
+            .attributes()
+            .filter(|(object, _)| object.is_none())
+            .for_each(|(_, attribute)| writer.attribute(attribute));
+        portion.objects().for_each(|object| writer.object(object));
+        writer.look_for_losses(portion.fields());
+        let own = writer.definitions_of(portion.marking());
+        self.references.add(&writer.objects, &own);
+        self.losses.append(&mut writer.losses);
+        self.share(writer.shared);
+        writer.objects
+    }
+
+    /// The report as one result, and what all portions refer to. `event` is any portion.
+    pub fn finish(mut self, event: &ServedEvent) -> Converted {
+        let mut writer = Writer::new(event);
+        writer.losses.append(&mut self.losses);
+        writer.report(std::mem::take(&mut self.references));
+        self.share(writer.shared);
+        Converted { results: vec![writer.objects], shared: self.shared }
+    }
+
+    fn share(&mut self, objects: Vec<Value>) {
+        let known: HashSet<String> = self.shared.iter().map(Value::to_string).collect();
+        self.shared.extend(objects.into_iter().filter(|object| !known.contains(&object.to_string())));
+    }
 }
 
 /// Objects of an event, each with its attributes.
@@ -103,15 +146,14 @@ impl<'e> Writer<'e> {
         Converted { results: elements.map(result).collect(), shared: self.shared }
     }
 
-    fn report(&mut self) {
+    fn report(&mut self, references: References) {
         let event = self.event;
         let mut report = self.described("report", event.fields(), event.marking(), &[]);
         report.insert("name".into(), text(event.fields(), "info").into());
         report.insert("published".into(), time(moment(event.fields(), "publish_timestamp").unwrap_or_default()));
-        self.refer(&mut report, 0);
+        references.write(&mut report, &self.creator);
         let id = text(&report, "id");
         self.objects.push(report.into());
-        self.look_for_losses(event.fields());
         self.write_losses(&id);
     }
 
@@ -123,14 +165,17 @@ impl<'e> Writer<'e> {
         let mut grouping = self.described("grouping", element, self.event.marking_of(element), &facts);
         grouping.insert("name".into(), text(element, "name").into());
         grouping.insert("context".into(), "unspecified".into());
-        self.refer(&mut grouping, inside);
+        let mut references = References::default();
+        let own = self.definitions_of(self.event.marking_of(element));
+        references.add(self.objects.get(inside..).unwrap_or_default(), &own);
+        references.write(&mut grouping, &self.creator);
         self.objects.push(grouping.into());
         self.look_for_losses(element);
     }
 
     fn attribute(&mut self, attribute: &Fields) {
         let (type_name, value) = (text(attribute, "type"), text(attribute, "value"));
-        let observed = Observed::read(&type_name, &value);
+        let observed = Observed::read(&type_name, plain_value(&type_name, &value).as_ref().unwrap_or(&value));
         let pattern = match type_name.as_str() {
             "yara" | "sigma" | "snort" => Some((type_name.as_str(), value)),
             _ => observed.as_ref().map(|observed| ("stix", observed.pattern())),
@@ -148,7 +193,9 @@ impl<'e> Writer<'e> {
         let mut indicator = self.described_attribute("indicator", attribute);
         let valid_from = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
         // The text of a rule is no name.
-        let name = if language == "stix" { text(attribute, "value") } else { format!("{language} rule") };
+        let value = text(attribute, "value");
+        let plain = || plain_value(&text(attribute, "type"), &value).unwrap_or_else(|| value.clone());
+        let name = if language == "stix" { plain() } else { format!("{language} rule") };
         indicator.extend(object([
             ("name", name.into()),
             ("pattern", pattern.into()),

@@ -28,27 +28,40 @@ impl Writer<'_> {
         self.definitions.insert(marking.clone(), written.labels.object_marking_refs.clone());
         written.labels.object_marking_refs
     }
+}
 
-    /// Refers to everything written since, or to the creator if there is nothing: STIX knows no empty lists.
-    pub(super) fn refer(&self, holder: &mut Fields, since: usize) {
-        let own: Vec<String> = definitions(holder).map(str::to_owned).collect();
-        let (mut refs, mut stricter) = (Vec::new(), BTreeMap::<&str, Vec<String>>::new());
-        for object in self.objects.iter().skip(since).filter_map(Value::as_object) {
+/// What a report or grouping refers to.
+#[derive(Debug, Default)]
+pub(super) struct References {
+    ids: Vec<Value>,
+    /// Places in `ids` of objects under a marking definition that their holder lacks.
+    stricter: BTreeMap<String, Vec<usize>>,
+}
+
+impl References {
+    /// Adds objects; `own` are the marking definitions of their holder.
+    pub(super) fn add(&mut self, objects: &[Value], own: &[String]) {
+        for object in objects.iter().filter_map(Value::as_object) {
             for definition in definitions(object).filter(|definition| !own.iter().any(|own| own == definition)) {
-                stricter.entry(definition).or_default().push(format!("object_refs.[{}]", refs.len()));
+                self.stricter.entry(definition.to_owned()).or_default().push(self.ids.len());
             }
-            refs.push(text(object, "id"));
+            self.ids.push(text(object, "id").into());
         }
-        if refs.is_empty() {
-            refs.push(self.creator.clone());
-        }
-        holder.insert("object_refs".into(), refs.into());
+    }
+
+    /// Writes them into their holder, or the creator if there are none: STIX knows no empty lists.
+    pub(super) fn write(self, holder: &mut Fields, creator: &str) {
+        let Self { ids, stricter } = self;
+        holder.insert("object_refs".into(), if ids.is_empty() { json!([creator]) } else { ids.into() });
         if stricter.values().map(Vec::len).sum::<usize>() > SELECTORS_MAX {
             // More than readers look at: then all of it is as strict as its strictest reference.
-            let all = under_all(own.iter().map(String::as_str).chain(stricter.into_keys()));
+            let all = under_all(definitions(holder).chain(stricter.keys().map(String::as_str)));
             holder.insert("object_marking_refs".into(), all.into());
         } else if !stricter.is_empty() {
-            let marking = |(definition, selectors)| json!({ "marking_ref": definition, "selectors": selectors });
+            let marking = |(definition, places): (String, Vec<usize>)| {
+                let selectors: Vec<String> = places.iter().map(|place| format!("object_refs.[{place}]")).collect();
+                json!({ "marking_ref": definition, "selectors": selectors })
+            };
             holder.insert("granular_markings".into(), stricter.into_iter().map(marking).collect());
         }
     }

@@ -2,11 +2,12 @@
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::http::{HeaderMap, HeaderValue};
-use cresset_interop::misp::server::{Fields, RULES_HEADING, Scope, Table, is_true};
+use cresset_interop::misp::server::{Fields, RULES_HEADING, Scope, Table, is_true, refuse_unknown};
 use cresset_interop::stix::BUNDLE_BEGINNING;
 use cresset_policy::Surface;
 use serde_json::Value;
 
+use super::detail::{self, Detail};
 use crate::national::misp::refusal::Refusal;
 
 /// Results of an answer.
@@ -14,6 +15,18 @@ pub(in crate::national::misp) const RESULT_COUNT: HeaderName = HeaderName::from_
 const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
 const MODULE: HeaderName = HeaderName::from_static("x-export-module-used");
 const FORMAT: HeaderName = HeaderName::from_static("x-response-format");
+
+const WITHHELD: HeaderName = HeaderName::from_static("x-withheld-by");
+
+/// The end of a block list or of rules that PAP emptied. Firewalls and sensors read it as a comment.
+const EMPTIED_BY_PAP: &str = "# Empty because of PAP: the matching attributes are PAP:AMBER or PAP:RED, or have no PAP label and count as PAP:AMBER.\n\
+    # The hub's operator can set a default for unlabelled events by source, in [national.default_pap].\n";
+
+/// The parameters of [`Form`].
+const PARAMETERS: [&str; 5] =
+    ["returnFormat", "requested_attributes", "headerless", "includeSightings", "enforceWarninglist"];
+/// MISP's parameters that ask for what this server always does.
+const ALWAYS: [&str; 4] = ["includeAllTags", "includeAnalystData", "sgReferenceOnly", "disableSiteAdmin"];
 
 /// The language of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,14 +43,20 @@ pub(super) enum Format {
 
 impl Format {
     fn of(asked: &Fields) -> Result<Self, Refusal> {
-        match asked.get("returnFormat").and_then(Value::as_str).unwrap_or("json") {
-            "json" => Ok(Self::Json),
+        let name = asked.get("returnFormat").filter(|name| !name.is_null()).map_or(Some(""), Value::as_str);
+        match name.unwrap_or("invalid") {
+            "json" | "download" | "" => Ok(Self::Json),
             "csv" => Ok(Self::Csv),
             "text" => Ok(Self::Text),
             "suricata" => Ok(Self::Suricata),
             "stix2" => Ok(Self::Stix),
             _ => Err(Refusal::bad_request("This server answers in the formats json, csv, text, suricata and stix2.")),
         }
+    }
+
+    /// Whether machines act on it: PAP and `to_ids` apply.
+    pub(super) fn is_for_detection(self) -> bool {
+        matches!(self, Self::Text | Self::Suricata)
     }
 
     /// MISP's name for it.
@@ -57,16 +76,22 @@ pub(super) struct Form {
     pub(super) scope: Scope,
     pub(super) format: Format,
     pub(super) table: Table,
+    pub(super) detail: Detail,
     pub(super) with_sightings: bool,
+    /// Leave out values that are on a warning list.
+    pub(super) without_listed: bool,
     headerless: bool,
 }
 
 impl Form {
     pub(super) fn of(asked: &Fields, scope: Scope) -> Result<Self, Refusal> {
+        refuse_unknown(asked, &[PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS].concat())?;
         Ok(Self {
             scope,
             format: Format::of(asked)?,
-            table: Table::new(asked.get("requested_attributes"), is_true(asked.get("includeContext"))),
+            table: Table::read(asked.get("requested_attributes"), is_true(asked.get("includeContext")))?,
+            detail: Detail::of(asked),
+            without_listed: is_true(asked.get("enforceWarninglist")),
             with_sightings: is_true(asked.get("includeSightings")),
             headerless: is_true(asked.get("headerless")),
         })
@@ -90,14 +115,24 @@ impl Form {
             (Format::Json, Scope::Attributes) => "{\"response\":{\"Attribute\":[".to_owned(),
             (Format::Json, _) => "{\"response\":[".to_owned(),
             (Format::Csv, _) if !self.headerless => self.table.heading(),
-            (Format::Suricata, _) => RULES_HEADING.to_owned(),
+            (Format::Suricata, _) if !self.headerless => RULES_HEADING.to_owned(),
             (Format::Stix, _) => BUNDLE_BEGINNING.to_owned(),
             _ => String::new(),
         }
     }
 
+    /// What follows the results. A STIX bundle is ended by its writer.
+    pub(super) fn ending(&self, is_emptied_by_pap: bool) -> &'static str {
+        match (self.format, self.scope) {
+            (Format::Json, Scope::Attributes) => "]}}",
+            (Format::Json, _) => "]}",
+            _ if is_emptied_by_pap => EMPTIED_BY_PAP,
+            _ => "",
+        }
+    }
+
     /// What stands above the answer.
-    pub(super) fn headers(&self, count: usize) -> HeaderMap {
+    pub(super) fn headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
         let (content_type, extension) = match self.format {
             Format::Json | Format::Stix => ("application/json; charset=UTF-8", "json"),
             Format::Csv => ("text/csv; charset=UTF-8", "csv"),
@@ -113,10 +148,11 @@ impl Form {
             (CONTENT_TYPE, content_type.to_owned()),
             (CONTENT_DISPOSITION, format!("attachment; filename=\"misp.{scope}.list.{extension}\"")),
             (RESULT_COUNT, count.to_string()),
-            (SKIPPED_COUNT, "0".to_owned()),
+            (SKIPPED_COUNT, skipped.to_string()),
             (MODULE, self.format.name().to_owned()),
             (FORMAT, extension.to_owned()),
         ];
-        headers.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value).ok()?))).collect()
+        let headers = headers.into_iter().chain(is_emptied_by_pap.then(|| (WITHHELD, "PAP".to_owned())));
+        headers.filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value).ok()?))).collect()
     }
 }

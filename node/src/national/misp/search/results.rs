@@ -1,106 +1,46 @@
-//! What a search finds, and the page of it that was asked for.
+//! The page of results that a search asks for.
 
-use cresset_interop::misp::server::{Criteria, Fields, Organisation, Page, Scope, ServedEvent, suricata_rules};
-use cresset_interop::stix::{Converted, Shared, convert_attributes, convert_event, convert_objects};
+use std::collections::{BTreeMap, HashSet};
+use std::hash::BuildHasher;
+
+use cresset_interop::misp::server::{Criteria, Page, SortKey};
+use cresset_interop::stix::Shared;
 use cresset_protocol::ids::ObjectUuid;
-use serde_json::{Value, json};
 
-use super::form::{Form, Format};
+use super::form::Format;
+use super::matches::Found;
 use crate::national::misp::ANSWER_BYTES_MAX;
 
-/// What a search finds in one event.
-pub(super) struct Found<'e> {
-    /// Each as it stands in the answer. Made one by one: each may repeat a long title.
-    results: Box<dyn Iterator<Item = String> + 'e>,
-    /// Of a STIX bundle, what results out of other events refer to as well.
-    shared: Vec<Value>,
-}
-
-impl From<Converted> for Found<'_> {
-    fn from(Converted { results, shared }: Converted) -> Self {
-        let text = |objects: Vec<Value>| objects.iter().map(Value::to_string).collect::<Vec<_>>().join(",");
-        Self { results: Box::new(results.into_iter().map(text)), shared }
-    }
-}
-
-impl<'e> Found<'e> {
-    fn of(results: impl Iterator<Item = String> + 'e) -> Self {
-        Self { results: Box::new(results), shared: Vec::new() }
-    }
-}
-
-/// A whole event as a STIX bundle has it.
-pub(super) fn find_event(mut event: ServedEvent, criteria: &Criteria) -> Found<'static> {
-    event.retain(|element| criteria.accept_deleted(element));
-    if criteria.metadata {
-        event.retain_metadata();
-    }
-    convert_event(&event).into()
-}
-
-/// Looks through a portion of an event for attributes or objects.
-pub(super) fn find<'e>(event: &'e ServedEvent, criteria: &'e Criteria, form: &'e Form) -> Found<'e> {
-    let accepts = move |object: Option<&Fields>, attribute: &Fields| match form.scope {
-        // Of an event that is found everything is told.
-        Scope::Events => criteria.accept_deleted(attribute),
-        Scope::Attributes | Scope::Objects => criteria.accept_attribute(event, object, attribute),
-    };
-    let accepted = event.attributes().filter(move |(object, attribute)| accepts(*object, attribute));
-    let is_found = move |object: &&Fields| attributes_of(object).any(|attribute| accepts(Some(object), attribute));
-    match (form.format, form.scope) {
-        (Format::Json, Scope::Attributes) => {
-            Found::of(accepted.map(|(_, attribute)| attribute_document(event, attribute).to_string()))
-        }
-        (Format::Json, Scope::Objects | Scope::Events) => {
-            Found::of(event.objects().filter(is_found).map(|object| json!({ "Object": object }).to_string()))
-        }
-        (Format::Stix, Scope::Attributes) => convert_attributes(event, accepted.map(|(_, attribute)| attribute)).into(),
-        (Format::Stix, Scope::Objects | Scope::Events) => {
-            convert_objects(event, event.objects().filter(is_found)).into()
-        }
-        (Format::Csv, _) => {
-            Found::of(accepted.map(|(object, attribute)| form.table.row(event.fields(), object, attribute)))
-        }
-        (Format::Text, _) => Found::of(accepted.filter_map(|(_, attribute)| value_line(attribute))),
-        (Format::Suricata, _) => {
-            Found::of(accepted.filter_map(|(_, attribute)| suricata_rules(event.fields(), attribute)))
-        }
-    }
-}
-
-fn attributes_of(object: &Fields) -> impl Iterator<Item = &Fields> {
-    object.get("Attribute").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
-}
-
-/// An attribute with its event around it.
-fn attribute_document(event: &ServedEvent, attribute: &Fields) -> Value {
-    const EVENT_FIELDS: [&str; 7] = ["org_id", "distribution", "publish_timestamp", "id", "info", "orgc_id", "uuid"];
-    let around = EVENT_FIELDS.into_iter().filter_map(|key| Some((key.to_owned(), event.fields().get(key)?.clone())));
-    let mut attribute = attribute.clone();
-    attribute.retain(|key, _| !["Galaxy", "ShadowAttribute"].contains(&key.as_str()));
-    attribute.insert("Event".into(), Value::Object(around.collect()));
-    Value::Object(attribute)
-}
-
-/// A value with a line break in it would be two: it stays out.
-fn value_line(attribute: &Fields) -> Option<String> {
-    let value = attribute.get("value")?.as_str()?;
-    (!value.contains(['\n', '\r'])).then(|| format!("{value}\n"))
-}
+/// Memory that a result takes beside its text while it waits to be sorted.
+const SORTED_OVERHEAD_BYTES: usize = 256;
 
 /// The results of the page that was asked for.
-#[derive(Default)]
 pub(super) struct Results {
+    page: Page,
+    format: Format,
     passed_over: usize,
     pub(super) count: usize,
+    /// Matches that the format has no text for, such as an invalid address in a block list.
+    pub(super) skipped: usize,
     /// Large events, each with the text before it.
     pub(super) large: Vec<(Vec<u8>, ObjectUuid)>,
     /// The text behind them.
     pub(super) text: Vec<u8>,
     /// What the results of a STIX bundle refer to together.
-    shared: Shared,
-    /// Something is among them that makes no answer.
-    pub(super) is_too_long: bool,
+    pub(super) shared: Shared,
+    /// Hashes of the lines of a block list, which has each value once.
+    lines: HashSet<u64>,
+    /// Present if results do not arrive in their order.
+    sorted: Option<Sorted>,
+}
+
+/// The first results of an order so far, up to the end of the page.
+#[derive(Default)]
+struct Sorted {
+    /// By key and arrival.
+    results: BTreeMap<(SortKey, usize), String>,
+    arrived: usize,
+    bytes: usize,
 }
 
 /// Where a result stands.
@@ -112,16 +52,31 @@ pub(super) enum Place {
 }
 
 impl Results {
+    pub(super) fn new(criteria: &Criteria, format: Format) -> Self {
+        Self {
+            page: criteria.page,
+            format,
+            passed_over: 0,
+            count: 0,
+            skipped: 0,
+            large: Vec::new(),
+            text: Vec::new(),
+            shared: Shared::default(),
+            lines: HashSet::new(),
+            sorted: criteria.order.as_ref().filter(|order| !order.is_by_event()).map(|_| Sorted::default()),
+        }
+    }
+
     /// Counts the next result; one that is on the page has to be added.
-    pub(super) fn place_next(&mut self, page: Page, format: Format) -> Place {
-        if self.passed_over < page.skipped() {
+    pub(super) fn place_next(&mut self) -> Place {
+        if self.passed_over < self.page.skipped() {
             self.passed_over += 1;
             return Place::Before;
         }
-        if self.count >= page.taken() {
+        if self.count >= self.page.taken() {
             return Place::Behind;
         }
-        if self.count > 0 && matches!(format, Format::Json | Format::Stix) {
+        if self.count > 0 && matches!(self.format, Format::Json | Format::Stix) {
             self.text.push(b',');
         }
         self.count += 1;
@@ -129,42 +84,60 @@ impl Results {
     }
 
     /// Adds what belongs on the page; says whether there is room for more.
-    pub(super) fn add(&mut self, mut found: Found<'_>, page: Page, format: Format) -> bool {
-        let before = self.count;
-        let has_room = found.results.all(|result| {
-            let place = self.place_next(page, format);
-            if place == Place::On {
-                self.text.extend_from_slice(result.as_bytes());
+    pub(super) fn add(&mut self, mut found: Found<'_>) -> bool {
+        let taken = |results: &Self| results.count + results.sorted.as_ref().map_or(0, |sorted| sorted.arrived);
+        let before = taken(self);
+        let has_room = found.results.all(|(key, text)| match text {
+            Some(text) => self.add_one(key, text),
+            None => {
+                self.skipped += 1;
+                true
             }
-            place != Place::Behind && self.text.len() <= ANSWER_BYTES_MAX
         });
-        if self.count > before {
+        if taken(self) > before {
             found.shared.into_iter().for_each(|object| self.shared.add(object));
         }
         has_room
     }
 
-    /// Octets of all that is in memory.
-    pub(super) fn bytes(&self) -> usize {
-        let large: usize = self.large.iter().map(|(before, _)| before.len()).sum();
-        if self.is_too_long { usize::MAX } else { large + self.text.len() + self.shared.len() }
+    fn add_one(&mut self, key: SortKey, text: String) -> bool {
+        if self.format == Format::Text && !self.lines.insert(self.lines.hasher().hash_one(&text)) {
+            return true;
+        }
+        let Some(sorted) = &mut self.sorted else { return self.append(&text) };
+        sorted.bytes += text.len() + SORTED_OVERHEAD_BYTES;
+        sorted.arrived += 1;
+        sorted.results.insert((key, sorted.arrived), text);
+        if sorted.results.len() > self.page.skipped().saturating_add(self.page.taken()) {
+            sorted.bytes -= sorted.results.pop_last().map_or(0, |(_, text)| text.len() + SORTED_OVERHEAD_BYTES);
+        }
+        sorted.bytes <= ANSWER_BYTES_MAX
     }
 
-    /// What follows the last large event, up to the end of the answer of this server.
-    pub(super) fn end(self, form: &Form, server: &Organisation) -> Vec<u8> {
-        let mut text = self.text;
-        match (form.format, form.scope) {
-            (Format::Json, Scope::Attributes) => text.extend_from_slice(b"]}}"),
-            (Format::Json, _) => text.extend_from_slice(b"]}"),
-            (Format::Stix, _) => {
-                // Its id is a digest of the whole bundle, the beginning of which has gone out.
-                let beginning = form.beginning();
-                let mut bundle = beginning.clone() + &String::from_utf8_lossy(&text);
-                self.shared.finish(server, &mut bundle);
-                text = bundle.split_off(beginning.len()).into_bytes();
-            }
-            _ => {}
+    fn append(&mut self, text: &str) -> bool {
+        let place = self.place_next();
+        if place == Place::On {
+            self.text.extend_from_slice(text.as_bytes());
         }
-        text
+        place != Place::Behind && self.text.len() <= ANSWER_BYTES_MAX
+    }
+
+    /// Puts the results that waited for their order on the page.
+    pub(super) fn finish_sorting(&mut self) {
+        for text in self.sorted.take().into_iter().flat_map(|sorted| sorted.results.into_values()) {
+            self.append(&text);
+        }
+    }
+
+    /// Whether there is no result, on any page.
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0 && self.passed_over == 0
+    }
+
+    /// Whether more is in memory than a response may have.
+    pub(super) fn is_too_long(&self) -> bool {
+        let large: usize = self.large.iter().map(|(before, _)| before.len()).sum();
+        let sorted = self.sorted.as_ref().map_or(0, |sorted| sorted.bytes);
+        large + sorted + self.text.len() + self.shared.len() > ANSWER_BYTES_MAX
     }
 }

@@ -2,13 +2,33 @@
 
 use serde_json::Value;
 
-use super::{CriteriaError, EventName, Match, Span, Terms, given, is_true, terms};
-use crate::misp::server::{Fields, ServedSighting, number_of};
+use super::parameters::{Span, given, page, refuse_others, terms};
+use super::{CriteriaError, EventName, Match, Page, Terms, is_true};
+use crate::misp::server::{Fields, ServedSighting, legacy_number_of, number_of};
 
 /// Events or attributes in one search.
 const SUBJECTS_MAX: usize = 10_000;
 /// How far back a search goes that does not say so, as in MISP.
 const DAYS: u64 = 30;
+
+/// MISP's parameters. Results always have what `includeUuid` asks for.
+const PARAMETERS: [&str; 15] = [
+    "context",
+    "returnFormat",
+    "id",
+    "uuid",
+    "type",
+    "from",
+    "to",
+    "last",
+    "org_id",
+    "source",
+    "includeAttribute",
+    "includeEvent",
+    "includeUuid",
+    "limit",
+    "page",
+];
 
 /// A search for sightings.
 #[derive(Clone, Debug)]
@@ -19,6 +39,8 @@ pub struct SightingCriteria {
     pub with_attribute: bool,
     /// Whether each result has its event.
     pub with_event: bool,
+    /// Which of the results.
+    pub page: Page,
     organisation: Option<Terms>,
     kind: Option<Terms>,
     source: Option<Terms>,
@@ -53,11 +75,23 @@ impl SightingCriteria {
             subjects: given(asked, &["uuid", "id"]).map(|(_, value)| names(value)).transpose()?,
             with_attribute: is_true(asked.get("includeAttribute")),
             with_event: is_true(asked.get("includeEvent")),
+            page: page(asked)?,
             organisation: terms(asked, &["org_id"], Match::Whole)?,
             kind: terms(asked, &["type"], Match::Whole)?,
             source: terms(asked, &["source"], Match::Whole)?,
             seen: Span { from: Some(beginning), to: to.from.or(from.to) },
         })
+    }
+
+    /// Refuses the parameters of `sightings/restSearch` that this server would not honour.
+    ///
+    /// # Errors
+    /// The first such parameter.
+    pub fn refuse_unknown(asked: &Fields) -> Result<(), CriteriaError> {
+        if given(asked, &["returnFormat"]).is_some_and(|(_, format)| format != "json") {
+            return Err(CriteriaError::Invalid("returnFormat", "json"));
+        }
+        refuse_others(asked, |name| PARAMETERS.contains(&name))
     }
 
     /// Whether a sighting is a result.
@@ -66,13 +100,11 @@ impl SightingCriteria {
             terms.as_ref().is_none_or(|terms| terms.accept(values.iter().copied()))
         };
         let (reporter, kind) = (&served.reporter, served.sighting.kind.number().to_string());
+        let [id, legacy_id] = [number_of, legacy_number_of].map(|id| id(&reporter.uuid).to_string());
         self.seen.holds(served.sighting.seen.0)
             && accept(&self.kind, &[&kind])
             && accept(&self.source, &[&served.source])
-            && accept(
-                &self.organisation,
-                &[&reporter.uuid.hyphenated(), &number_of(&reporter.uuid).to_string(), &reporter.name],
-            )
+            && accept(&self.organisation, &[&reporter.uuid.hyphenated(), &id, &legacy_id, &reporter.name])
     }
 }
 

@@ -29,10 +29,11 @@ fn check(view: &VerifiedView, place: &str) -> usize {
     // Nothing but completion stands between a portion and the document that has always been made.
     let document = MispFormat.rebuild(view).unwrap();
     let markings = Markings::of(view.units(), &view.share().marking);
-    let mut expected =
-        on_shelf(|shelf| ServedEvent::completed(view.share(), &document, Arc::new(markings.clone()), shelf))
-            .unwrap()
-            .fields;
+    let mut expected = on_shelf(|shelf| {
+        ServedEvent::completed(view.share(), &document, Arc::new(markings.clone()), shelf, Numbering::default())
+    })
+    .unwrap()
+    .fields;
     expected.insert(COUNT.to_owned(), event.fields[COUNT].clone());
     assert_eq!(event.fields, expected, "{place}");
 

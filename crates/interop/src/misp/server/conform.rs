@@ -1,0 +1,208 @@
+//! Makes a served event conform to MISP's format, whatever its publisher wrote.
+//!
+//! Clients load a search result as a whole, so one element that they reject would cost them all the others. A value that only has the
+//! wrong JSON type is converted. Any other invalid value is replaced, and kept under [`ORIGINAL`] in its element.
+
+mod schema;
+#[cfg(test)]
+mod tests;
+
+use serde_json::{Value, json};
+
+use super::{Fields, is_true, members_mut, moment};
+use crate::misp::types::{default_category, is_category};
+use schema::{Kind, Rule};
+
+/// Field of an element that holds its replaced values by key.
+pub(super) const ORIGINAL: &str = "x_original";
+
+/// Repairs an event and everything in it.
+pub(super) fn conform(event: &mut Fields) {
+    let timestamp = event.get("timestamp").and_then(moment::timestamp).unwrap_or_default();
+    repair(event, Kind::Event, timestamp);
+    // Deleting an object deletes its attributes, as in MISP. Every reader then has one flag to look at.
+    for object in members_mut(event, "Object").filter(|object| is_true(object.get("deleted"))) {
+        members_mut(object, "Attribute").for_each(|attribute| drop(attribute.insert("deleted".into(), true.into())));
+    }
+}
+
+/// Makes `Tag`, if there is one, a list of tags with names.
+pub(super) fn conform_tags(element: &mut Fields) {
+    for tag in element.get_mut("Tag").and_then(Value::as_array_mut).into_iter().flatten() {
+        if tag.is_string() {
+            *tag = json!({ "name": tag.take() });
+        } else if let Some(inner) = tag.get_mut("Tag").filter(|inner| inner.is_object()).map(Value::take) {
+            // Whether a tag is local stands beside it in this form.
+            let is_local = is_true(tag.get("local"));
+            *tag = inner;
+            tag.as_object_mut()
+                .into_iter()
+                .filter(|_| is_local)
+                .for_each(|tag| drop(tag.insert("local".into(), true.into())));
+        }
+    }
+    repair_list(element, "Tag", Kind::Tag, 0);
+}
+
+/// Repairs an element; `false` if it lacks something that cannot be made up. `timestamp` is the event's.
+fn repair(element: &mut Fields, kind: Kind, timestamp: u64) -> bool {
+    let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
+    reserved.iter().for_each(|key| replace(element, key, None));
+    let mut is_usable = true;
+    for (key, rule) in kind.rules() {
+        match *rule {
+            Rule::List(Kind::Tag) => conform_tags(element),
+            Rule::List(kind) => repair_list(element, key, kind, timestamp),
+            Rule::One(kind) => match element.get_mut(key) {
+                None => {}
+                Some(Value::Object(inner)) => is_usable &= repair(inner, kind, timestamp),
+                Some(_) => replace(element, key, None),
+            },
+            rule => is_usable &= repair_field(element, key, rule, timestamp),
+        }
+    }
+    match kind {
+        Kind::Attribute => repair_type(element),
+        Kind::RelatedEvent => is_usable &= element.contains_key("Event"),
+        _ => {}
+    }
+    is_usable
+}
+
+fn repair_list(element: &mut Fields, key: &str, kind: Kind, timestamp: u64) {
+    let Some(list) = element.get_mut(key) else { return };
+    let Value::Array(members) = list else { return replace(element, key, Some(json!([]))) };
+    let is_unusable =
+        |member: &mut Value| !member.as_object_mut().is_some_and(|member| repair(member, kind, timestamp));
+    let unusable: Vec<Value> = members.extract_if(.., is_unusable).collect();
+    if !unusable.is_empty() {
+        keep_original(element, key, unusable.into());
+    }
+}
+
+/// What becomes of a field.
+enum Outcome {
+    Valid,
+    /// The same meaning in MISP's spelling.
+    Converted(Value),
+    /// Invalid: this takes its place, or nothing.
+    Replaced(Option<Value>),
+    /// Invalid, and its element makes no sense without it.
+    Unusable,
+}
+
+fn repair_field(element: &mut Fields, key: &str, rule: Rule, timestamp: u64) -> bool {
+    let outcome = match (element.get(key), rule) {
+        (None, Rule::Text(_) | Rule::Name | Rule::Required | Rule::Score | Rule::RequiredModel) => {
+            check(&Value::Null, rule, timestamp)
+        }
+        (None, _) => Outcome::Valid,
+        (Some(value), _) => check(value, rule, timestamp),
+    };
+    match outcome {
+        Outcome::Valid => {}
+        Outcome::Converted(value) => drop(element.insert(key.to_owned(), value)),
+        Outcome::Replaced(value) => replace(element, key, value),
+        Outcome::Unusable => return false,
+    }
+    true
+}
+
+fn check(value: &Value, rule: Rule, timestamp: u64) -> Outcome {
+    let text = value.as_str();
+    let spelled = |canonical: String| match text == Some(canonical.as_str()) {
+        true => Outcome::Valid,
+        false => Outcome::Converted(canonical.into()),
+    };
+    let replaced = |text: &str| Outcome::Replaced(Some(text.into()));
+    let valid_or = |is_valid: bool, otherwise: Outcome| if is_valid { Outcome::Valid } else { otherwise };
+    let as_text = |otherwise: Outcome| match value {
+        Value::String(_) => Outcome::Valid,
+        Value::Number(_) | Value::Bool(_) => Outcome::Converted(value.to_string().into()),
+        _ => otherwise,
+    };
+    match rule {
+        Rule::Text(default) => as_text(replaced(default)),
+        Rule::OptionalText => valid_or(value.is_null(), as_text(Outcome::Replaced(None))),
+        Rule::Required => as_text(Outcome::Unusable),
+        Rule::Name => valid_or(text.is_some_and(is_template_name), replaced("unknown")),
+        Rule::Flag => valid_or(value.is_boolean(), Outcome::Converted(is_true(Some(value)).into())),
+        Rule::Integer => valid_or(value.is_null() || integer(value).is_some(), Outcome::Replaced(None)),
+        Rule::Level { min, max, default } => match integer(value).filter(|level| (min..=max).contains(level)) {
+            Some(level) => spelled(level.to_string()),
+            None => replaced(default),
+        },
+        Rule::Score => valid_or(integer(value).is_some_and(|score| score <= 100), Outcome::Unusable),
+        Rule::Timestamp => match moment::timestamp(value) {
+            Some(seconds) => spelled(seconds.to_string()),
+            None => replaced(&timestamp.to_string()),
+        },
+        Rule::Date => match text.and_then(|text| text.get(..10)).filter(|day| moment::is_iso(day)) {
+            Some(day) => spelled(day.to_owned()),
+            None => replaced(&moment::date_of(timestamp)),
+        },
+        Rule::Seen if value.is_null() || text.is_some_and(moment::is_iso) => Outcome::Valid,
+        Rule::Seen => Outcome::Replaced(Some(moment::timestamp(value).map(moment::iso).into())),
+        Rule::LocalTime if value.is_null() || text.is_some_and(moment::is_local_time) => Outcome::Valid,
+        Rule::LocalTime => Outcome::Replaced(moment::timestamp(value).map(|time| moment::local_time(time).into())),
+        Rule::Base64 => valid_or(value.is_null() || text.is_some_and(is_base64), Outcome::Replaced(None)),
+        Rule::Model => valid_or(text.is_some_and(schema::is_model), Outcome::Replaced(None)),
+        Rule::RequiredModel => valid_or(text.is_some_and(schema::is_model), Outcome::Unusable),
+        Rule::NotNull => valid_or(!value.is_null(), Outcome::Replaced(None)),
+        Rule::List(_) | Rule::One(_) => Outcome::Valid,
+    }
+}
+
+/// Gives an attribute a type and a category that MISP knows.
+fn repair_type(attribute: &mut Fields) {
+    let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
+    let (stated, has_category) = (text("type"), is_category(text("category")));
+    let is_usable =
+        |name: &str| default_category(name).is_some() && (name != "datetime" || moment::is_iso(text("value")));
+    let replacement = (!is_usable(stated)).then(|| {
+        let spellings = [stated.trim().to_lowercase(), stated.trim().to_uppercase()];
+        spellings.into_iter().find(|name| is_usable(name)).unwrap_or_else(|| "other".to_owned())
+    });
+    let category = default_category(replacement.as_deref().unwrap_or(stated));
+    if let Some(type_name) = replacement {
+        replace(attribute, "type", Some(type_name.into()));
+    }
+    if !has_category {
+        replace(attribute, "category", category.map(Value::from));
+    }
+}
+
+fn replace(element: &mut Fields, key: &str, value: Option<Value>) {
+    let original = match value {
+        Some(value) => element.insert(key.to_owned(), value),
+        None => element.remove(key),
+    };
+    if let Some(original) = original.filter(|original| !original.is_null() && *original != "") {
+        keep_original(element, key, original);
+    }
+}
+
+fn keep_original(element: &mut Fields, key: &str, original: Value) {
+    match element.get_mut(ORIGINAL) {
+        Some(Value::Object(originals)) => drop(originals.insert(key.to_owned(), original)),
+        _ => drop(element.insert(ORIGINAL.to_owned(), Fields::from_iter([(key.to_owned(), original)]).into())),
+    }
+}
+
+fn integer(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_str()?.parse().ok())
+}
+
+/// PyMISP looks for an object's template in a directory of that name.
+fn is_template_name(name: &str) -> bool {
+    (1..=255).contains(&name.len()) && !name.contains(['/', '\0'])
+}
+
+fn is_base64(text: &str) -> bool {
+    let digits = text.trim_end().trim_end_matches('=');
+    let padding = text.trim_end().len() - digits.len();
+    let mut digits = digits.bytes().filter(|byte| !byte.is_ascii_whitespace());
+    let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
+    let count = digits.try_fold(0_usize, |count, byte| is_digit(byte).then_some(count + 1));
+    text.is_ascii() && padding <= 2 && count.is_some_and(|count| (count + padding).is_multiple_of(4))
+}

@@ -1,0 +1,253 @@
+//! The fields of each kind of element that MISP's clients parse, and what they have to hold.
+
+use crate::misp::server::TITLE_MISSING;
+
+/// A kind of element.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Event,
+    RelatedEvent,
+    Attribute,
+    Object,
+    Reference,
+    Report,
+    Tag,
+    Galaxy,
+    Cluster,
+    ClusterElement,
+    ClusterRelation,
+    Note,
+    Opinion,
+    Relationship,
+    Key,
+    /// An element that clients take as it is, under this name.
+    Plain(&'static str),
+}
+
+/// What a field has to hold. Unless a rule says otherwise, the field may be absent.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Rule {
+    /// A text, this one if it is absent.
+    Text(&'static str),
+    /// A text or null.
+    OptionalText,
+    /// A text that the element cannot do without.
+    Required,
+    /// The name of an object template; never absent.
+    Name,
+    Flag,
+    Integer,
+    /// One of a few numbers, as text.
+    Level {
+        min: u64,
+        max: u64,
+        default: &'static str,
+    },
+    /// An opinion from 0 to 100; never absent.
+    Score,
+    /// Whole POSIX seconds, as text.
+    Timestamp,
+    /// `YYYY-MM-DD`.
+    Date,
+    /// ISO 8601 or null.
+    Seen,
+    /// `YYYY-MM-DD HH:MM:SS`.
+    LocalTime,
+    Base64,
+    /// The name of a kind of element that analyst data can be about.
+    Model,
+    /// The same, never absent.
+    RequiredModel,
+    NotNull,
+    List(Kind),
+    One(Kind),
+}
+
+use Rule::{Flag, Integer, List, One, Required, Text, Timestamp};
+
+type Rules = &'static [(&'static str, Rule)];
+
+/// What analyst data can be attached to.
+const ANNOTATED: Rules =
+    &[("Note", List(Kind::Note)), ("Opinion", List(Kind::Opinion)), ("Relationship", List(Kind::Relationship))];
+/// What has a row in MISP's database.
+const STORED: Rules = &[
+    ("id", Integer),
+    ("event_id", Integer),
+    ("sharing_group_id", Integer),
+    ("timestamp", Timestamp),
+    ("Tag", List(Kind::Tag)),
+    ("SharingGroup", One(Kind::Plain("SharingGroup"))),
+];
+const OWNED: Rules = &[
+    ("org_id", Integer),
+    ("orgc_id", Integer),
+    ("Org", One(Kind::Plain("Organisation"))),
+    ("Orgc", One(Kind::Plain("Organisation"))),
+];
+const OBSERVED: Rules =
+    &[("comment", Text("")), ("deleted", Flag), ("first_seen", Rule::Seen), ("last_seen", Rule::Seen)];
+const ANALYST_DATA: Rules = &[
+    ("object_type", Rule::Model),
+    ("object_uuid", Rule::NotNull),
+    ("created", Rule::LocalTime),
+    ("modified", Rule::LocalTime),
+];
+/// Events and clusters have nothing to inherit a distribution from.
+const OWN_DISTRIBUTION: (&str, Rule) = ("distribution", Rule::Level { min: 0, max: 4, default: "0" });
+
+const EVENT: Rules = &[
+    ("info", Text(TITLE_MISSING)),
+    ("date", Rule::Date),
+    ("threat_level_id", Rule::Level { min: 1, max: 4, default: "4" }),
+    ("analysis", Rule::Level { min: 0, max: 2, default: "0" }),
+    OWN_DISTRIBUTION,
+    ("extends_uuid", Rule::OptionalText),
+    ("publish_timestamp", Timestamp),
+    ("sighting_timestamp", Timestamp),
+    ("disable_correlation", Flag),
+    ("proposal_email_lock", Flag),
+    ("Attribute", List(Kind::Attribute)),
+    ("Object", List(Kind::Object)),
+    ("Galaxy", List(Kind::Galaxy)),
+    ("EventReport", List(Kind::Report)),
+    ("RelatedEvent", List(Kind::RelatedEvent)),
+    ("CryptographicKey", List(Kind::Key)),
+    ("ShadowAttribute", List(Kind::Plain("ShadowAttribute"))),
+];
+const ATTRIBUTE: Rules = &[
+    ("value", Text("")),
+    ("object_relation", Rule::OptionalText),
+    ("to_ids", Flag),
+    ("disable_correlation", Flag),
+    ("data", Rule::Base64),
+    ("Galaxy", List(Kind::Galaxy)),
+    ("Sighting", List(Kind::Plain("Sighting"))),
+    ("ShadowAttribute", List(Kind::Plain("ShadowAttribute"))),
+];
+const OBJECT: Rules = &[
+    ("name", Rule::Name),
+    ("meta-category", Rule::OptionalText),
+    ("template_version", Integer),
+    ("Attribute", List(Kind::Attribute)),
+    ("ObjectReference", List(Kind::Reference)),
+];
+const CLUSTER: Rules = &[
+    OWN_DISTRIBUTION,
+    ("uuid", Rule::NotNull),
+    ("Galaxy", One(Kind::Galaxy)),
+    ("GalaxyElement", List(Kind::ClusterElement)),
+    ("GalaxyClusterRelation", List(Kind::ClusterRelation)),
+];
+const CLUSTER_RELATION: Rules = &[
+    ("referenced_galaxy_cluster_uuid", Required),
+    ("referenced_galaxy_cluster_type", Text("")),
+    ("galaxy_id", Integer),
+    ("tag_id", Integer),
+];
+const RELATIONSHIP: Rules =
+    &[("related_object_type", Rule::RequiredModel), ("related_object_uuid", Required), ("relationship_type", Text(""))];
+const KEY: Rules = &[
+    ("parent_type", Text("Event")),
+    ("key_data", Required),
+    ("type", Text("pgp")),
+    ("uuid", Text("")),
+    ("fingerprint", Text("")),
+    ("timestamp", Text("0")),
+];
+
+impl Kind {
+    /// The rules of its fields.
+    pub(super) fn rules(self) -> impl Iterator<Item = (&'static str, &'static Rule)> {
+        let groups: &[Rules] = match self {
+            Self::Event => &[EVENT, STORED, OWNED, ANNOTATED],
+            Self::RelatedEvent => &[&[("Event", One(Self::Event))]],
+            Self::Attribute => &[ATTRIBUTE, STORED, OBSERVED, ANNOTATED],
+            Self::Object => &[OBJECT, STORED, OBSERVED, ANNOTATED],
+            Self::Reference => &[&[("referenced_uuid", Required), ("relationship_type", Text(""))]],
+            Self::Report => &[&[("name", Text("")), ("content", Text("")), ("deleted", Flag)], STORED, ANNOTATED],
+            Self::Tag => &[&[("name", Required)]],
+            Self::Galaxy => &[&[("GalaxyCluster", List(Self::Cluster))]],
+            Self::Cluster => &[CLUSTER, STORED, OWNED, ANNOTATED],
+            Self::ClusterElement => {
+                &[&[("key", Required), ("value", Required), ("id", Integer), ("galaxy_cluster_id", Integer)]]
+            }
+            Self::ClusterRelation => &[CLUSTER_RELATION, STORED, OWNED],
+            Self::Note => &[&[("note", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED],
+            Self::Opinion => {
+                &[&[("opinion", Rule::Score), ("comment", Text(""))], ANALYST_DATA, STORED, OWNED, ANNOTATED]
+            }
+            Self::Relationship => &[RELATIONSHIP, ANALYST_DATA, STORED, OWNED, ANNOTATED],
+            Self::Key => &[KEY],
+            Self::Plain(_) => &[],
+        };
+        groups.iter().copied().flatten().map(|(key, rule)| (*key, rule))
+    }
+
+    /// Whether a client would take a field of this name for something else. PyMISP unwraps a field that is named like its element,
+    /// and makes every other field a keyword argument and a property.
+    pub(super) fn is_reserved(self, key: &str) -> bool {
+        let wrapper = match self {
+            Self::Event => "Event",
+            Self::Attribute => "Attribute",
+            Self::Object => "Object",
+            Self::Reference => "ObjectReference",
+            Self::Report => "EventReport",
+            Self::Tag => "Tag",
+            Self::Galaxy => "Galaxy",
+            Self::Cluster => "GalaxyCluster",
+            Self::Key => "CryptographicKey",
+            Self::Plain(name) => name,
+            _ => "self",
+        };
+        key == wrapper || RESERVED.binary_search(&key).is_ok()
+    }
+}
+
+/// Sorted.
+pub(super) const RESERVED: [&str; 26] = [
+    "attributes",
+    "cluster_elements",
+    "cluster_relations",
+    "clusters",
+    "contained",
+    "cryptographic_keys",
+    "describe_types",
+    "edited",
+    "event_reports",
+    "galaxies",
+    "known_types",
+    "malware_binary",
+    "manifest",
+    "notes",
+    "objects",
+    "opinions",
+    "org",
+    "orgc",
+    "parent",
+    "references",
+    "related_events",
+    "relationships",
+    "self",
+    "shadow_attributes",
+    "sightings",
+    "tags",
+];
+
+/// Whether analyst data can be about this kind of element.
+pub(super) fn is_model(name: &str) -> bool {
+    const MODELS: [&str; 11] = [
+        "Attribute",
+        "Event",
+        "EventReport",
+        "Galaxy",
+        "GalaxyCluster",
+        "Note",
+        "Object",
+        "Opinion",
+        "Organisation",
+        "Relationship",
+        "SharingGroup",
+    ];
+    MODELS.contains(&name)
+}

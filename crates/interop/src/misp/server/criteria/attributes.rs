@@ -1,0 +1,157 @@
+//! The filters of a search that look at attributes and objects.
+
+use serde_json::Value;
+
+use super::parameters::{Flag, Span, is_on, terms};
+use super::{CriteriaError, Scope, accept, text};
+use crate::misp::server::conform::ORIGINAL;
+use crate::misp::server::terms::{Match, Terms};
+use crate::misp::server::{Fields, is_true, members};
+use crate::observable::{spellings, split_composite};
+
+/// Names for a search in all texts.
+const ANYWHERE: [&str; 4] = ["searchall", "quickFilter", "quickfilter", "all"];
+
+#[derive(Clone, Debug)]
+pub(super) struct AttributeCriteria {
+    scope: Scope,
+    pub(super) uuid: Option<Terms>,
+    value: Option<Terms>,
+    /// The first and second part of a composite value.
+    parts: [Option<Terms>; 2],
+    type_name: Option<Terms>,
+    category: Option<Terms>,
+    relation: Option<Terms>,
+    comment: Option<Terms>,
+    object_name: Option<Terms>,
+    template: Option<Terms>,
+    template_version: Option<Terms>,
+    pub(super) to_ids: Option<Flag>,
+    pub(super) deleted: Flag,
+    /// Of the attribute or its event.
+    pub(super) tags: Option<Terms>,
+    /// Attributes with one of these tags are left out of the events that are found.
+    pub(super) blocked_tags: Option<Terms>,
+    /// In any text of the attribute or its event.
+    pub(super) anywhere: Option<Terms>,
+    timestamp: Span,
+    /// Of the attribute, or of the object in a search for objects.
+    own_timestamp: Span,
+    first_seen: Span,
+    last_seen: Span,
+}
+
+impl AttributeCriteria {
+    /// `values` says how `value` is compared.
+    pub(super) fn read(asked: &Fields, scope: Scope, values: Match, now: u64) -> Result<Self, CriteriaError> {
+        let whole = |name: &str| terms(asked, &[name], Match::Whole);
+        let span = |name: &str| Span::read(asked, &[name], now);
+        let mut value = terms(asked, &["value", "attribute"], values)?;
+        // Beside `value`, `searchall` is a flag that widens it.
+        let anywhere = match asked.get("searchall") {
+            flag if is_true(flag) && value.take().is_some() => {
+                terms(asked, &["value", "attribute"], Match::ObservableOrPart)?
+            }
+            _ => {
+                let names: Vec<&str> =
+                    ANYWHERE.into_iter().filter(|name| asked.get(*name).is_some_and(is_on)).collect();
+                terms(asked, &names, Match::ObservableOrPart)?
+            }
+        };
+        Ok(Self {
+            scope,
+            uuid: whole("uuid")?,
+            value,
+            parts: [terms(asked, &["value1"], values)?, terms(asked, &["value2"], values)?],
+            type_name: whole("type")?,
+            category: whole("category")?,
+            relation: whole("object_relation")?,
+            comment: whole("comment")?,
+            object_name: whole("object_name")?,
+            template: whole("object_template_uuid")?,
+            template_version: whole("object_template_version")?,
+            to_ids: Flag::read(asked, "to_ids")?,
+            deleted: Flag::read(asked, "deleted")?.unwrap_or(Flag::Off),
+            tags: terms(asked, &["tags", "tag"], Match::Whole)?,
+            blocked_tags: whole("blockedAttributeTags")?,
+            anywhere,
+            timestamp: span("attribute_timestamp")?,
+            own_timestamp: if scope == Scope::Events { Span::default() } else { span("timestamp")? },
+            first_seen: span("first_seen")?,
+            last_seen: span("last_seen")?.ending(),
+        })
+    }
+
+    /// Whether something is asked for that only attributes have.
+    pub(super) fn needs_attribute(&self) -> bool {
+        let [first, second] = &self.parts;
+        let of_attribute = [&self.value, first, second, &self.type_name, &self.category, &self.relation, &self.comment];
+        let of_object = [&self.object_name, &self.template, &self.template_version];
+        let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];
+        of_attribute.into_iter().chain(of_object).any(Option::is_some)
+            || !spans.iter().all(Span::is_open)
+            || self.to_ids.is_some_and(|flag| flag != Flag::Either)
+            || self.deleted == Flag::On
+    }
+
+    pub(super) fn accept(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> bool {
+        let own = |key: &str| text(attribute, key);
+        let of_object = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();
+        let (subject, event_uuid) = match (self.scope, object) {
+            (Scope::Objects, Some(object)) => (object, ""),
+            _ => (attribute, text(event, "uuid")),
+        };
+        let version =
+            || object.and_then(|object| object.get("template_version")).map(Value::to_string).unwrap_or_default();
+        self.keeps(attribute)
+            && self.accept_type(attribute)
+            && accept(&self.uuid, [own("uuid"), of_object("uuid"), event_uuid])
+            && accept(&self.relation, [own("object_relation")])
+            && accept(&self.comment, [own("comment")])
+            && accept(&self.object_name, [of_object("name")])
+            && accept(&self.template, [of_object("template_uuid")])
+            && self
+                .template_version
+                .as_ref()
+                .is_none_or(|terms| terms.accept([version().trim_matches('"')].into_iter()))
+            && self.timestamp.holds_field(attribute, "timestamp")
+            && self.own_timestamp.holds_field(subject, "timestamp")
+            && self.first_seen.holds_field(subject, "first_seen")
+            && self.last_seen.holds_field(subject, "last_seen")
+            && self.tags.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(event).chain(tag_names(attribute))))
+            && self.accept_value(own("type"), own("value"))
+            && self.anywhere.as_ref().is_none_or(|terms| {
+                let values = spellings(own("type"), own("value"));
+                let texts = values.iter().map(String::as_str).chain([own("comment"), text(event, "info")]);
+                terms.accept(texts.chain(tag_names(event)).chain(tag_names(attribute)))
+            })
+    }
+
+    /// Whether an attribute stays in an event or object that is found.
+    pub(super) fn keeps(&self, attribute: &Fields) -> bool {
+        self.deleted.accepts(is_true(attribute.get("deleted")))
+            && self.to_ids.is_none_or(|flag| flag.accepts(is_true(attribute.get("to_ids"))))
+            && self.blocked_tags.as_ref().is_none_or(|terms| !terms.accept_tags(tag_names(attribute)))
+    }
+
+    /// A type or category that MISP does not know is also found as its publisher wrote it.
+    pub(super) fn accept_type(&self, attribute: &Fields) -> bool {
+        let names = |key: &str| {
+            let original = attribute.get(ORIGINAL).and_then(|original| original.get(key)?.as_str());
+            [text(attribute, key), original.unwrap_or(text(attribute, key))]
+        };
+        accept(&self.type_name, names("type")) && accept(&self.category, names("category"))
+    }
+
+    fn accept_value(&self, type_name: &str, value: &str) -> bool {
+        let accept = |terms: &Option<Terms>, (type_name, value): (&str, &str)| {
+            terms.as_ref().is_none_or(|terms| terms.accept(spellings(type_name, value).iter().map(String::as_str)))
+        };
+        let parts = split_composite(type_name, value).unwrap_or([(type_name, value), ("", "")]);
+        accept(&self.value, (type_name, value)) && self.parts.iter().zip(parts).all(|(terms, part)| accept(terms, part))
+    }
+}
+
+pub(super) fn tag_names(element: &Fields) -> impl Iterator<Item = &str> {
+    members(element, "Tag").filter_map(|tag| tag.get("name")?.as_str())
+}

@@ -1,0 +1,110 @@
+//! The order of results: `order` of `restSearch`, `sort` and `direction` of the index.
+
+use std::cmp::Reverse;
+
+use serde_json::Value;
+
+use super::parameters::given;
+use super::{CriteriaError, Scope};
+use crate::misp::server::{Fields, is_true};
+
+const EVENT_FIELDS: [&str; 12] = [
+    "id",
+    "uuid",
+    "info",
+    "date",
+    "analysis",
+    "threat_level_id",
+    "distribution",
+    "timestamp",
+    "publish_timestamp",
+    "attribute_count",
+    "org_id",
+    "orgc_id",
+];
+const ATTRIBUTE_FIELDS: [&str; 9] =
+    ["id", "event_id", "object_id", "type", "category", "value", "distribution", "timestamp", "object_relation"];
+const OBJECT_FIELDS: [&str; 4] = ["id", "event_id", "name", "timestamp"];
+/// Fields of one order.
+const FIELDS_MAX: usize = 4;
+/// Characters of a text that decide its place.
+const TEXT_CHARS_MAX: usize = 256;
+
+/// The fields that results are sorted by.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Order(Vec<SortField>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct SortField {
+    name: &'static str,
+    is_of_event: bool,
+    is_descending: bool,
+}
+
+/// The place of a result in an [`Order`]: smaller keys come first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SortKey(Vec<Directed>);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Directed {
+    Ascending(Scalar),
+    Descending(Reverse<Scalar>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Scalar {
+    Number(u64),
+    Text(String),
+}
+
+impl Order {
+    /// Reads `Event.timestamp desc, id`; `None` if no order is asked for.
+    pub(super) fn read(asked: &Fields, scope: Scope) -> Result<Option<Self>, CriteriaError> {
+        let invalid =
+            || CriteriaError::Invalid("order", "a field of the results and a direction, such as `timestamp desc`");
+        let Some((name, value)) = given(asked, &["order", "sort"]) else { return Ok(None) };
+        let mut text = value.as_str().ok_or_else(invalid)?.to_owned();
+        if name == "sort" {
+            let implied = if is_true(asked.get("desc")) { "desc" } else { "asc" };
+            text = format!("{text} {}", asked.get("direction").and_then(Value::as_str).unwrap_or(implied));
+        }
+        let fields: Option<Vec<SortField>> = text.split(',').map(|field| SortField::read(field, scope)).collect();
+        fields.filter(|fields| fields.len() <= FIELDS_MAX).map(|fields| Some(Self(fields))).ok_or_else(invalid)
+    }
+
+    /// Whether the fields of events alone decide it.
+    pub fn is_by_event(&self) -> bool {
+        self.0.iter().all(|field| field.is_of_event)
+    }
+
+    /// The key of an attribute or object of an event, or of the event itself if it is given twice.
+    pub fn key(&self, event: &Fields, element: &Fields) -> SortKey {
+        let directed = |field: &SortField| {
+            let of = if field.is_of_event { event } else { element };
+            let text = of.get(field.name).and_then(Value::as_str).unwrap_or_default();
+            let folded = || Scalar::Text(text.chars().take(TEXT_CHARS_MAX).flat_map(char::to_lowercase).collect());
+            let scalar = text.parse().map_or_else(|_| folded(), Scalar::Number);
+            if field.is_descending { Directed::Descending(Reverse(scalar)) } else { Directed::Ascending(scalar) }
+        };
+        SortKey(self.0.iter().map(directed).collect())
+    }
+}
+
+impl SortField {
+    fn read(text: &str, scope: Scope) -> Option<Self> {
+        let (name, direction) = text.trim().split_once(' ').unwrap_or((text.trim(), "asc"));
+        let is_descending = match direction.trim().to_ascii_lowercase().as_str() {
+            "asc" => false,
+            "desc" => true,
+            _ => return None,
+        };
+        let (model, name) = name.split_once('.').map_or((None, name), |(model, name)| (Some(model), name));
+        let (known, is_of_event): (&[&'static str], bool) = match (model, scope) {
+            (Some("Event"), _) | (None, Scope::Events) => (&EVENT_FIELDS, true),
+            (Some("Attribute") | None, Scope::Attributes) => (&ATTRIBUTE_FIELDS, false),
+            (Some("Object") | None, Scope::Objects) => (&OBJECT_FIELDS, false),
+            _ => return None,
+        };
+        Some(Self { name: known.iter().copied().find(|known| *known == name)?, is_of_event, is_descending })
+    }
+}

@@ -1,0 +1,263 @@
+//! Reads the parameters of a search. Each one is honoured or refused: an ignored filter would answer too widely.
+
+use serde_json::Value;
+
+use super::{CriteriaError, Page};
+use crate::misp::server::terms::{Match, Terms};
+use crate::misp::server::{Fields, moment};
+
+/// What [`super::Criteria`] reads.
+const FILTERS: [&str; 50] = [
+    "all",
+    "analysis",
+    "attribute",
+    "attribute_timestamp",
+    "blockedAttributeTags",
+    "category",
+    "comment",
+    "date",
+    "datefrom",
+    "dateuntil",
+    "deleted",
+    "distribution",
+    "event_id",
+    "event_tags",
+    "event_timestamp",
+    "event_uuid",
+    "eventid",
+    "eventinfo",
+    "eventsExtendingUuid",
+    "first_seen",
+    "from",
+    "last",
+    "last_seen",
+    "limit",
+    "metadata",
+    "object_name",
+    "object_relation",
+    "object_template_uuid",
+    "object_template_version",
+    "order",
+    "org",
+    "orgc_id",
+    "page",
+    "publish_timestamp",
+    "published",
+    "quickFilter",
+    "quickfilter",
+    "searchall",
+    "tag",
+    "tags",
+    "threat_level_id",
+    "threatlevel",
+    "timestamp",
+    "to",
+    "to_ids",
+    "type",
+    "uuid",
+    "value",
+    "value1",
+    "value2",
+];
+
+/// MISP's parameters that need what this server does not have.
+pub(super) const UNSUPPORTED: [&str; 22] = [
+    "attackGalaxy",
+    "decayingModel",
+    "email",
+    "excludeDecayed",
+    "extended",
+    "extensionList",
+    "hasproposal",
+    "includeCorrelations",
+    "includeDecayScore",
+    "includeFeedCorrelations",
+    "includeFullModel",
+    "includeGranularCorrelations",
+    "includeRelatedTags",
+    "includeScoresOnEvent",
+    "includeServerCorrelations",
+    "includeSightingdb",
+    "modelOverrides",
+    "org.local",
+    "protected",
+    "score",
+    "sharing_group_id",
+    "sharinggroup",
+];
+
+/// Refuses every parameter that is switched on and is neither a filter of [`super::Criteria`] nor one of `options`.
+///
+/// # Errors
+/// The first such parameter.
+pub fn refuse_unknown(asked: &Fields, options: &[&str]) -> Result<(), CriteriaError> {
+    refuse_others(asked, |name| FILTERS.contains(&name) || options.contains(&name))
+}
+
+pub(super) fn refuse_others(asked: &Fields, is_known: impl Fn(&str) -> bool) -> Result<(), CriteriaError> {
+    /// Characters of a name that the error repeats.
+    const NAME_CHARS_MAX: usize = 64;
+    match asked.iter().find(|(name, value)| is_on(value) && !is_known(name)) {
+        Some((name, _)) => Err(CriteriaError::Unknown(name.chars().take(NAME_CHARS_MAX).collect())),
+        None => Ok(()),
+    }
+}
+
+/// The parameters of `events/index` under the names that `restSearch` has for them.
+pub(super) fn of_index(asked: &Fields) -> Fields {
+    /// These may list their terms as `a|b`.
+    const LISTS: [&str; 7] = ["eventid", "org", "tag", "tags", "threatlevel", "analysis", "distribution"];
+    let mut renamed = Fields::new();
+    for (name, value) in asked {
+        // MISP's own pages link to `/events/index/searchtag:7`.
+        let name = name.strip_prefix("search").map_or_else(|| name.clone(), str::to_lowercase);
+        let (name, value) = match (name.as_str(), value) {
+            ("publishtimestamp", _) => ("publish_timestamp", value.clone()),
+            ("published", either) if either == 2 || either == "2" => continue,
+            (name, Value::String(list)) if LISTS.contains(&name) => (name, list.split('|').collect()),
+            (name, _) => (name, value.clone()),
+        };
+        renamed.insert(name.to_owned(), value);
+    }
+    renamed
+}
+
+/// Which values of a flag are asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flag {
+    Off,
+    On,
+    Either,
+}
+
+impl Flag {
+    /// Reads `0`, `1`, a list of them, and MISP's words for them.
+    pub(super) fn read(asked: &Fields, name: &'static str) -> Result<Option<Self>, CriteriaError> {
+        let Some((_, value)) = given(asked, &[name]) else { return Ok(None) };
+        let mut flag = None;
+        for value in list(value) {
+            let text = value.as_str().map_or_else(|| value.to_string(), |text| text.trim().to_ascii_lowercase());
+            let next = match text.as_str() {
+                "1" | "true" | "only" | "!0" => Self::On,
+                "0" | "false" | "exclude" | "!1" => Self::Off,
+                _ => return Err(CriteriaError::Invalid(name, "0, 1 or [0, 1]")),
+            };
+            flag = Some(if flag.is_none_or(|flag| flag == next) { next } else { Self::Either });
+        }
+        Ok(flag)
+    }
+
+    pub(super) fn accepts(self, is_on: bool) -> bool {
+        self == Self::Either || (self == Self::On) == is_on
+    }
+}
+
+/// A range of times, both ends included.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Span {
+    pub(super) from: Option<u64>,
+    pub(super) to: Option<u64>,
+}
+
+impl Span {
+    /// One moment is the beginning, two are both ends in any order. Several names for one field all count.
+    pub(super) fn read(asked: &Fields, names: &[&str], now: u64) -> Result<Self, CriteriaError> {
+        let mut span = Self::default();
+        for (name, value) in names.iter().filter_map(|name| given(asked, &[name])) {
+            let moment =
+                |value: &Value| moment::seconds(value, now).ok_or_else(|| CriteriaError::Time(name.to_owned()));
+            span = span.and(match list(value).as_slice() {
+                [one] => Self { from: Some(moment(one)?), to: None },
+                [one, other] => {
+                    let (one, other) = (moment(one)?, moment(other)?);
+                    Self { from: Some(one.min(other)), to: Some(one.max(other)) }
+                }
+                _ => return Err(CriteriaError::Time(name.to_owned())),
+            });
+        }
+        Ok(span)
+    }
+
+    /// For a field where one moment is the end.
+    pub(super) fn ending(self) -> Self {
+        if self.to.is_none() { Self { from: None, to: self.from } } else { self }
+    }
+
+    /// From the beginning of its first day: events have days, not hours.
+    pub(super) fn in_days(self) -> Self {
+        const DAY_S: u64 = 86_400;
+        Self { from: self.from.map(|seconds| seconds / DAY_S * DAY_S), ..self }
+    }
+
+    pub(super) fn and(self, other: Self) -> Self {
+        let to = [self.to, other.to].into_iter().flatten().min();
+        Self { from: self.from.max(other.from), to }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn holds(&self, seconds: u64) -> bool {
+        self.from.is_none_or(|from| from <= seconds) && self.to.is_none_or(|to| seconds <= to)
+    }
+
+    /// Whether a time field is in it. One without a time is in an open span only.
+    pub(super) fn holds_field(&self, element: &Fields, key: &str) -> bool {
+        self.is_open() || element.get(key).and_then(moment::timestamp).is_some_and(|seconds| self.holds(seconds))
+    }
+}
+
+/// The terms of a field that has several names.
+pub(super) fn terms(asked: &Fields, names: &[&str], form: Match) -> Result<Option<Terms>, CriteriaError> {
+    // MISP takes `false` for "no filter".
+    let mut values = names.iter().filter_map(|name| given(asked, &[name])).filter(|(_, value)| **value != false);
+    match (values.next(), values.next()) {
+        (Some((one, value)), Some((other, more))) if value != more => {
+            Err(CriteriaError::Conflict(one.to_owned(), other.to_owned()))
+        }
+        (first, _) => first.map_or(Ok(None), |(_, value)| Terms::read(value, form)),
+    }
+}
+
+/// The first of several names for one field that is given.
+pub(super) fn given<'a>(asked: &'a Fields, names: &[&'a str]) -> Option<(&'a str, &'a Value)> {
+    names.iter().find_map(|name| Some((*name, asked.get(*name).filter(|value| !is_nothing(value))?)))
+}
+
+/// The members of a list or of `a||b`, or the value itself.
+fn list(value: &Value) -> Vec<Value> {
+    match value {
+        Value::Array(values) => values.clone(),
+        Value::String(text) => text.split("||").map(Value::from).collect(),
+        one => vec![one.clone()],
+    }
+}
+
+fn is_nothing(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(list) => list.is_empty(),
+        _ => false,
+    }
+}
+
+/// Whether a parameter that is off by default is on.
+pub(super) fn is_on(value: &Value) -> bool {
+    !is_nothing(value) && *value != false && value != 0 && value != "0" && value != "false"
+}
+
+pub(super) fn page(asked: &Fields) -> Result<Page, CriteriaError> {
+    let number = |name: &'static str| match asked.get(name).filter(|value| is_on(value)) {
+        None => Ok(None),
+        Some(Value::Number(number)) => number.as_u64().ok_or(CriteriaError::Number(name)).map(Some),
+        Some(Value::String(text)) => text.parse().map(Some).map_err(|_| CriteriaError::Number(name)),
+        Some(_) => Err(CriteriaError::Number(name)),
+    };
+    let whole = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+    let (limit, before) =
+        (number("limit")?.map(whole), number("page")?.map_or(0, |page| whole(page.saturating_sub(1))));
+    // Without a limit the first page has everything. A client that asks for pages until one is empty must come to an end.
+    Ok(Page { limit: limit.or((before > 0).then_some(usize::MAX)), before })
+}

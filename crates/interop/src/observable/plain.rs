@@ -1,0 +1,120 @@
+//! Values of attributes in the form that firewalls and sensors read.
+
+use super::name::service;
+use super::refang::{refang, visible};
+use super::unit::{split_composite, typed};
+use super::{DomainName, Host, Observable, WebAddress};
+
+/// A value without defanging and padding, with addresses, names and digests in their canonical form. The parts of a composite value
+/// stay joined by `|`. `None` if the value is empty, or is not the address, name, port or digest that its type says.
+pub fn plain_value(type_name: &str, value: &str) -> Option<String> {
+    match split_composite(type_name, value) {
+        Some([(first_type, first), (second_type, second)]) => {
+            Some(format!("{}|{}", plain_part(first_type, first)?, plain_part(second_type, second)?))
+        }
+        None if type_name.ends_with("|port") => {
+            let (host, port) = service(&refanged(value))?;
+            Some(format!("{host}|{port}"))
+        }
+        None => plain_part(type_name, value),
+    }
+}
+
+/// A text without invisible characters, padding and defanging.
+pub(crate) fn refanged(text: &str) -> String {
+    refang(&visible(text))
+}
+
+fn plain_part(type_name: &str, value: &str) -> Option<String> {
+    let read = || typed(type_name, value);
+    let plain = match type_name {
+        "ip-src" | "ip-dst" | "ip" => {
+            Some(read()).filter(|read| matches!(read, Observable::Address(_) | Observable::Network(_)))?.to_string()
+        }
+        "domain" | "hostname" => name(&refanged(value))?,
+        "port" => value.trim().parse::<u16>().ok()?.to_string(),
+        "url" | "link" => url(refanged(value)),
+        "md5" | "sha1" | "sha224" | "sha256" | "sha384" | "sha512" | "imphash" | "ja3-fingerprint-md5" => {
+            Some(read()).filter(|read| matches!(read, Observable::Digest(_)))?.to_string()
+        }
+        "email" | "email-src" | "email-dst" | "email-reply-to" | "whois-registrant-email" => match read() {
+            Observable::Mailbox(mailbox) => mailbox.to_string(),
+            _ => value.trim().to_owned(),
+        },
+        _ => value.trim().to_owned(),
+    };
+    (!plain.is_empty()).then_some(plain)
+}
+
+fn name(text: &str) -> Option<String> {
+    match text.strip_prefix("*.") {
+        Some(parent) => Some(format!("*.{}", DomainName::read(parent)?)),
+        None => Some(Host::read(text)?.to_string()),
+    }
+}
+
+/// Only scheme and host are rewritten: a sensor compares the path byte by byte.
+fn url(text: String) -> String {
+    if WebAddress::read(&text).is_none() {
+        return text;
+    }
+    let has_scheme = |(scheme, _): &(&str, &str)| !scheme.contains(['/', '?']);
+    let (scheme, rest) = match text.split_once("://").filter(has_scheme) {
+        Some((scheme, rest)) => (format!("{}://", scheme.to_ascii_lowercase()), rest),
+        None => (String::new(), text.as_str()),
+    };
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let authority = match (Host::read(authority), service(authority)) {
+        (Some(Host::Address(address)), _) if address.is_ipv6() => format!("[{address}]"),
+        (Some(host), _) => host.to_string(),
+        (None, Some((host, port))) => Observable::Service(host, port).to_string(),
+        (None, None) => authority.to_owned(),
+    };
+    format!("{scheme}{authority}{path}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_exported_plain() {
+        for (type_name, value, plain) in [
+            ("ip-dst", "2001:0DB8:0000:0000:0000:0000:0000:0007", "2001:db8::7"),
+            ("ip-src", "198.51.100[.]7", "198.51.100.7"),
+            ("ip-dst", " 198.51.100.0/24\n", "198.51.100.0/24"),
+            ("ip-dst|port", "2001:DB8:0::7 | 443", "2001:db8::7|443"),
+            ("ip-dst|port", "198.51.100[.]7:443", "198.51.100.7|443"),
+            ("domain", " Evil[.]Example. ", "evil.example"),
+            ("domain", "*.bücher.example", "*.xn--bcher-kva.example"),
+            ("domain|ip", "evil(dot)example|198.51.100[.]7", "evil.example|198.51.100.7"),
+            ("url", "hXXps://Evil[.]example:8443/A b?c=\"d\"", "https://evil.example:8443/A b?c=\"d\""),
+            ("url", "http://[2001:DB8:0::7]/a", "http://[2001:db8::7]/a"),
+            ("url", "evil[.]example/go?to=http://x.example", "evil.example/go?to=http://x.example"),
+            ("email-src", "Bad[at]evil[.]example", "bad@evil.example"),
+            (
+                "filename|md5",
+                "A|b[.].exe|D41D8CD98F00B204E9800998ECF8427E",
+                "A|b[.].exe|d41d8cd98f00b204e9800998ecf8427e",
+            ),
+            ("mutex", " Global\\A[.]B ", "Global\\A[.]B"),
+            ("AS", "64500", "64500"),
+        ] {
+            assert_eq!(plain_value(type_name, value).as_deref(), Some(plain), "{type_name} {value}");
+            assert_eq!(plain_value(type_name, plain).as_deref(), Some(plain), "again: {type_name} {value}");
+        }
+    }
+
+    #[test]
+    fn invalid_values_have_no_plain_form() {
+        for (type_name, value) in [
+            ("domain", ""),
+            ("text", " "),
+            ("md5", "n/a"),
+            ("ip-dst", "see report"),
+            ("ip-dst|port", "198.51.100.7|any"),
+        ] {
+            assert_eq!(plain_value(type_name, value), None, "{type_name} {value}");
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! One member's invalid event does not break the clients of another.
+
+use anyhow::Result;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{Client, add_account, national_side};
+use crate::hub::Hub;
+use crate::story::Story;
+
+const PROGRAM: (&str, &str) = ("pymisp_odd_events.py", include_str!("../../../clients/pymisp_odd_events.py"));
+
+#[derive(Debug, Deserialize)]
+struct Done {
+    loaded: usize,
+}
+
+/// Publishes at the client's hub, and searches at the other.
+pub(super) fn load(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+    let account = |hub: &Hub<'_>, options: &str| -> Result<Value> {
+        let ((url, ca), added) = (national_side(hub), add_account(hub, "odd-events.example", options)?);
+        Ok(json!({ "url": url, "ca": ca, "key": added.key }))
+    };
+    let writer = account(&client.hub, "--kind organisation --publishes")?;
+    let reader = account(elsewhere, "--kind organisation")?;
+    let Done { loaded } = client.run(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
+    story.say(&format!("PyMISP loaded {loaded} results."));
+    Ok(())
+}
