@@ -129,7 +129,7 @@ fn what_misp_does_not_synchronise_stays() {
         open(json!({ "ShadowAttribute": [attribute(3, "other.example", json!({ "email": SECRET }))] })),
         galaxy(json!({ "local_only": true }), json!({})),
         galaxy(json!({ "name": SECRET }), json!({ "local": true })),
-        galaxy(json!({}), json!({ "distribution": "0" })),
+        galaxy(json!({ "name": SECRET }), json!({ "distribution": "0" })),
         galaxy(json!({}), json!({ "default": false, "published": false })),
         galaxy(json!({}), json!({ "value": "c", "GalaxyClusterRelation": [relation] })),
         galaxy(json!({}), json!({ "value": "c", "TargetingClusterRelation": [{ "value": SECRET }] })),

@@ -62,8 +62,26 @@ pub(super) fn labels_of(
         Model::Attribute | Model::Proposal => Some(attribute_role(member, around)),
         _ => None,
     });
+    if model == Model::Galaxy {
+        labels =
+            shared_by_clusters(&Around { element: member, labels: &labels, event: None, ..*around })?.unwrap_or(labels);
+    }
     let stays = is_never_synchronised(member, model) || around.foreign(member, model).is_some();
     Ok(if stays { labels.own_organisation_only() } else { labels })
+}
+
+/// The labels that all clusters of a galaxy have. MISP shows a galaxy only to those who see one of its clusters.
+fn shared_by_clusters(galaxy: &Around<'_>) -> Result<Option<Stated>, ParseError> {
+    let mut shared: Option<Stated> = None;
+    for cluster in galaxy.element.get("GalaxyCluster").into_iter().flat_map(Value::members) {
+        // The clusters raise their own warnings.
+        let labels = labels_of(&cluster, Model::Cluster, "", galaxy, &mut Vec::new())?;
+        match &shared {
+            Some(first) if first.marking()? != labels.marking()? => return Ok(None),
+            _ => shared = Some(labels),
+        }
+    }
+    Ok(shared)
 }
 
 fn attribute_role(attribute: &Value<'_>, around: &Around<'_>) -> IdentifierRole {
@@ -90,11 +108,7 @@ fn is_never_synchronised(element: &Value<'_>, model: Model) -> bool {
             .any(|tag| is_local(tag) || is_false(tag.get("exportable"))),
         // Clusters that ship with MISP are never published, and are public all the same.
         Model::Cluster => is_local(element) || is_false(element.get("default")) && is_false(element.get("published")),
-        Model::Galaxy => {
-            let mut clusters = element.get("GalaxyCluster").into_iter().flat_map(Value::members).peekable();
-            let stays = |cluster: &Value<'_>| is_never_synchronised(cluster, Model::Cluster);
-            is_local(element) || clusters.peek().is_some() && clusters.all(|cluster| stays(&cluster))
-        }
+        Model::Galaxy => is_local(element),
         _ => false,
     }
 }
