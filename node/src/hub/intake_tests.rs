@@ -202,7 +202,7 @@ async fn the_suggested_command_releases_it() {
     }
     let unreadable = publish(hub, event(1, "tlp:purple", 3), "").await.not_released.unwrap().command.unwrap();
     let id = hub.review().unwrap().cases[0].id;
-    assert_eq!(unreadable, format!("cresset review answer {id} --label green --reason TEXT"));
+    assert_eq!(unreadable, format!("cresset review answer {id} --label COLOUR --reason TEXT"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

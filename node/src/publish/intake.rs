@@ -103,7 +103,7 @@ fn normalise_with(parts: &Parts, bytes: Vec<u8>, secret: &[u8; 32]) -> Result<No
 fn unapplied(event: &EventSummary, options: Options) -> Option<Warning> {
     let asked = options.label.filter(|label| !event.takes_label(*label))?;
     match event.label {
-        StatedLabel::Tag(stated) | StatedLabel::InTitle(stated) if stated != asked => {
+        StatedLabel::Tag(stated) | StatedLabel::InText(stated) if stated != asked => {
             Some(Warning::LabelNotApplied { asked, stated })
         }
         _ => None,

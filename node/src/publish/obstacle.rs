@@ -23,7 +23,7 @@ const HANDLING_RULES: [&str; 7] = [
 pub(crate) struct Obstacle {
     /// A clause without a full stop.
     pub(crate) reason: String,
-    /// `FILE`, `ID`, `HUB` and `TEXT` stand for what the publisher fills in.
+    /// `FILE`, `ID`, `HUB`, `COLOUR` and `TEXT` stand for what the publisher fills in.
     pub(crate) command: Option<String>,
     /// The MISP distribution that holds it, if the operator could override that.
     pub(crate) distribution: Option<u8>,
@@ -40,7 +40,7 @@ pub(super) fn of(planned: &Planned, event: &EventSummary, order: &PublishOrder) 
         StatedLabel::Unreadable => None,
         _ if is_from_tags => Some(marking.tlp),
         StatedLabel::Tag(tlp) => Some(tlp),
-        StatedLabel::Absent | StatedLabel::InTitle(_) => None,
+        StatedLabel::Absent | StatedLabel::InText(_) => None,
     };
     let plain = |reason: String, command: Option<String>| Obstacle { reason, command, distribution: None, stated };
     if planned.plan.hubs.is_empty() {
@@ -62,10 +62,11 @@ pub(super) fn of(planned: &Planned, event: &EventSummary, order: &PublishOrder) 
     match event.label {
         StatedLabel::Unreadable => {
             reasons.push("it has a label that cannot be read".to_owned());
-            options.push("--label green".to_owned());
+            // No colour is suggested: the label may well mean TLP:RED.
+            options.push("--label COLOUR".to_owned());
         }
-        StatedLabel::InTitle(tlp) if stated.is_none() && !is_addressed => {
-            reasons.push(format!("only its title says {tlp}"));
+        StatedLabel::InText(tlp) if stated.is_none() && !is_addressed => {
+            reasons.push(format!("it has no TLP tag, but its text says {tlp}"));
             options.push(format!("--label {}", option_name(tlp)));
             label = Some(tlp);
         }

@@ -12,13 +12,15 @@ use crate::json::{Kind, Value};
 use crate::labels::Stated;
 use crate::misp::{WRAPPER, labels};
 
+const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
+
 /// What an event itself says of its TLP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatedLabel {
     /// Nothing.
     Absent,
-    /// No tag, but its title names a colour. That releases nothing, and no label may be added that is weaker.
-    InTitle(Tlp),
+    /// No tag, but its title, a comment or a report names a colour. That releases nothing, and no label may be added that is weaker.
+    InText(Tlp),
     /// A tag.
     Tag(Tlp),
     /// Something that holds the event for review.
@@ -46,10 +48,7 @@ impl EventSummary {
         let label = match stated.ok().filter(|stated| stated.held.is_none()).map(|stated| stated.tlp) {
             None => StatedLabel::Unreadable,
             Some(Some(tlp)) => StatedLabel::Tag(tlp),
-            Some(None) => {
-                let in_title = event.get("info").and_then(Value::text).and_then(|title| colour_in(&title));
-                in_title.map_or(StatedLabel::Absent, StatedLabel::InTitle)
-            }
+            Some(None) => colour_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
         };
         let timestamp = event.get("timestamp").and_then(seconds);
         Self {
@@ -65,7 +64,7 @@ impl EventSummary {
     pub fn takes_label(&self, label: Tlp) -> bool {
         match self.label {
             StatedLabel::Absent => true,
-            StatedLabel::InTitle(stated) => label >= stated,
+            StatedLabel::InText(stated) => label >= stated,
             StatedLabel::Tag(_) | StatedLabel::Unreadable => false,
         }
     }
@@ -145,7 +144,7 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut Splice<'_>
 
 /// Lets the members of a list that have this level inherit the event's. Older MISP copies the event's level to each of them.
 fn inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut Splice<'_>) {
-    if !matches!(key, "Attribute" | "Object" | "EventReport") {
+    if !ELEMENT_LISTS.contains(&key) {
         return;
     }
     for element in list.members() {
@@ -163,16 +162,31 @@ fn level(element: &Value<'_>) -> Option<u8> {
     whole_number(element.get("distribution")?)?.parse().ok()
 }
 
-/// The strictest colour that follows `TLP` in a text, whatever stands between them.
+/// The strictest TLP that the free texts of an element name, with those of the elements in it.
+fn colour_in_texts(element: &Value<'_>) -> Option<Tlp> {
+    let is_prose = element.get("type").and_then(Value::text).is_some_and(|name| name == "comment" || name == "text");
+    let keys = ["info", "comment", "name", "content"].into_iter().chain(is_prose.then_some("value"));
+    let own = keys.filter_map(|key| colour_in(&element.get(key)?.text()?));
+    let lists = ELEMENT_LISTS.into_iter().filter_map(|list| element.get(list));
+    own.chain(lists.flat_map(Value::members).filter_map(|member| colour_in_texts(&member))).max()
+}
+
+/// The strictest colour that follows the word `TLP` in a text.
 fn colour_in(text: &str) -> Option<Tlp> {
-    const COLOURS: [(&str, Tlp); 6] = [
-        ("tlpred", Tlp::Red),
-        ("tlpamberstrict", Tlp::AmberStrict),
-        ("tlpamber", Tlp::Amber),
-        ("tlpgreen", Tlp::Green),
-        ("tlpclear", Tlp::Clear),
-        ("tlpwhite", Tlp::Clear),
-    ];
-    let letters: String = text.chars().filter(char::is_ascii_alphabetic).map(|c| c.to_ascii_lowercase()).collect();
-    COLOURS.into_iter().find(|(name, _)| letters.contains(name)).map(|(_, tlp)| tlp)
+    let text = text.to_ascii_lowercase();
+    let starts = text.match_indices("tlp").filter_map(|(at, _)| text.split_at_checked(at));
+    let labels = starts.filter(|(before, _)| !before.ends_with(|c: char| c.is_ascii_alphabetic()));
+    let colours = labels.filter_map(|(_, label)| {
+        let mut words =
+            label.strip_prefix("tlp")?.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
+        match (words.next()?, words.next()) {
+            ("red", _) => Some(Tlp::Red),
+            ("amber", Some("strict")) => Some(Tlp::AmberStrict),
+            ("amber", _) => Some(Tlp::Amber),
+            ("green", _) => Some(Tlp::Green),
+            ("clear" | "white", _) => Some(Tlp::Clear),
+            _ => None,
+        }
+    });
+    colours.max()
 }

@@ -193,7 +193,14 @@ fn a_label_goes_only_where_there_is_none() {
     for name in ["tlp:clear", "tlp:red", "tlp:purple"] {
         assert_eq!(amended(json!({ "Tag": [{ "name": name }] }))["Tag"], json!([{ "name": name }]));
     }
-    assert_eq!(amended(json!({ "info": "[TLP: Amber] report" }))["Tag"], Value::Null);
+    for fields in [
+        json!({ "info": "[TLP: Amber] report" }),
+        json!({ "EventReport": [{ "name": "Analysis", "content": "**TLP:RED**" }] }),
+        json!({ "Object": [{ "Attribute": [{ "type": "domain", "comment": "tlp-amber, from a partner" }] }] }),
+    ] {
+        assert_eq!(amended(fields)["Tag"], Value::Null);
+    }
+    assert_eq!(amended(json!({ "info": "How TLP reduces risk" }))["Tag"], json!([green]));
 }
 
 #[test]

@@ -85,3 +85,17 @@ async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
     assert!(answer.objects[0].hubs.iter().any(|hub| !hub.released.is_empty()));
     assert!(!bench.out(1).contains("secret"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connector_normalises_like_the_command_line() {
+    let bench = Bench::open(settings::Kind::Server).await;
+    let mut event = event(1, "tlp:green");
+    event["Event"]["Attribute"] = json!([{ "type": "port", "value": 4444, "timestamp": "1790000000.5" }]);
+    bench.list(1, 1_790_000_000, &event.to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    let attribute = &serde_json::from_str::<Value>(&bench.out(1)).unwrap()["Event"]["Attribute"][0];
+    assert_eq!(
+        [&attribute["value"], &attribute["category"], &attribute["timestamp"]],
+        ["4444", "Network activity", "1790000000"]
+    );
+}
