@@ -631,3 +631,19 @@ fn hostile_bytes_never_panic() {
         }
     }
 }
+
+#[test]
+fn what_a_later_version_wrote_is_incomplete_and_is_still_checked_against_its_leaf() {
+    let unknown = |code, flags| LeafKind::Unknown { code, flags };
+    // A private kind, a public kind, a flag on a known kind, and a record kind behind a PRIVATE leaf.
+    for kind in [unknown(33, 0), unknown(10, 0), unknown(32, 0x0004), LeafKind::Private] {
+        let mut story = Story::begin();
+        story.publish();
+        let (flags, share) = (cresset_protocol::log::leaf::LeafFlags::default(), &[0xa1, 0x00, 0x18, 0x63]);
+        let at = story.logs[0].private(support::log::Record { kind, flags, share, audit: b"why", header: None });
+        story.logs[0].checkpoint();
+        expect(&audit(&story, &story.export(0)), Verdict::Incomplete, "use a newer cresset-audit");
+        story.logs[0].audits.get_mut(&at).unwrap().audit.push(0);
+        expect(&audit(&story, &story.export(0)), Verdict::Invalid, "inner MAC");
+    }
+}

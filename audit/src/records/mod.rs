@@ -186,6 +186,9 @@ impl<'a, 'c> Records<'a, 'c> {
                 return Ok(());
             }
         }
+        if !leaf.kind.is_known() {
+            self.unknown(&place, gathered, &format!("leaf {}", leaf.kind));
+        }
         let opening = item.and_then(|item| item.opening.as_ref());
         let mut heartbeat = leaf.kind == LeafKind::Heads;
         match opening {
@@ -241,6 +244,12 @@ impl<'a, 'c> Records<'a, 'c> {
         Ok(self.out)
     }
 
+    /// What a later version wrote is covered by the log's signatures, but what it says cannot be checked: neither a fault nor a pass.
+    fn unknown(&self, at: &Place<'_>, gathered: &mut Gathered, what: &str) {
+        let what = format!("{what} is not known to this auditor and was not replayed; use a newer cresset-audit");
+        gathered.findings.of_leaf(Verdict::Incomplete, &self.log, at.index, what);
+    }
+
     fn account_for_openings(&mut self, gathered: &mut Gathered) {
         let account = self.openings.account();
         self.out.counts.erased = account.erased;
@@ -276,7 +285,16 @@ impl<'a, 'c> Records<'a, 'c> {
             self.invalid(at, gathered, chain(&error));
             return Ok(None);
         }
-        let Some(kind) = RecordKind::of_share(&opening.share).filter(|kind| kind.rule(at.leaf.kind).is_some()) else {
+        let kind = RecordKind::of_share(&opening.share);
+        if kind.is_none() || !at.leaf.kind.is_known() {
+            if let Err(what) = self.audit_part(at, opening)? {
+                self.invalid(at, gathered, what);
+            } else if at.leaf.kind.is_known() {
+                self.unknown(at, gathered, "the kind of its record");
+            }
+            return Ok(None);
+        }
+        let Some(kind) = kind.filter(|kind| kind.rule(at.leaf.kind).is_some()) else {
             self.invalid(at, gathered, format!("the record cannot stand behind a {} leaf", at.leaf.kind));
             return Ok(None);
         };

@@ -1,11 +1,11 @@
 //! Public shares: rosters, keys, heads, evidence and succession against the roster chain and the other logs.
 
-use cresset_protocol::codec;
+use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{LogId, NodeHash, RosterDigest, RosterVersion, TreeSize};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::heads::LogHead;
-use cresset_protocol::log::public::PublicShare;
+use cresset_protocol::log::public::{PublicShare, ShareError};
 use cresset_protocol::log::record::Opening;
 
 use super::{Place, Records};
@@ -25,6 +25,11 @@ impl Records<'_, '_> {
     ) {
         let share = match PublicShare::decode(at.leaf, &self.log, &opening.share) {
             Ok(share) => share,
+            // Reported with the leaf.
+            Err(_) if !at.leaf.kind.is_known() => return,
+            Err(ShareError::Codec(kind, CodecError::UnknownContent)) => {
+                return self.unknown(at, gathered, &format!("a field of its {kind} record"));
+            }
             Err(error) => return self.invalid(at, gathered, chain(&error)),
         };
         match share {
