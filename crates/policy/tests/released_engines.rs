@@ -39,7 +39,7 @@ when { principal.contribution * 2 + 1 < 3 } unless { context.lane == "urgent" };
 type Recording = (Vec<ByteVec>, Vec<ByteVec>);
 
 fn file_of(engine: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engines").join(engine.replace(['/', ' '], "_") + ".cbor")
+    Path::new("tests/engines").join(engine.replace(['/', ' '], "_") + ".cbor")
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn table(engine: &Engine, inputs: &[DecisionInput]) -> ReleaseAudit {
         answers,
         decisions,
         approval: None,
-        overrides: Default::default(),
+        overrides: None,
         detectors: DETECTORS_VERSION.to_owned(),
     }
 }
