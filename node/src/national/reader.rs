@@ -23,7 +23,7 @@ use cresset_policy::{
     Client, ClientKind, DecisionInput, Engine, MarkingClass, ObjectFacts, Obligation, Situation, Surface,
 };
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid, UnixSeconds};
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
@@ -383,6 +383,12 @@ impl<'a> Reader<'a> {
 }
 
 impl Side {
+    /// The operator's default PAP for the source of an object.
+    fn default_pap_of(&self, record: &ObjectRecord, view: &VerifiedView) -> Option<Pap> {
+        let country = self.parts.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.country.to_string());
+        self.default_pap.of_event(view.units(), &country.unwrap_or_default())
+    }
+
     /// Opens a stored object, with its card. What is erased or damaged is not there; the disk's own checks report it.
     fn open(&self, record: &ObjectRecord) -> Result<Option<Opened>, StoreError> {
         match stored_view::open(&self.parts, &record.object) {
@@ -390,9 +396,7 @@ impl Side {
                 let mut card = Card::of(&view, &self.parts.detectors.sources)?;
                 if self.shelf.get(&record.object).is_none() {
                     self.register_event(&view);
-                    let country =
-                        self.parts.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.country.to_string());
-                    card.default_pap = self.default_pap.of_event(view.units(), &country.unwrap_or_default());
+                    card.default_pap = self.default_pap_of(record, &view);
                 }
                 Some((view, self.shelf.keep(record.object, card)))
             })),

@@ -15,7 +15,7 @@ use super::server::Listed;
 use super::source::Source;
 use super::{Link, LinkError};
 use crate::api::socket::Caller;
-use crate::api::types::{PublishAnswer, PublishQuery};
+use crate::api::types::{EarlierVersion, PublishAnswer, PublishQuery};
 use crate::hub_error::HubError;
 use crate::national::contributions::{Turn, published};
 use crate::national::host;
@@ -59,8 +59,11 @@ pub(super) async fn look(
     Ok(())
 }
 
-/// Says that the other hubs go on with the last version that they may have, and how they lose that, too.
-pub(super) fn kept_elsewhere(link: &Link, event: &ObjectUuid, why: &str) -> String {
+/// Says what becomes of the `earlier` versions at other hubs when a new one goes to nobody.
+pub(super) fn kept_elsewhere(link: &Link, event: &ObjectUuid, earlier: &[EarlierVersion], why: &str) -> String {
+    if !earlier.is_empty() && earlier.iter().all(|version| version.notified) {
+        return format!("the other hubs were told to stop serving the version before it; {why}");
+    }
     let (name, uuid) = (&link.settings.name, event.hyphenated());
     format!("the other hubs have a version before it: `cresset misp withdraw {name} {uuid}` empties it there; {why}")
 }

@@ -42,10 +42,6 @@ pub(super) async fn run(link: &Arc<Link>, book: &mut Book) -> Result<(), LinkErr
     for (event, waiting) in book.with(&[Outcome::Waiting]) {
         match deal_with(link, &source, book, &event, &waiting).await {
             Ok((outcome, detail)) => {
-                let detail = match outcome {
-                    Outcome::Refused if waiting.is_theirs => missing::kept_elsewhere(link, &event, &detail),
-                    _ => detail,
-                };
                 let is_theirs = waiting.is_theirs || matches!(outcome, Outcome::Published | Outcome::OnHold);
                 book.note(vec![(event, Entry { is_theirs, ..Entry::new(waiting.version, outcome, detail) })])?;
                 patience.renew();
@@ -216,13 +212,21 @@ async fn deal_with(
     // Noted first: after a stop in between, the next version would look like a change of what somebody else published.
     book.note(vec![(*event, Entry { is_theirs: true, ..waiting.clone() })])?;
     // No Unix user asks: a server can approve nothing.
-    match link.side.hub.publish(Caller { uid: None }, contribution.document, PublishQuery::default()).await {
-        Ok(answer) => Ok(fate(&answer)),
+    let published = link.side.hub.publish(Caller { uid: None }, contribution.document, PublishQuery::default()).await;
+    let ((outcome, detail), earlier) = match &published {
+        Ok(answer) => (fate(answer), answer.objects.first().map(|object| object.earlier.as_slice())),
         Err(error) if error.status == 400 => {
-            Ok((Outcome::Refused, error.message.lines().next().unwrap_or_default().to_owned()))
+            ((Outcome::Refused, error.message.lines().next().unwrap_or_default().to_owned()), None)
         }
-        Err(error) => Err(LinkError::Paused(error.message)),
-    }
+        Err(error) => return Err(LinkError::Paused(error.message.clone())),
+    };
+    let detail = match outcome {
+        Outcome::Refused if waiting.is_theirs => {
+            missing::kept_elsewhere(link, event, earlier.unwrap_or_default(), &detail)
+        }
+        _ => detail,
+    };
+    Ok((outcome, detail))
 }
 
 /// What is clear without the event: whose it is, and whether this version is out.

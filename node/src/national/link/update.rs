@@ -368,6 +368,7 @@ mod tests {
             json!([attribute(1, 5, "a.example", "tlp:green"), attribute(2, 5, "b.example", "tlp:red")]),
             json!([]),
         );
+        theirs["Attribute"][1]["Tag"] = json!([{ "name": "tlp:red" }, { "name": "x" }]);
         theirs["Tag"] = json!([{ "name": "tlp:green" }, { "name": "PAP:GREEN" }, { "name": "x" }]);
         let mut ours =
             event(5, json!([attribute(1, 5, "a.example", "x"), attribute(2, 5, "b.example", "x")]), json!([]));

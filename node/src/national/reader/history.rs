@@ -81,7 +81,7 @@ impl Reader<'_> {
             EventName::Uuid(uuid) => Some(stored_uuid(&self.parts().store, &uuid)?),
             EventName::Number(_) => self.event(name)?.map(|event| *event.uuid()),
         };
-        let Some(uuid) = uuid else { return Ok(None) };
+        let Some(uuid) = uuid.filter(|uuid| self.covers(uuid)) else { return Ok(None) };
         let mut versions = self.versions(&uuid)?;
         let Some(newest) = versions.pop().filter(|record| record.standing != ObjectStanding::Withdrawn) else {
             return Ok(None);
@@ -174,7 +174,8 @@ impl Reader<'_> {
             view => view.ok().flatten(),
         };
         Ok(view.and_then(|view| {
-            let card = Card::of(&view, &self.parts().detectors.sources)?;
+            let mut card = Card::of(&view, &self.parts().detectors.sources)?;
+            card.default_pap = self.side.default_pap_of(record, &view);
             let verdict = self.verdict(record, &card)?;
             Some((self.served(record, excerpt(view, &card, &verdict), &verdict)?, self.gets_groups(&verdict)))
         }))

@@ -71,7 +71,7 @@ async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "unchanged".to_owned())].into());
 }
 
-/// It was a mistake, and is TLP:RED now: the version before it is still everywhere else.
+/// It was a mistake, and is TLP:RED now.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
     let bench = Bench::open(settings::Kind::Server).await;
@@ -79,10 +79,10 @@ async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
     bench.list(1, 1_790_000_009, &with_attribute(1).to_string().replace("tlp:green", "tlp:red"));
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "refused".to_owned())].into());
-    assert!(bench.link.status().unwrap().events[0].detail.contains("cresset misp withdraw"));
+    assert!(bench.link.status().unwrap().events[0].detail.contains("told to stop serving the version before"));
     bench.alone.pass(5);
     let answer = bench.link.withdraw(&uuid(1)).await.unwrap();
-    assert!(answer.objects[0].hubs.iter().any(|hub| !hub.released.is_empty()));
+    assert!(answer.objects[0].earlier.iter().all(|version| version.notified), "{answer:?}");
     assert!(!bench.out(1).contains("secret"));
 }
 

@@ -129,7 +129,8 @@ async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
     }
     assert!((2..=8).contains(&bench.content().edits), "{}", bench.content().edits);
     assert!(bench.link.status().unwrap().events[0].detail.starts_with("1 element"));
-    // Somebody deletes it there.
+    // Somebody deletes it there, and repairs the server.
+    bench.content().keeps_all = false;
     let mut held = bench.held();
     held["Event"]["Attribute"][1]["deleted"] = json!("1");
     bench.content().events.insert(uuid(1), held.to_string());

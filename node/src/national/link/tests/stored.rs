@@ -104,7 +104,7 @@ async fn a_tag_that_its_author_removes_goes_and_one_that_was_added_on_the_server
     assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "given".to_owned())].into());
     let held: Value = serde_json::from_str(&bench.content().events[&uuid(1)]).unwrap();
     assert_eq!(
-        (&held["Event"]["Attribute"][0]["Tag"], &held["Event"]["Tag"][1]["name"]),
+        (&held["Event"]["Attribute"][0]["Tag"], &held["Event"]["Tag"][0]["name"]),
         (&json!([]), &json!("PAP:RED"))
     );
 }
