@@ -82,8 +82,9 @@ class Api:
         remote = hub.call("servers/getVersion")["uuid"]
         if self.find(f"organisations/view/{remote}") is None:
             self.call("admin/organisations/add", {"name": f"Hub {remote[:8]}", "uuid": remote, "local": 0})
+        owner = self.call(f"organisations/view/{remote}")["Organisation"]["id"]
         certificate = base64.b64encode(hub.ca.read_bytes()).decode()
-        fields = {"name": "Cresset check", "url": hub.url, "authkey": hub.key, "remote_org_id": remote}
+        fields = {"name": "Cresset check", "url": hub.url, "authkey": hub.key, "remote_org_id": owner}
         server = self.call("servers/add", {**fields, "submitted_cert": certificate, **options})["Server"]
         cleanup.callback(self.call, f"servers/delete/{server['id']}", {})
         return {**server, "remote_uuid": remote}
@@ -116,7 +117,7 @@ class Check:
         members = [server.call("users/view/me")["Organisation"] for server in (self.a, self.b)]
         members.append(self.a.call(f"organisations/view/{self.hub_at_a['remote_uuid']}")["Organisation"])
         listed = [{"uuid": member["uuid"], "name": member["name"], "extend": 0} for member in members]
-        if self.a.find(f"sharing_groups/view/{group}") is None:
+        if all(one["SharingGroup"]["uuid"] != group for one in self.a.call("sharing_groups/index")["response"]):
             fields = {"uuid": group, "name": f"Check {group[:8]}", "releasability": "Members", "roaming": 1}
             self.a.call("sharing_groups/add", {**fields, "SharingGroupOrg": listed})
         return str(self.a.call(f"sharing_groups/view/{group}")["SharingGroup"]["id"])
