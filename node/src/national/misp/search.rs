@@ -14,10 +14,9 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use cresset_interop::misp::server::{Criteria, EventName, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
+use cresset_interop::misp::server::{Criteria, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::{BundleWriter, EventConverter, Shared};
-use cresset_provenance::StoreError;
 use serde_json::Value;
 
 use super::asked::Asked;
@@ -26,7 +25,8 @@ use super::outlet::{Outlet, telling};
 use super::refusal::Refusal;
 use super::schemas;
 use crate::national::authenticate::Caller;
-use crate::national::reader::{Reader, Shown};
+use crate::national::contributions::ContributionError;
+use crate::national::reader::{ALL_EVENTS, Listing, Reader, Shown};
 use crate::national::{Side, host};
 use form::{Form, Format};
 use results::{Place, Results};
@@ -105,23 +105,24 @@ impl Search<'_, '_> {
     fn run(&self) -> Result<Results, Refusal> {
         let Self { reader, criteria, form } = *self;
         let mut page = Results::new(criteria, form.format);
-        let mut visit = |event: Option<Shown>| -> Result<ControlFlow<()>, StoreError> {
+        let mut visit = |event: Option<Shown>| -> Result<ControlFlow<()>, ContributionError> {
             let has_room = event.map_or(Ok(true), |event| self.look_into(&event, &mut page))?;
             Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         };
         // Events are put in order by their index lines, before any is opened.
         let (order, mut ordered) = (criteria.order.as_ref().filter(|order| order.is_by_event()), Vec::new());
-        reader.index(&mut |record, entry| {
-            match (criteria.may_hold(&entry), order) {
+        reader.each_listed(self.listing(), &ALL_EVENTS, &mut |listed| {
+            let line = &listed.line;
+            match (criteria.may_hold(line), order) {
                 (false, _) => {}
-                (true, Some(order)) => ordered.push((order.key(entry.fields(), entry.fields()), record.object.uuid)),
-                (true, None) => return visit(reader.content(record)?),
+                (true, Some(order)) => ordered.push((order.key(line.fields(), line.fields()), *listed.uuid())),
+                (true, None) => return visit(listed.open()?),
             }
             Ok(ControlFlow::Continue(()))
         })?;
         ordered.sort_unstable();
         for (_, uuid) in ordered {
-            if visit(reader.event(EventName::Uuid(uuid))?)?.is_break() {
+            if visit(reader.listed(self.listing(), uuid)?)?.is_break() {
                 break;
             }
         }
@@ -130,6 +131,12 @@ impl Search<'_, '_> {
         }
         page.finish_sorting();
         Ok(page)
+    }
+
+    /// Analysts find their organisation's drafts, as in MISP. What goes to other tools is published.
+    fn listing(&self) -> Listing {
+        let is_for_people = matches!(self.form.format, Format::Json | Format::Csv);
+        if is_for_people && !self.criteria.asks_for_published() { Listing::WithDrafts } else { Listing::Published }
     }
 
     /// Whether the search would have a result if PAP allowed it.
@@ -141,7 +148,7 @@ impl Search<'_, '_> {
     }
 
     /// Adds what an event holds to the results. Whether there is room for more on the page.
-    fn look_into(&self, event: &Shown, page: &mut Results) -> Result<bool, StoreError> {
+    fn look_into(&self, event: &Shown, page: &mut Results) -> Result<bool, ContributionError> {
         let Self { criteria, form, .. } = *self;
         if form.scope == Scope::Events {
             if !event.readable().any(|portion| criteria.accept_event(&self.without_listed(portion))) {
@@ -165,7 +172,7 @@ impl Search<'_, '_> {
     }
 
     /// Adds a whole event; a large one is made when it is written.
-    fn add_event(&self, event: &Shown, page: &mut Results) -> Result<bool, StoreError> {
+    fn add_event(&self, event: &Shown, page: &mut Results) -> Result<bool, ContributionError> {
         match (page.place_next(), event) {
             (Place::Before, _) => Ok(true),
             (Place::Behind, _) => Ok(false),
@@ -218,14 +225,14 @@ impl Search<'_, '_> {
         for (before, uuid) in &page.large {
             out.write_all(before).map_err(unread)?;
             // A slow client gets here much later: version and policy of now count. If it is gone, whoever asks again gets an answer without it.
-            let event = self.reader.anew().event(EventName::Uuid(*uuid))?.ok_or_else(Refusal::stopped)?;
+            let event = self.reader.anew().listed(self.listing(), *uuid)?.ok_or_else(Refusal::stopped)?;
             self.write_event(&event, self.sightings(&event)?, &mut page.shared, out)?;
         }
         out.write_all(&page.text).map_err(unread)
     }
 
-    fn sightings(&self, event: &Shown) -> Result<SightingsByAttribute, StoreError> {
-        let seen = if self.form.with_sightings { self.reader.sightings(event.uuid())? } else { Vec::new() };
+    fn sightings(&self, event: &Shown) -> Result<SightingsByAttribute, ContributionError> {
+        let seen = if self.form.with_sightings { self.reader.current_sightings(event)? } else { Vec::new() };
         Ok(seen.into_iter().collect())
     }
 

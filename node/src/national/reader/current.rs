@@ -199,6 +199,20 @@ impl<'a> Reader<'a> {
         failure.map_or(Ok(()), Err)
     }
 
+    /// One event as a listing has it.
+    pub(in crate::national) fn listed(
+        &self,
+        listing: Listing,
+        event: ObjectUuid,
+    ) -> Result<Option<Shown>, ContributionError> {
+        let mut found = None;
+        self.each_listed(listing, &(event..=event), &mut |listed| {
+            found = listed.open()?;
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(found)
+    }
+
     /// The drafts alone.
     pub(in crate::national) fn each_draft(
         &self,

@@ -14,7 +14,7 @@ use super::annotation_event::annotated_event;
 use super::element::{label, uuid_of};
 use super::markings::ElementLabels;
 use super::tree::plain;
-use super::{Element, ElementKind, Fields, ServedEvent, is_true, number_of, portable_uuid};
+use super::{Element, ElementKind, Fields, ServedEvent, is_true, portable_uuid};
 use crate::misp::Distribution;
 
 pub use incoming::{AnnotationError, Annotator, NewAnnotation};
@@ -125,9 +125,9 @@ impl ServedEvent {
             let is_edit = parent.is_some() || !["", "0"].contains(&plain(fields.get("old_id")).as_str());
             let attribute = parent.map(|(_, uuid)| uuid).or(uuid_of(&fields)).filter(|_| is_edit);
             let stated = json!({
-                "event_id": number_of(&own.event).to_string(),
+                "event_id": self.numbering.number_of(&own.event).to_string(),
                 "event_uuid": own.event.hyphenated(),
-                "old_id": attribute.map_or(0, |uuid| number_of(&uuid)).to_string(),
+                "old_id": attribute.map_or(0, |uuid| self.numbering.number_of(&uuid)).to_string(),
                 "old_uuid": attribute.map(|uuid| uuid.hyphenated()),
             });
             let defaults =

@@ -161,6 +161,11 @@ impl Criteria {
         self.attribute.to_ids.is_none_or(|flag| flag.accepts(true)) && self.attribute.deleted.accepts(false)
     }
 
+    /// Whether only published events are asked for.
+    pub fn asks_for_published(&self) -> bool {
+        self.event.published.is_some_and(|flag| !flag.accepts(false))
+    }
+
     /// Whether an event may be among the results, by its line in the index. Content decides the rest.
     pub fn may_hold(&self, entry: &IndexEntry) -> bool {
         let (fields, event) = (entry.fields(), &self.event);

@@ -130,14 +130,14 @@ impl ServedEvent {
         each_mut(&mut self.fields, ElementKind::Event, visit);
     }
 
-    /// Replaces the numbers that reports, notes and the like had on their source by those under which this server finds them.
+    /// Replaces the numbers that notes, proposals and clusters had on their source by those under which this server finds them.
     pub(super) fn number_other_elements(&mut self) {
-        let event = number_of(&self.uuid).to_string();
+        let event = self.numbering.number_of(&self.uuid).to_string();
         self.each_element_mut(&mut |kind, uuid, fields| {
-            if !matches!(kind, ElementKind::Attribute | ElementKind::Object) {
+            if kind.is_annotation() || matches!(kind, ElementKind::Galaxy | ElementKind::Cluster) {
                 fields.insert("id".into(), number_of(&uuid).to_string().into());
             }
-            if matches!(kind, ElementKind::Report | ElementKind::Reference | ElementKind::Proposal) {
+            if kind == ElementKind::Proposal {
                 fields.insert("event_id".into(), event.clone().into());
             }
         });
