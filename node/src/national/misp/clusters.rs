@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::http::{HeaderMap, StatusCode};
 use cresset_interop::misp::server::{CustomCluster, ElementKind, EventName, Fields, Revision, is_true};
-use cresset_policy::Surface;
+use cresset_policy::{ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -153,9 +153,19 @@ pub(super) async fn search(
     params(("cluster" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The cluster.", body = Value))
 )]
-pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Json<Value>, Refusal> {
-    let work = move |reader: &Reader<'_>| Ok(find(reader, &asked.subject)?.to_fields());
-    Ok(Json(json!({ "GalaxyCluster": look_up(side, caller, work).await? })))
+pub(super) async fn view(
+    State(side): State<Arc<Side>>,
+    caller: Caller,
+    headers: HeaderMap,
+    asked: Asked,
+) -> Result<Json<Value>, Refusal> {
+    let is_server = is_misp_server(&headers) || caller.0.kind == ClientKind::Organisation;
+    let mut fields = look_up(side, caller, move |reader| Ok(find(reader, &asked.subject)?.to_fields())).await?;
+    if is_server {
+        // MISP stores this number unchanged when it updates a cluster, and the cluster loses its galaxy there.
+        fields.remove("galaxy_id");
+    }
+    Ok(Json(json!({ "GalaxyCluster": fields })))
 }
 
 fn find(reader: &Reader<'_>, name: &str) -> Result<CustomCluster, Refusal> {

@@ -31,6 +31,7 @@ pub(super) async fn event(
             if std::mem::take(&mut lacks_last_word) {
                 portion.add_last_word();
             }
+            portion.lower_analyst_data();
             Ok(portion)
         });
         pulled.history.write(portions, out).map_err(|error| match error.kind() {

@@ -62,6 +62,8 @@ async fn pushed_notes_go_as_far_as_what_they_are_about() {
         assert_eq!(notes[0][key], expected, "{}", notes[0]);
     }
     assert!(bench.get(&puller, &format!("/analyst_data/view/all/{}", note_uuid(2))).await.is_none());
+    let pull = format!("/events/view/{LAYERED}/deleted[]:0/deleted[]:1/excludeLocalTags:1");
+    assert_eq!(bench.get(&puller, &pull).await.unwrap()["Event"]["Note"][0]["distribution"], "1");
     let refusing = json!({ "orgc_name": ["!CERT Alpha"] });
     assert_eq!(bench.pushed(&puller, "/analyst_data/indexMinimal", refusing).await, json!({}));
 

@@ -72,6 +72,8 @@ async fn a_cluster_goes_as_far_as_its_own_distribution_and_its_place_in_the_even
     ] {
         assert_eq!(pulled.pointer(place), Some(&expected), "{place}: {pulled}");
     }
+    let by_server = bench.get(&server, &format!("/galaxy_clusters/view/{}", cluster_uuid(0))).await.unwrap();
+    assert!(pulled["galaxy_id"].is_string() && by_server["GalaxyCluster"]["galaxy_id"].is_null(), "{by_server}");
     let rules = bench.get(&puller, "/servers/getAvailableSyncFilteringRules").await.unwrap();
     let tags = rules["tags"].as_array().unwrap();
     assert!(tags.contains(&tag(0)["name"]) && !tags.contains(&tag(2)["name"]), "{rules}");

@@ -175,6 +175,17 @@ impl ServedEvent {
         self.each_element_mut(&mut |_, uuid, fields| add(uuid, fields));
     }
 
+    /// Lowers the distribution of analyst data by one hop. A MISP server that pulls does so itself, except for what is nested in an event.
+    pub fn lower_analyst_data(&mut self) {
+        self.each_element_mut(&mut |kind, _, fields| {
+            if kind.is_analyst_data()
+                && plain(fields.get("distribution")) == Distribution::ConnectedCommunities.level().to_string()
+            {
+                fields.insert("distribution".into(), Distribution::Community.level().to_string().into());
+            }
+        });
+    }
+
     /// Drops reports, references and proposals that are marked as deleted.
     pub fn drop_other_deleted_elements(&mut self) {
         let drop_deleted = |parent: &mut Fields| {
