@@ -127,6 +127,8 @@ impl<'a> Drill<'a> {
         self.lose_disk()?;
         self.recover()?;
         self.start()?;
+        // The log has only the digest of the national policy.
+        holdings::adopt_policy(self.austria(), &self.topology.root)?;
         self.wait_for(AUSTRIA, &fixture::uuid_of("renewed at LU"))?;
         self.exchange("recovered")
     }

@@ -54,7 +54,7 @@ impl Holdings {
             }
         }
         let hub = network.hub(AUSTRIA);
-        hub.run(&["policy", "adopt", text(&write("national.cedar", POLICY)?)?, "--reason", "exercise"], &[0])?;
+        adopt_policy(hub, directory)?;
         hub.run(&["contacts", "state", text(&write("contacts.toml", CONTACTS)?)?], &[0])?;
         hub.run(&["publish", text(&labelled("unlabelled", json!([]))?.1)?], &[NOTHING_RELEASED])?;
         hub.run(&["publish", text(&fixture::write_small(directory, "on hold")?.1)?, "--hold", "24h"], &[PENDING])?;
@@ -94,4 +94,10 @@ impl Holdings {
         seen.push(ask(hub, &["policy", "show"], 0)?);
         Ok(seen)
     }
+}
+
+pub(super) fn adopt_policy(hub: Hub<'_>, directory: &Path) -> Result<()> {
+    let file = directory.join("national.cedar");
+    std::fs::write(&file, POLICY)?;
+    hub.run(&["policy", "adopt", text(&file)?, "--reason", "exercise"], &[0]).map(drop)
 }
