@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use cresset_interop::misp::server::{EventName, Fields, is_local, portable_uuid};
+use cresset_interop::misp::server::{EventName, Fields, is_unexported, portable_uuid};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Map, Value, json};
@@ -69,7 +69,7 @@ fn line(event: &Fields) -> Value {
     let creator = event.get("Orgc").map(|creator| json!({ "name": creator.get("name"), "uuid": creator.get("uuid") }));
     let tag = |tag: &Value| json!({ "name": tag.get("name"), "colour": tag.get("colour"), "local": false, "relationship_type": "" });
     let tags = event.get("Tag").and_then(Value::as_array).into_iter().flatten();
-    let tags = tags.filter(|tag| !is_local(tag)).map(tag).collect::<Vec<_>>();
+    let tags = tags.filter(|tag| !is_unexported(tag)).map(tag).collect::<Vec<_>>();
     json!({
         "Orgc": creator,
         "Tag": tags,

@@ -8,7 +8,7 @@ use super::element::uuid_of;
 use super::markings::Markings;
 use crate::misp::Distribution;
 
-/// Writes the level that its marking allows on everything that has one and is no attribute or object of the event.
+/// Writes the level that its marking allows on everything that has one or is stricter than its event, other than attributes and objects.
 pub(super) fn limit(fields: &mut Fields, markings: &Markings) {
     for (key, value) in fields.iter_mut() {
         match value {
@@ -32,9 +32,14 @@ pub(super) fn limit(fields: &mut Fields, markings: &Markings) {
 }
 
 fn limit_one(element: &mut Fields, markings: &Markings) {
-    let Some(stated) = element.get("distribution").map(level_of) else { return };
+    let labels = uuid_of(element).and_then(|uuid| markings.of_other(&uuid));
+    // Without a level MISP would apply its own default.
+    let is_stricter = || labels.is_some_and(|labels| labels.level() < markings.container().level());
+    let Some(stated) = element.get("distribution").map(level_of).or_else(|| is_stricter().then(String::new)) else {
+        return;
+    };
     let inherit = Distribution::Inherit.level().to_string();
-    let level = match uuid_of(element).and_then(|uuid| markings.of_other(&uuid)) {
+    let level = match labels {
         // Not every kind of element knows "as around it".
         Some(labels) if stated == inherit => labels.level_inside(markings.container()),
         Some(labels) => labels.level(),

@@ -72,7 +72,7 @@ pub use history::History;
 pub use index::IndexEntry;
 pub use merge::{MergeError, Merged, Sender, Stamp, merge};
 pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
-pub use own_notes::is_local;
+pub use own_notes::{is_local, is_unexported};
 pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};
 pub use portions::Portions;
 pub use pushed::{has_push_mark, restore_pushed_distribution};

@@ -24,7 +24,7 @@ fn leave_out(fields: &mut Fields) {
             Value::Array(members) if is_for_own_people(key) => members.clear(),
             Value::Array(members) => {
                 if LABELS.contains(&key.as_str()) {
-                    members.retain(|label| !is_local(label));
+                    members.retain(|label| !is_unexported(label));
                 }
                 members.iter_mut().filter_map(Value::as_object_mut).for_each(leave_out);
             }
@@ -39,6 +39,13 @@ pub fn is_local(label: &Value) -> bool {
     is_true(label.get("local")) || label.get("Tag").is_some_and(|tag| is_true(tag.get("local")))
 }
 
+/// Whether MISP leaves a tag, galaxy or cluster out of what it gives to others.
+pub fn is_unexported(label: &Value) -> bool {
+    let tag = label.get("Tag").filter(|tag| tag.is_object()).unwrap_or(label);
+    let exportable = tag.get("exportable").filter(|flag| !flag.is_null());
+    is_local(label) || is_true(tag.get("local_only")) || exportable.is_some() && !is_true(exportable)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -47,7 +54,7 @@ mod tests {
 
     #[test]
     fn notes_of_the_house_stay_in_the_house() {
-        let tags = json!([{ "name": "tlp:green" }, { "name": "case:4711-insider", "local": true }, { "name": "case:4712", "local": "1" }]);
+        let tags = json!([{ "name": "tlp:green" }, { "name": "case:4711-insider", "local": true }, { "name": "case:4712", "local": "1" }, { "name": "case:4713", "exportable": false }]);
         let mut event = serve(json!({ "Event": {
             "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "x", "Tag": tags,
             "event_creator_email": "somebody@cert.example",

@@ -7,7 +7,7 @@ use serde_json::Value;
 use uuid::{Uuid, Variant};
 
 use crate::labels::Label;
-use crate::misp::server::{Fields, is_local};
+use crate::misp::server::{Fields, is_unexported};
 
 pub(super) fn object<const N: usize>(members: [(&str, Value); N]) -> Fields {
     members.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
@@ -59,7 +59,7 @@ pub(super) fn time(moment: Timestamp) -> Value {
 
 /// Tags that say nothing about handling: markings say that. Local ones are for the people of this server.
 pub(super) fn ordinary_tags(element: &Fields) -> impl Iterator<Item = String> {
-    let tags = element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter(|tag| !is_local(tag));
+    let tags = element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter(|tag| !is_unexported(tag));
     let names = tags.filter_map(|tag| tag.get("name")?.as_str());
     names.filter(|name| Label::of_tag(name) == Label::Other).map(str::to_owned)
 }
