@@ -181,6 +181,16 @@ fn an_attribute_that_is_held_as_a_repetition_releases_nothing_else() {
     assert_eq!(Planned::of(&document).held(), ["info", "url", "tag", "url"]);
 }
 
+#[test]
+fn a_field_that_stays_at_home_holds_nothing_beside_it() {
+    let reply = json!({ "uuid": uuid(2), "comment": "agreed" });
+    let note = json!({ "uuid": uuid(1), "note": "confirmed", "authors": "jo@cert.example", "replies": 1 });
+    // The opinion has to follow `authors`, however the keys are sorted.
+    let native =
+        event(json!({ "Note": [note] })).to_string().replace(r#""replies":1"#, &format!(r#""Opinion":[{reply}]"#));
+    assert_eq!(Planned::addressed(native.as_bytes(), &[]).held(), ["authors"]);
+}
+
 /// Merged naively, the two markings would be TLP:AMBER for the group, which its members get.
 #[test]
 fn a_sharing_group_does_not_address_the_amber_of_another_unit() {

@@ -55,7 +55,9 @@ impl<'a> Cutter<'a> {
         if !own.restriction.is_none() {
             let element = unit.attributes.first().and_then(|first| first.path.get(..depth));
             // Only members of lists have others inside; a single field stands in its element beside them.
-            let member = element.filter(|element| !matches!(element.last(), None | Some(PathStep::Key(_))));
+            let is_field = unit.kind == UnitKind::Other && unit.uuid.is_none() && fields(&unit).len() == 1;
+            let member =
+                element.filter(|element| !is_field && !matches!(element.last(), None | Some(PathStep::Key(_))));
             self.around.extend(member.map(|element| (element.to_vec(), inherited.and(&own.restriction))));
             unit.marking = own.restriction.applied_to(&unit.marking);
         }
