@@ -164,6 +164,11 @@ impl Bench {
 }
 
 impl Bench {
+    /// The key of a system that publishes for another organisation.
+    fn partner(&self) -> String {
+        self.add("CERT Beta", AccountKind::Organisation, &["publishes"], None).key.unwrap()
+    }
+
     /// What a MISP server is told that posts something.
     async fn push(&self, key: &str, target: &str, body: Value) -> (StatusCode, Value) {
         let request = Request::post(target).header("authorization", key).header("user-agent", "MISP 2.5.1");

@@ -81,14 +81,14 @@ async fn pushed_notes_go_as_far_as_what_they_are_about() {
 async fn notes_on_an_event_of_others_travel_apart_from_it_under_its_labels() {
     let bench = Bench::open().await;
     let owner = bench.account(AccountKind::Person, &["publishes"]);
-    let other = bench.stranger(&["publishes", "need to know"]);
-    let reader = bench.add("Water SOC", AccountKind::Constituent, &["publishes"], None).key.unwrap();
+    let other = bench.partner();
+    let reader = bench.stranger(&["contributes"]);
     let version = bench.done(&owner, "/events/add", layered()).await["Event"]["timestamp"].take();
     bench.pushed(&other, PUSH, note(0, ("Attribute", &uuid(0)), MONDAY)).await;
     bench.pushed(&other, PUSH, note(1, ("Attribute", &uuid(1)), MONDAY)).await;
     assert_eq!(bench.push(&other, PUSH, note(2, ("Attribute", &uuid(3)), MONDAY)).await.0, StatusCode::NOT_FOUND);
     let reply = format!("/analyst_data/add/Opinion/{}/Note", note_uuid(0));
-    assert_eq!(bench.done(&reader, &reply, json!({ "opinion": 90 })).await["Opinion"]["Orgc"]["name"], "Water SOC");
+    assert_eq!(bench.done(&other, &reply, json!({ "opinion": 90 })).await["Opinion"]["Orgc"]["name"], "CERT Beta");
 
     assert_eq!(texts(&pulled_notes(&bench, &reader).await, "uuid"), [note_uuid(0)]);
     assert_eq!(texts(&pulled_notes(&bench, &owner).await, "distribution"), ["2", "0"]);
@@ -99,7 +99,7 @@ async fn notes_on_an_event_of_others_travel_apart_from_it_under_its_labels() {
     );
     // They were released like any event, and are listed as none.
     let stored = bench.alone.node.parts.store.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
-    assert_eq!(stored.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>().len(), 3);
+    assert_eq!(stored.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>().len(), 2);
     assert_eq!(bench.get(&other, "/events").await.unwrap().as_array().unwrap().len(), 1);
     for target in ["edit", "delete"].map(|act| format!("/analyst_data/{act}/all/{}", note_uuid(0))) {
         assert_eq!(bench.call(&reader, "POST", &target, json!({ "note": "mine" })).await.0, StatusCode::FORBIDDEN);
@@ -135,7 +135,7 @@ async fn a_client_writes_changes_and_deletes_its_notes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_reaches_the_owner_and_its_answer_reaches_everybody() {
     let bench = Bench::open().await;
-    let (owner, server) = (bench.account(AccountKind::Person, &["publishes"]), bench.stranger(&["publishes"]));
+    let (owner, server) = (bench.account(AccountKind::Person, &["publishes"]), bench.partner());
     bench.done(&owner, "/events/add", layered()).await;
     let proposal = |uuid: String, old_id: &str, value: &str| {
         json!({
@@ -155,7 +155,7 @@ async fn a_proposal_reaches_the_owner_and_its_answer_reaches_everybody() {
     let [new, change] = &proposals[..] else { panic!() };
     assert_eq!(
         (&new["event_uuid"], &new["old_id"], &new["Org"]["name"]),
-        (&json!(LAYERED), &json!("0"), &json!("Grid SOC"))
+        (&json!(LAYERED), &json!("0"), &json!("CERT Beta"))
     );
     assert!(change["old_id"] != "0" && change["uuid"] == uuid(0) && change["email"].is_null(), "{change}");
     let accept = |proposal: &Value| format!("/shadowAttributes/accept/{}", proposal["id"].as_str().unwrap());
@@ -164,7 +164,10 @@ async fn a_proposal_reaches_the_owner_and_its_answer_reaches_everybody() {
     bench.done(&owner, &accept(change), Value::Null).await;
     bench.done(&owner, &format!("/events/publish/{LAYERED}"), Value::Null).await;
     let event = &bench.get(&server, &format!("/events/{LAYERED}")).await.unwrap()["Event"];
-    assert_eq!((values(event), &event["ShadowAttribute"]), (vec!["right.example.org", "new.example.org"], &json!([])));
+    assert_eq!(
+        (values(event), &event["ShadowAttribute"]),
+        (vec!["right.example.org", &value(1), &value(2), "new.example.org"], &json!([]))
+    );
     assert_eq!(bench.pushed(&server, &push, pushed).await["counter"], 0);
     let closed = pulled_proposals(&bench, &server).await;
     assert!(closed.len() == 2 && closed.iter().all(|proposal| proposal["deleted"] == true), "{closed:?}");
@@ -173,7 +176,7 @@ async fn a_proposal_reaches_the_owner_and_its_answer_reaches_everybody() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_may_not_change_an_attribute_proposes_the_change() {
     let bench = Bench::open().await;
-    let (owner, other) = (bench.account(AccountKind::Person, &["publishes"]), bench.stranger(&["publishes"]));
+    let (owner, other) = (bench.account(AccountKind::Person, &["publishes"]), bench.partner());
     bench.done(&owner, "/events/add", layered()).await;
     let (_, refused) =
         bench.call(&other, "POST", &format!("/attributes/edit/{}", uuid(0)), json!({ "comment": "x" })).await;

@@ -83,7 +83,7 @@ async fn a_cluster_goes_as_far_as_its_own_distribution_and_its_place_in_the_even
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_follows_its_own_versions_and_those_of_its_event() {
     let mut bench = Bench::open().await;
-    let (server, puller) = (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&["publishes"]));
+    let (server, puller) = (bench.account(AccountKind::Organisation, &["publishes"]), bench.partner());
     let mut event = event(LAYERED, "Otters", "tlp:green");
     (event["Tag"], event["Galaxy"]) = (json!([{ "name": "tlp:green" }, tag(0)]), json!([]));
     bench.pushed(&server, "/events/add/metadata:1", json!({ "Event": event })).await;

@@ -130,16 +130,30 @@ impl ServedEvent {
         each_mut(&mut self.fields, ElementKind::Event, visit);
     }
 
-    /// Replaces the numbers that notes, proposals and clusters had on their source by those under which this server finds them.
+    /// Replaces the ids that reports, notes and the like had at their source: here they would name other elements.
     pub(super) fn number_other_elements(&mut self) {
-        let event = self.numbering.number_of(&self.uuid).to_string();
+        let numbering = self.numbering.clone();
+        let id = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());
+        let (event, mut object) = (id(&self.uuid), Value::Null);
         self.each_element_mut(&mut |kind, uuid, fields| {
-            if kind.is_annotation() || matches!(kind, ElementKind::Galaxy | ElementKind::Cluster) {
-                fields.insert("id".into(), number_of(&uuid).to_string().into());
-            }
-            if kind == ElementKind::Proposal {
-                fields.insert("event_id".into(), event.clone().into());
-            }
+            let stated = match kind {
+                ElementKind::Attribute => return,
+                // Its references come next.
+                ElementKind::Object => {
+                    object = id(&uuid);
+                    return;
+                }
+                ElementKind::Report => vec![("id", id(&uuid)), ("event_id", event.clone())],
+                ElementKind::Reference => {
+                    let referenced = ObjectUuid::parse_hyphenated(&plain(fields.get("referenced_uuid")));
+                    let referenced = ("referenced_id", referenced.map_or_else(|_| "0".into(), |uuid| id(&uuid)));
+                    vec![("id", id(&uuid)), ("event_id", event.clone()), ("object_id", object.clone()), referenced]
+                }
+                // These are looked up among their own kind, and need no registered id.
+                ElementKind::Proposal => vec![("id", number_of(&uuid).to_string().into()), ("event_id", event.clone())],
+                _ => vec![("id", number_of(&uuid).to_string().into())],
+            };
+            fields.extend(stated.into_iter().map(|(key, value)| (key.to_owned(), value)));
         });
     }
 }
