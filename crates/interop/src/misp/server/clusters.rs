@@ -170,14 +170,13 @@ impl CustomCluster {
     /// Puts it into a list of galaxies, unless that has this version or a newer one.
     fn put_into(&self, galaxies: &mut Vec<Fields>) {
         let is_it = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
-        let mut clusters = galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER));
-        if let Some(known) = clusters.find(|cluster| is_it(cluster)) {
+        let known = galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_it(cluster));
+        if let Some(known) = known {
             if version_of(known) < self.version {
                 *known = self.fields.clone();
             }
             return;
         }
-        drop(clusters);
         let own = galaxies.iter_mut().find(|galaxy| uuid_of(galaxy) == uuid_of(&self.galaxy));
         match own.and_then(|galaxy| galaxy.get_mut(CLUSTER)?.as_array_mut()) {
             Some(clusters) => clusters.push(self.fields.clone().into()),
