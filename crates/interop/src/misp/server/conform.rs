@@ -63,6 +63,10 @@ fn repair(element: &mut Fields, kind: Kind, timestamp: u64) -> bool {
     }
     match kind {
         Kind::Attribute => repair_type(element),
+        // A relation starts at its cluster's UUID.
+        Kind::Cluster if element.get("uuid").is_none_or(|uuid| uuid == "") => {
+            replace(element, "GalaxyClusterRelation", None);
+        }
         Kind::RelatedEvent => is_usable &= element.contains_key("Event"),
         _ => {}
     }
@@ -123,7 +127,7 @@ fn check(value: &Value, rule: Rule, timestamp: u64) -> Outcome {
     };
     match rule {
         Rule::Text(default) => as_text(replaced(default)),
-        Rule::OptionalText => valid_or(value.is_null(), as_text(Outcome::Replaced(None))),
+        Rule::OptionalText => valid_or(value.is_null(), as_text(Outcome::Replaced(Some(Value::Null)))),
         Rule::Required => as_text(Outcome::Unusable),
         Rule::Name => valid_or(text.is_some_and(is_template_name), replaced("unknown")),
         Rule::Flag => valid_or(value.is_boolean(), Outcome::Converted(is_true(Some(value)).into())),

@@ -75,6 +75,11 @@ fn unusable_members_leave_their_list() {
     assert_eq!(event["Opinion"], json!([{ "opinion": 50, "comment": "" }]));
     assert_eq!((&event["Object"][0]["name"], &event["Object"][0]["ObjectReference"]), (&json!("unknown"), &json!([])));
     assert_eq!(event[ORIGINAL]["Object"], json!([7]));
+    let cluster = json!({ "GalaxyClusterRelation": [{ "referenced_galaxy_cluster_uuid": "x" }] });
+    let event = conformed(json!({ "Galaxy": [{ "GalaxyCluster": [cluster] }] }));
+    assert_eq!(event["Galaxy"][0]["GalaxyCluster"][0].get("GalaxyClusterRelation"), None);
+    // PyMISP needs the key, if only with null.
+    assert_eq!(attribute(json!({ "object_relation": ["a"] })).get("object_relation"), Some(&Value::Null));
 }
 
 #[test]
