@@ -181,7 +181,7 @@ fn replace(element: &mut Fields, key: &str, value: Option<Value>) {
         Some(value) => element.insert(key.to_owned(), value),
         None => element.remove(key),
     };
-    if let Some(original) = original.filter(|original| !original.is_null() && *original != "") {
+    if let Some(original) = original.filter(|original| !original.is_null()) {
         keep_original(element, key, original);
     }
 }
