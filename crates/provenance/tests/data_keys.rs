@@ -135,7 +135,7 @@ fn what_survived_on_the_disk_is_not_rolled_back() {
     disk.lose(store, &["db"]);
     let (restored, store) = disk.restore("1");
     assert!(!restored.data_keys && !reads(&store, 1) && reads(&store, 2));
-    assert_eq!(restored.kept, ["national/accounts.cbor"]);
+    assert_eq!(restored.kept, ["keys/", "national/accounts.cbor"]);
     assert_eq!(fs::read(disk.path("national/accounts.cbor")).unwrap(), b"one is disabled");
 }
 
