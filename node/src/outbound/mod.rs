@@ -50,6 +50,7 @@ pub(crate) struct Remote {
     base: Url,
     reach: Arc<Reach>,
     is_proxied: bool,
+    silence_max: Duration,
     http: Client,
 }
 
@@ -91,7 +92,7 @@ impl Remote {
         if let Some(proxy) = proxy {
             http = http.proxy(Proxy::all(proxy).map_err(OutboundError::of)?);
         }
-        Ok(Self { base, reach, is_proxied, http: http.build().map_err(OutboundError::of)? })
+        Ok(Self { base, reach, is_proxied, silence_max: SILENCE_MAX, http: http.build().map_err(OutboundError::of)? })
     }
 
     /// Begins a request for something below the server's address. A path cannot lead to another host.
@@ -119,7 +120,8 @@ impl Remote {
         }
         let mut body = LongText::up_to(bytes_max);
         loop {
-            let chunk = tokio::time::timeout(SILENCE_MAX, response.chunk()).await.map_err(|_| OutboundError::Slow)?;
+            let chunk =
+                tokio::time::timeout(self.silence_max, response.chunk()).await.map_err(|_| OutboundError::Slow)?;
             let Some(chunk) = chunk.map_err(OutboundError::of)? else { break };
             if body.write_all(&chunk).is_err() {
                 return Err(too_large);

@@ -207,6 +207,18 @@ async fn answers_end_at_their_limit() {
     }
 }
 
+/// MISP saves a whole event before it sends its first byte.
+#[tokio::test]
+async fn the_limit_on_pauses_begins_with_the_body() {
+    const PAUSE_MAX: Duration = Duration::from_millis(50);
+    let working = || async { tokio::time::sleep(4 * PAUSE_MAX).await };
+    let stalled = || async { Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>()) };
+    let server = TestServer::start(Router::new().route("/working", get(working)).route("/stalled", get(stalled)));
+    let remote = Remote { silence_max: PAUSE_MAX, ..Remote::new(&server.url(), &server.way()).unwrap() };
+    assert!(remote.send(remote.ask(Method::GET, "working"), LIMIT).await.is_ok());
+    assert!(matches!(remote.send(remote.ask(Method::GET, "stalled"), LIMIT).await, Err(OutboundError::Slow)));
+}
+
 #[tokio::test]
 async fn a_server_is_known_by_its_certificate() {
     let header = |headers: HeaderMap| async move { Json(headers.contains_key(AUTHORIZATION)) };
