@@ -21,7 +21,7 @@ from typing import Any
 
 Json = dict[str, Any]
 
-ARRIVAL_SECONDS_MAX = 180
+ARRIVAL_SECONDS_MAX = 90
 THREAT_ACTORS = "698774c7-8022-42c4-917f-8d6e4f06ada3"
 DOMAIN_IP_TEMPLATE = "43b3b146-77eb-4931-b4cc-b66c60f28734"
 # What each server says for itself.
@@ -211,6 +211,8 @@ class Check:
         self.a.call("tags/attachTagToObject", {"uuid": self.uuid("turns-red"), "tag": "tlp:red"})
         self.publish(event, "an attribute that turns TLP:RED goes", self.is_gone("turns-red"))
         self.a.call(f"objects/delete/{self.uuid('object')}/1", {})
+        # MISP does not advance the event's timestamp for this, so that no server would take the version.
+        self.a.call(f"attributes/add/{event}", self.attribute("added"))
         self.publish(event, "the values of a deleted object go", self.is_gone("in-object"))
         self.a.call("tags/attachTagToObject", {"uuid": event, "tag": "tlp:red"})
 
@@ -258,6 +260,9 @@ def fields_of(value: Any, path: str) -> Iterator[tuple[str, Any]]:
 
 
 def is_same(path: str, original: Any, copy: Any) -> bool:
+    # MISP stamps a sharing group when it saves it, and keeps its own name for an organisation that it knows.
+    if path.endswith(("/SharingGroup/modified", "/Organisation/name")):
+        return True
     # One hop makes "this community" of "connected communities". An element as wide as its event inherits.
     hops = [("2", "1"), ("2", "5")] if path.endswith("/distribution") else []
     return bool(original == copy) or (original, copy) in hops
