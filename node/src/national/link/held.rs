@@ -37,6 +37,7 @@ pub(super) struct Held {
     attributes: Vec<Held>,
     objects: Vec<Held>,
     reports: Vec<Held>,
+    pub(super) references: Vec<Held>,
     /// Notes, opinions and relationships: no server deletes them because another one says so.
     pub(super) notes: Vec<Held>,
 }
@@ -137,6 +138,8 @@ struct Stated {
     objects: Vec<Held>,
     #[serde(rename = "EventReport", deserialize_with = "list")]
     reports: Vec<Held>,
+    #[serde(rename = "ObjectReference", deserialize_with = "references")]
+    references: Vec<Held>,
     #[serde(rename = "Note", deserialize_with = "list")]
     notes: Vec<Held>,
     #[serde(rename = "Opinion", deserialize_with = "list")]
@@ -148,6 +151,18 @@ struct Stated {
 /// Some tools write `null` for an empty list.
 fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+/// In a reference, `Attribute` and `Object` are no lists but copies of its target.
+fn references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Held>, D::Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Reference {
+        uuid: Scalar,
+        deleted: Scalar,
+    }
+    let held = |Reference { uuid, deleted }| Held::from(Stated { uuid, deleted, ..Stated::default() });
+    Ok(list(deserializer)?.into_iter().map(held).collect())
 }
 
 #[derive(Deserialize)]
@@ -190,6 +205,7 @@ impl From<Stated> for Held {
             attributes: distinct(stated.attributes),
             objects: distinct(stated.objects),
             reports: distinct(stated.reports),
+            references: distinct(stated.references),
             notes: [stated.notes, stated.opinions, stated.relationships].into_iter().flatten().collect(),
         }
     }

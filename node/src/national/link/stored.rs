@@ -1,7 +1,7 @@
 //! Reads back what a server was given. MISP answers 200 also when it drops elements that fail its validation, and tags that the hub's user may
 //! not create.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use cresset_interop::misp::server::DELETABLE;
 use cresset_protocol::ids::ObjectUuid;
@@ -51,6 +51,12 @@ impl Missing {
                 self.tag = Some(tag.clone());
             }
         }
+        for (given, held) in [(&given.references, &held.references), (&given.notes, &held.notes)] {
+            let stored: HashSet<_> = held.iter().map(|element| element.uuid).collect();
+            let is_missing =
+                |element: &&Held| !element.is_deleted && element.uuid.is_some() && !stored.contains(&element.uuid);
+            given.iter().filter(is_missing).for_each(|element| self.add_element(element));
+        }
         for list in DELETABLE {
             let stored: HashMap<_, _> = held.list(list).iter().map(|element| (element.uuid, element)).collect();
             for element in given.list(list).iter().filter(|element| !element.is_deleted) {
@@ -73,4 +79,24 @@ impl Missing {
 
 fn is_label(tag: &str) -> bool {
     tag.split_once(':').is_some_and(|(scheme, _)| ["tlp", "pap"].iter().any(|own| scheme.eq_ignore_ascii_case(own)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn references_and_notes_are_read_back() {
+        let uuid = |number: u8| ObjectUuid([number; 16]).hyphenated();
+        let event = |references: Value, notes: Value| {
+            let object = json!({ "uuid": uuid(2), "ObjectReference": references, "Note": notes });
+            Held::of_given(json!({ "uuid": uuid(1), "Object": [object] }).as_object().unwrap()).unwrap()
+        };
+        let given = event(json!([{ "uuid": uuid(3), "Attribute": { "value": "a" } }]), json!([{ "uuid": uuid(4) }]));
+        assert_eq!(Missing::of(&given, &given).detail(), None);
+        let detail = Missing::of(&given, &event(json!([]), Value::Null)).detail().unwrap();
+        assert!(detail.contains("2 element(s)") && detail.contains(&uuid(3)), "{detail}");
+    }
 }

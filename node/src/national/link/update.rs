@@ -97,6 +97,7 @@ impl Work<'_> {
         let notes = notes.filter(|note| self.is_to_go(note));
         let notes: Vec<ObjectUuid> = notes.collect();
         self.removed.extend(notes);
+        differs |= lacks_notes(element, held);
         for list in DELETABLE {
             let members = held.list(list);
             if !members.is_empty() || element.contains_key(list) {
@@ -153,6 +154,13 @@ fn has_content(held: &Held, is_to_go: &dyn Fn(&ObjectUuid) -> bool) -> bool {
 /// Whether the server lacks a tag of the element, for example because it dropped that the first time.
 fn lacks_tags(element: &Fields, held: &Held) -> bool {
     tags(element).any(|tag| !held.has_tag(tag))
+}
+
+/// Whether the server lacks a note on the element. It looks for new ones only in elements that are newer than its own.
+fn lacks_notes(element: &Fields, held: &Held) -> bool {
+    let stored: BTreeSet<ObjectUuid> = held.notes.iter().filter_map(|note| note.uuid).collect();
+    let lists = ["Note", "Opinion", "Relationship"].into_iter().filter_map(|list| element.get(list)?.as_array());
+    lists.flatten().filter_map(uuid_of).any(|note| !stored.contains(&note))
 }
 
 /// Whether an element says something else there, or is gone there because of this hub.
