@@ -103,7 +103,7 @@ impl Reader<'_> {
             None => Some(self.stand_in(&newest).into()),
         };
         let Some(event) = event else { return Ok(None) };
-        let has_groups = verdict.is_some_and(|verdict| self.gets_groups(&verdict));
+        let has_groups = verdict.is_some_and(|verdict| self.gets_groups(&newest, &card, &verdict));
         if !versions.is_empty() {
             history.add(newest.object.version, false, prepared(&event, has_groups, is_feed).flatten());
         }
@@ -177,14 +177,23 @@ impl Reader<'_> {
             let mut card = Card::of(&view, &self.parts().detectors.sources)?;
             card.default_pap = self.side.default_pap_of(record, &view);
             let verdict = self.verdict(record, &card)?;
-            Some((self.served(record, excerpt(view, &card, &verdict), &verdict)?, self.gets_groups(&verdict)))
+            Some((
+                self.served(record, excerpt(view, &card, &verdict), &verdict)?,
+                self.gets_groups(record, &card, &verdict),
+            ))
         }))
     }
 
     /// A sharing group's description names its creator and members. A feed is read under a distribution of the reader's choice.
-    fn gets_groups(&self, verdict: &Verdict) -> bool {
+    ///
+    /// MISP also updates a group of the same UUID from the description, members included. So only a member of a group may describe it.
+    fn gets_groups(&self, record: &ObjectRecord, card: &Card, verdict: &Verdict) -> bool {
+        let snapshot = self.parts().membership.snapshot();
+        let mut named = card.classes.iter().flat_map(|class| class.groups.iter().flatten());
+        let is_member =
+            named.all(|id| snapshot.groups.get(id).is_some_and(|group| group.members.contains(&record.origin)));
         let is_anonymous = verdict.0.iter().flatten().any(|duties| duties.contains(&Obligation::StripAttribution));
-        self.client.kind.is_own() && self.surface == Surface::Misp && !is_anonymous
+        self.client.kind.is_own() && self.surface == Surface::Misp && !is_anonymous && is_member
     }
 
     fn fetched_key(&self, event: &ObjectUuid) -> String {

@@ -194,6 +194,17 @@ async fn no_tombstone_tells_of_what_the_reader_could_never_see() {
     }
 }
 
+/// MISP would change its own group of that UUID as the description says.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sharing_group_that_the_hubs_are_not_in_is_not_described_to_a_server() {
+    let bench = Bench::open().await;
+    let mut event = authored();
+    (event["distribution"], event["SharingGroup"]) = (json!("4"), json!({ "uuid": uuid(70), "name": "Private" }));
+    bench.push_version(&bench.account(AccountKind::Organisation, &["publishes"]), &event, 0).await;
+    let held = Peer::new(&bench, AccountKind::Organisation, false).sync(&bench).await;
+    assert_eq!((&held["distribution"], held.get("SharingGroup")), (&json!("0"), None), "{held}");
+}
+
 /// Hubs of the first release made UUIDs of version 8.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_protected_event_without_creator_and_with_uuids_that_misp_rejects_is_stored() {
