@@ -230,7 +230,7 @@ fn the_doctor_names_what_is_missing_and_what_to_do() {
 fn labels_are_explained_without_a_hub() {
     let hub = Hub::new();
     fs::remove_file(hub.path("cresset.toml")).unwrap();
-    fs::write(hub.path("flow.json"), r#"{"source.ip":"192.0.2.1","tlp":"Green"}"#).unwrap();
+    fs::write(hub.path("flow.json"), r#"{"source.ip":"192.0.2.1","tlp":"Gr\u0435en"}"#).unwrap();
     let (text, _) = hub.run(&["marking", "flow.json"], 0);
     assert!(text.starts_with("IntelMQ event: TLP:RED, held for review"), "{text}");
     let (json, _) = hub.run(&["--json", "marking", "flow.json"], 0);
