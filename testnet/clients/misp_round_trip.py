@@ -67,6 +67,9 @@ def events_of(corpus):
             document = document["response"]
         for number, member in enumerate(document if isinstance(document, list) else [document]):
             event = member.get("Event", member) if isinstance(member, dict) else {}
+            # A line of an event index has no content, and a hub refuses it.
+            if file.name == "search_index_result.json":
+                continue
             if isinstance(event, dict) and any(field in event for field in EVENT_FIELDS):
                 yield f"{file.relative_to(corpus)} {number}", event
 

@@ -13,8 +13,8 @@ use crate::story::Story;
 const PROGRAM: (&str, &str) = ("misp_round_trip.py", include_str!("../../../clients/misp_round_trip.py"));
 /// MISP events of many tools, among the shared test data.
 const CORPUS: &str = "corpus/misp";
-/// All events that the corpus has.
-const EVENTS: usize = 32;
+/// All events that the corpus has, without its one index line.
+const EVENTS: usize = 31;
 
 #[derive(Debug, Deserialize)]
 struct Done {

@@ -1,7 +1,7 @@
 //! One line of the list of events.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ pub struct IndexEntry {
     /// Name and colour of each tag on an attribute, and on how many.
     attribute_tags: BTreeMap<(String, String), usize>,
     /// Its elements other than attributes, so that a look-up opens only the event that has one.
-    others: Vec<(ElementKind, ObjectUuid)>,
+    others: BTreeSet<(ElementKind, ObjectUuid)>,
 }
 
 const FIELDS: [&str; 22] = [
