@@ -129,7 +129,7 @@ fn init_takes_the_id_from_the_officers_file() {
 #[test]
 fn a_daemon_that_is_not_there_is_8() {
     let hub = Hub::new();
-    fs::write(hub.path("event.json"), "{}").unwrap();
+    fs::write(hub.path("event.json"), r#"{"info":"Beacon"}"#).unwrap();
     for arguments in
         [&["status"][..], &["peers"], &["log"], &["search", "x"], &["publish", "event.json"], &["export", "b"]]
     {
