@@ -31,6 +31,7 @@ fn new_marking_field(_: &mut Vec<u8>, payload: &mut Vec<u8>) {
     add_field(payload, 3);
 }
 
+#[allow(clippy::ptr_arg, reason = "the signature that `published_with` takes")]
 fn new_unit_kind(_: &mut Vec<u8>, payload: &mut Vec<u8>) {
     let mut decoder = Decoder::new(&payload[2..]);
     decoder.skip().unwrap();
