@@ -191,6 +191,14 @@ fn a_field_that_stays_at_home_holds_nothing_beside_it() {
     assert_eq!(Planned::addressed(native.as_bytes(), &[]).held(), ["authors"]);
 }
 
+#[test]
+fn an_attachment_is_read_like_any_other_text() {
+    let data = data_encoding::BASE64.encode(b"\xff\xfeGET /?to=https%3A%2F%2Fgate%2Eexample");
+    let attachment = attribute(2, "attachment", "proxy.log", json!({ "data": data }));
+    let attributes = [attribute(1, "domain", "gate.example", tagged("tlp:red")), attachment];
+    assert_eq!(Planned::of(&event(json!({ "Attribute": attributes }))).held(), ["domain", "tag", "attachment"]);
+}
+
 /// Merged naively, the two markings would be TLP:AMBER for the group, which its members get.
 #[test]
 fn a_sharing_group_does_not_address_the_amber_of_another_unit() {

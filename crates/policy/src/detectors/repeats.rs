@@ -170,8 +170,10 @@ impl Restricted {
         if key == "data"
             && let Ok(bytes) = BASE64_MIME.decode(text.as_bytes())
         {
-            let content = bytes.utf8_chunks().flat_map(|chunk| chunk.valid().chars().chain([' ']));
-            self.endings.scan(content, 0, candidate);
+            // The text between the binary parts of a file. Nothing shorter than three bytes is a value.
+            for text in bytes.utf8_chunks().map(|chunk| chunk.valid()).filter(|text| text.len() >= 3) {
+                each_candidate(&self.endings, text, 0, candidate);
+            }
         } else if is_free_text {
             each_candidate(&self.endings, &text, 0, candidate);
         } else if text.len() >= STRUCTURAL_CHARS_MIN && !is_identity {
