@@ -7,6 +7,7 @@ import json
 import re
 import sys
 import warnings
+from concurrent.futures import ThreadPoolExecutor
 
 import requests
 from pymisp import PyMISP
@@ -19,7 +20,9 @@ def main(path):
     with open(path) as file:
         plan = json.load(file)
     wrong_keys(plan)
-    checks = sum(Account(plan, account).read() for account in plan["accounts"])
+    # Side by side, since the hub pads the time of every "not found".
+    with ThreadPoolExecutor(len(plan["accounts"])) as pool:
+        checks = sum(pool.map(lambda account: Account(plan, account).read(), plan["accounts"]))
     print(json.dumps({"accounts": len(plan["accounts"]), "checks": checks}))
 
 

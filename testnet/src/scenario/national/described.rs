@@ -16,6 +16,8 @@ const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_co
                       response_schema_conformance";
 /// Drawn at random for each operation and kind of data.
 const EXAMPLES_MAX: &str = "4";
+/// Most of a call's time is the padding of "not found", not work.
+const WORKERS: &str = "6";
 const CASES_MIN: u64 = 1_000;
 
 /// As accounts of several kinds, so that calls get past the door and into the handlers; the first also sends every kind of wrong value.
@@ -35,7 +37,7 @@ pub(super) fn call(story: &Story, python: &Path, hub: &Hub<'_>, directory: &Path
         let mut command = Command::new(python.with_file_name("schemathesis"));
         command.current_dir(directory).arg("run").arg(format!("{url}/openapi.json"));
         command.args(["--header", &format!("Authorization: {key}"), "--tls-verify", certificate, "--checks", CHECKS]);
-        command.args(["--phases", phases, "--max-examples", EXAMPLES_MAX, "--workers", "2"]);
+        command.args(["--phases", phases, "--max-examples", EXAMPLES_MAX, "--workers", WORKERS]);
         command.args(["--no-shrink", "--generation-deterministic", "--warnings", "off"]);
         command.args(["--report", "json", "--report-json-path"]).arg(&report);
         run_program(&mut command, &[0])?;
