@@ -35,7 +35,7 @@ pub(crate) use again::{ApprovedPlan, plan_again, write_down};
 pub(crate) use error::PublishError;
 use intake::{Amended, Amendments};
 pub(crate) use obstacle::{Obstacle, distribution_words};
-pub(crate) use ownership::{versions_taken, was_kept_at_home};
+pub(crate) use ownership::{versions_taken, was_addressed, was_kept_at_home};
 pub(crate) use rounds::{check_quality, check_second_person, execute, is_durable, is_kept};
 pub(crate) use supersede::preview;
 pub(crate) use under_way::UnderWay;

@@ -32,3 +32,10 @@ pub(super) fn release_table(parts: &Parts, record: &ObjectRecord) -> Result<Opti
 pub(crate) fn was_kept_at_home(parts: &Parts, record: &ObjectRecord) -> Result<bool, StoreError> {
     Ok(release_table(parts, record)?.is_some_and(|table| table.groups_of_recipients().is_empty()))
 }
+
+/// Whether an operator named hubs or groups for the newest own version.
+pub(crate) fn was_addressed(parts: &Parts, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+    let Some(newest) = own_versions(parts, uuid)?.pop() else { return Ok(false) };
+    let table = release_table(parts, &newest)?;
+    Ok(table.is_some_and(|table| !table.named.is_empty() || !table.situation.addressed_groups.is_empty()))
+}

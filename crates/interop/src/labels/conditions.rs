@@ -56,6 +56,22 @@ impl Condition {
     }
 }
 
+/// The tags that state a marking's purposes, lawful bases, licences and dates. Limits of recipients are written as a stricter TLP.
+pub(crate) fn condition_tags(marking: &Marking) -> Vec<String> {
+    let mut tags = Vec::new();
+    for (predicate, time) in [("not-before", marking.not_before), ("destroy-by", marking.destroy_by)] {
+        let Some(time) = time else { continue };
+        let time = i64::try_from(time.0).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
+        tags.push(format!("{NAMESPACE}:{predicate}=\"{}\"", time.unwrap_or(Timestamp::MAX)));
+    }
+    for (predicate, terms) in
+        [("purpose", &marking.purposes), ("lawful-basis", &marking.lawful_bases), ("licence", &marking.licences)]
+    {
+        tags.extend(terms.iter().map(|term| format!("{NAMESPACE}:{predicate}=\"{term}\"")));
+    }
+    tags
+}
+
 fn handling(predicate: &str, value: &str) -> Option<Handling> {
     let mut handling = Handling { pap: Pap::Clear, ..Handling::new(Tlp::Clear) };
     match predicate {
@@ -157,6 +173,10 @@ mod tests {
         };
         assert_eq!(*event, expected);
         assert!(attribute.at_least_as_strict_as(&event));
+
+        let written = condition_tags(&event);
+        let (again, _) = markings(&written.iter().map(String::as_str).collect::<Vec<_>>(), &[]);
+        assert_eq!((written.len(), condition_tags(&again)), (5, written));
     }
 
     #[test]

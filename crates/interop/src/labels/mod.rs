@@ -12,9 +12,10 @@ mod written;
 
 use cresset_protocol::object::marking::Marking;
 
+pub(crate) use conditions::condition_tags;
 pub use document::read_labels;
 pub(crate) use label::{Label, without_case_and_spaces};
-pub(crate) use stated::{Reading, Stated, printable};
+pub(crate) use stated::{Reading, Stated, is_restriction, printable};
 pub use written::{Part, Written};
 pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};
 

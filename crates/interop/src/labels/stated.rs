@@ -232,6 +232,18 @@ impl<'r> Reading<'r> {
     }
 }
 
+/// Whether a tag limits who may have its element to fewer than TLP:GREEN does.
+pub(crate) fn is_restriction(tag: &str) -> bool {
+    let mut warnings = Vec::new();
+    let mut reading = Reading::new("tag", &mut warnings);
+    reading.tag(tag);
+    let stated = reading.finish();
+    stated.tlp.max(stated.floor) > Some(Tlp::Green)
+        || stated.held.is_some()
+        || stated.groups.is_some()
+        || stated.conditions.is_some()
+}
+
 /// A label as a warning may show it: hostile text must not reach a terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().take(80).flat_map(char::escape_default).collect()

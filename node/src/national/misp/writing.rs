@@ -67,10 +67,20 @@ pub(super) async fn write<T: Send + 'static>(
 /// The operators also get what somebody else has published under the same UUID. Whose it is may be hidden from the caller, who hears no
 /// more than that an operator decides.
 pub(super) async fn save(side: &Arc<Side>, caller: &Caller, ready: Ready) -> Result<Saved, Refusal> {
-    match ready.is_published && caller.0.publishes && !is_of_others(side, caller, ready.event).await? {
+    let may_publish = ready.is_published && caller.0.publishes && !is_of_others(side, caller, ready.event).await?;
+    let is_amended = ready.source_version.is_some();
+    let is_waiting = ready.before.as_ref().is_some_and(|before| matches!(before.state, State::Submitted));
+    // A note or cluster must neither release what waits for an operator, nor replace the recipients that an operator chose.
+    match may_publish && !(is_amended && (is_waiting || was_addressed(side, ready.event).await?)) {
         true => publish_now(side, caller, ready).await,
         false => keep(side.clone(), caller.clone(), ready).await,
     }
+}
+
+async fn was_addressed(side: &Arc<Side>, event: ObjectUuid) -> Result<bool, Refusal> {
+    let parts = side.parts.clone();
+    let looked = tokio::task::spawn_blocking(move || publish::was_addressed(&parts, &event)).await;
+    Ok(looked.map_err(|_| Refusal::stopped())??)
 }
 
 async fn is_of_others(side: &Arc<Side>, caller: &Caller, event: ObjectUuid) -> Result<bool, Refusal> {

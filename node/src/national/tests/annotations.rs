@@ -191,3 +191,27 @@ async fn a_client_that_may_not_change_an_attribute_proposes_the_change() {
     let [open] = &attribute["ShadowAttribute"].as_array().unwrap()[..] else { panic!("{attribute}") };
     assert_eq!((&attribute["comment"], &open["proposal_to_delete"]), (&json!(""), &json!(true)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proposal_with_a_restriction_of_its_own_is_refused() {
+    let bench = Bench::open().await;
+    let (owner, other) = (bench.account(AccountKind::Person, &["publishes"]), bench.partner());
+    bench.done(&owner, "/events/add", layered()).await;
+    for (key, restriction) in [("Tag", json!([{ "name": "tlp:red" }])), ("distribution", json!("0"))] {
+        let proposal = json!({ "type": "domain", "value": "secret.example.org", key: restriction });
+        let (status, refused) = bench.call(&other, "POST", &format!("/shadowAttributes/add/{LAYERED}"), proposal).await;
+        assert!(status.is_client_error() && refused.to_string().contains("cannot restrict"), "{refused}");
+    }
+    assert!(pulled_proposals(&bench, &owner).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pushed_note_does_not_release_an_event_that_waits_for_an_operator() {
+    let bench = Bench::open().await;
+    let contributor = bench.account(AccountKind::Person, &["contributes"]);
+    let server = bench.account(AccountKind::Organisation, &["publishes"]);
+    bench.done(&contributor, "/events/add", layered()).await;
+    bench.pushed(&server, PUSH, note(0, ("Event", LAYERED), MONDAY)).await;
+    let stored = bench.alone.node.parts.store.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
+    assert_eq!(stored.len(), 0, "the event went out");
+}

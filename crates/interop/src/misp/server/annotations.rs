@@ -40,7 +40,7 @@ impl Target {
         if around.is_some_and(|around| around.labels.covers(&self.labels)) {
             return;
         }
-        fields.insert("Tag".into(), self.labels.tags.iter().map(|name| json!({ "name": name })).collect());
+        fields.insert("Tag".into(), self.labels.all_tags().iter().map(|name| json!({ "name": name })).collect());
         let (level, own) = (self.labels.level(), plain(fields.get("distribution")));
         let is_group = own == "4" && level != Distribution::Organisation.level().to_string();
         let is_narrower = |other: &str| !other.is_empty() && *other < *level;

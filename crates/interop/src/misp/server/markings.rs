@@ -10,6 +10,7 @@ use cresset_protocol::object::units::Units;
 use super::element::uuid_of;
 use super::restricted_parts::restrict_by_parts;
 use super::{Fields, ServedEvent};
+use crate::labels::condition_tags;
 use crate::misp::{Distribution, Receiver, write_labels};
 
 /// Labels of one element.
@@ -44,9 +45,15 @@ impl ElementLabels {
         }
     }
 
+    /// Tags that give an element elsewhere the same marking, embargo and terms of use included.
+    pub(super) fn all_tags(&self) -> Vec<String> {
+        [self.tags.clone(), condition_tags(&self.marking)].concat()
+    }
+
     /// Whether they restrict at least as much as others do.
     pub(super) fn covers(&self, other: &Self) -> bool {
-        self.tags == other.tags && self.level() <= other.level() || self.marking.merge(&other.marking) == self.marking
+        self.all_tags() == other.all_tags() && self.level() <= other.level()
+            || self.marking.merge(&other.marking) == self.marking
     }
 
     /// The number inside another element: "as around it" where that is true.

@@ -1,5 +1,7 @@
 //! Annotations as clients and servers send them, reduced to the fields that mean something beyond their source.
 
+use std::collections::BTreeSet;
+
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -9,6 +11,7 @@ use super::super::element::uuid_of;
 use super::super::tree::{pick, plain};
 use super::super::{ElementKind, Fields, Organisation};
 use super::Annotation;
+use crate::labels::is_restriction;
 use crate::misp::Distribution;
 use crate::misp::types::default_category;
 
@@ -50,10 +53,18 @@ pub struct NewAnnotation {
     pub fields: Fields,
 }
 
-/// What an annotation lacks.
+/// Why an annotation is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("`{0}` is missing or invalid")]
-pub struct AnnotationError(pub &'static str);
+pub enum AnnotationError {
+    /// A field that MISP requires.
+    #[error("`{0}` is missing or invalid")]
+    Missing(&'static str),
+    /// A restriction of its own, which would be lost.
+    #[error(
+        "notes and proposals are shared like what they are about, so its `{0}` cannot restrict this one: put it into an event of your own"
+    )]
+    Restricted(&'static str),
+}
 
 impl NewAnnotation {
     /// Reads a note, opinion or relationship about `subject`. Without a UUID it gets `spare`.
@@ -73,6 +84,7 @@ impl NewAnnotation {
             _ => "related_object_uuid",
         };
         require(given, required)?;
+        refuse_own_labels(given, None)?;
         let (uuid, mut fields) = (own_uuid(given, spare)?, pick(given, &ANALYST_FIELDS));
         raise_distribution(&mut fields, annotator.is_server);
         let of_server = |key: &str| given.get(key).filter(|value| annotator.is_server && !value.is_null());
@@ -107,6 +119,13 @@ impl NewAnnotation {
         annotator: Annotator<'_>,
         spare: ObjectUuid,
     ) -> Result<Self, AnnotationError> {
+        refuse_own_labels(given, attribute)?;
+        let level = plain(given.get("distribution"));
+        if ["0", "1", "4"].contains(&level.as_str())
+            && level != plain(attribute.and_then(|shown| shown.get("distribution")))
+        {
+            return Err(AnnotationError::Restricted("distribution"));
+        }
         let mut fields = attribute.map(|attribute| pick(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
         fields.remove("data");
         fields.extend(pick(given, &PROPOSED_FIELDS));
@@ -130,7 +149,7 @@ impl NewAnnotation {
         fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
         fields.extend(attribute.and_then(|attribute| Some(("old_uuid".to_owned(), attribute.get("uuid")?.clone()))));
         let kind = ElementKind::Proposal;
-        Ok(Self { kind, uuid: kind.identity(&fields).ok_or(AnnotationError("uuid"))?, fields })
+        Ok(Self { kind, uuid: kind.identity(&fields).ok_or(AnnotationError::Missing("uuid"))?, fields })
     }
 
     /// Whether it is a later version of an annotation.
@@ -189,10 +208,24 @@ pub(super) fn date_time(seconds: u64) -> String {
     time.unwrap_or(Timestamp::UNIX_EPOCH).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
+/// Tags are not stored with an annotation. Those that came back as they were `shown` are the subject's, and apply anyway.
+fn refuse_own_labels(given: &Fields, shown: Option<&Fields>) -> Result<(), AnnotationError> {
+    let names = |fields: Option<&Fields>| -> BTreeSet<String> {
+        let tags = fields.and_then(|fields| fields.get("Tag")?.as_array()).into_iter().flatten();
+        tags.map(|tag| plain(Some(tag.get("name").unwrap_or(tag)))).collect()
+    };
+    let restricts = names(Some(given)).difference(&names(shown)).any(|name| is_restriction(name));
+    if restricts { Err(AnnotationError::Restricted("Tag")) } else { Ok(()) }
+}
+
 fn require(fields: &Fields, key: &'static str) -> Result<(), AnnotationError> {
-    if plain(fields.get(key)).is_empty() { Err(AnnotationError(key)) } else { Ok(()) }
+    if plain(fields.get(key)).is_empty() { Err(AnnotationError::Missing(key)) } else { Ok(()) }
 }
 
 fn own_uuid(fields: &Fields, spare: ObjectUuid) -> Result<ObjectUuid, AnnotationError> {
-    if plain(fields.get("uuid")).is_empty() { Ok(spare) } else { uuid_of(fields).ok_or(AnnotationError("uuid")) }
+    if plain(fields.get("uuid")).is_empty() {
+        Ok(spare)
+    } else {
+        uuid_of(fields).ok_or(AnnotationError::Missing("uuid"))
+    }
 }
