@@ -15,7 +15,7 @@ use crate::eventually::eventually;
 use crate::preload::ShiftedClock;
 
 /// How long a program may run that is not a daemon.
-const COMMAND_DEADLINE: Duration = Duration::from_secs(180);
+const COMMAND_DEADLINE: Duration = Duration::from_secs(900);
 /// The hub's unit of systemd.
 const SERVICE: &str = include_str!("../../deploy/systemd/cresset.service");
 /// How long a daemon may take to end after SIGTERM.

@@ -39,9 +39,9 @@ const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
 const ORGANISATION: &str = "CERT Example";
 /// Python with PyMISP; `.ci/pymisp` makes it.
 const PYTHON: &str = "CRESSET_PYMISP";
-/// Python with schemathesis; `.ci/schemathesis` makes it.
+/// Python with schemathesis, where `make test-clients` asks for it: its calls take minutes.
 const SCHEMATHESIS: &str = "CRESSET_SCHEMATHESIS";
-/// Python with IntelMQ, where `make test-clients` asks for it.
+/// Python with IntelMQ, likewise.
 const INTELMQ: &str = "CRESSET_INTELMQ";
 /// Python with PyMISP and OASIS's programs for STIX, likewise.
 const STIX: &str = "CRESSET_STIX";
@@ -106,11 +106,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         let client = Client { python, hub: luxembourg, directory };
         story.step("Programs of OASIS read STIX bundles", || stix::read(&story, &client, &events))?;
     }
-    match python(SCHEMATHESIS) {
-        Some(python) => story.step("Whatever the API's description allows is tried", || {
+    if let Some(python) = python(SCHEMATHESIS) {
+        story.step("Whatever the API's description allows is tried", || {
             described::call(&story, &python, &luxembourg, directory)
-        })?,
-        None => skipped("schemathesis from PyPI", "schemathesis")?,
+        })?;
     }
     network.stop_all()
 }
