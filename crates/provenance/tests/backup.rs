@@ -43,6 +43,12 @@ fn leaves(data_dir: &Path) -> u64 {
     size
 }
 
+/// Names of the key files; the lock file is in no backup.
+fn keys(data_dir: &Path) -> std::collections::BTreeSet<std::ffi::OsString> {
+    let names = std::fs::read_dir(data_dir.join("keys")).unwrap().map(|entry| entry.unwrap().file_name());
+    names.filter(|name| name != ".lock").collect()
+}
+
 #[test]
 fn each_backup_is_restored_as_it_was() {
     let (dir, backups) = backed_up();
@@ -50,12 +56,11 @@ fn each_backup_is_restored_as_it_was() {
         let target = tempfile::tempdir().unwrap();
         // What `cresset init` leaves on a new machine is no hindrance.
         std::fs::create_dir(target.path().join("keys")).unwrap();
-        let key = std::fs::read_dir(dir.path().join("keys")).unwrap().next().unwrap().unwrap();
-        std::fs::copy(key.path(), target.path().join("keys").join(key.file_name())).unwrap();
+        let key = Path::new("keys").join(keys(dir.path()).first().unwrap());
+        std::fs::copy(dir.path().join(&key), target.path().join(&key)).unwrap();
         restore(&backups, name, target.path(), &CONSORTIUM).unwrap();
         assert_eq!(leaves(target.path()), expected);
         assert!(!target.path().join("fence").exists() && target.path().join("erase/kek").exists());
-        let keys = |dir: &Path| std::fs::read_dir(dir.join("keys")).unwrap().count();
         assert_eq!(keys(target.path()), keys(dir.path()));
     }
 }
