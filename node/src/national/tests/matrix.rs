@@ -94,7 +94,14 @@ async fn check(bench: &Bench, principal: &Principal) -> (usize, Vec<String>) {
 async fn tell(bench: &Bench, principal: &Principal, call: &Call, id: &str) -> Told {
     let (mut parts, text) = bench.ask(&principal.key, &call.method, &call.target, &call.body).await;
     CHANGING.iter().for_each(|name| drop(parts.headers.remove(*name)));
-    Told { status: parts.status, headers: parts.headers, text: text.replace(id, "ID") }
+    let mut text = text.replace(id, "ID");
+    // A tag's number is a hash of the name that the caller sent, and not always of the same length.
+    let tag_number = format!("\"id\":\"{}\"", cresset_interop::misp::server::number_of_name(id));
+    if text.contains(&tag_number) {
+        text = text.replace(&tag_number, "TAG");
+        parts.headers.remove("content-length");
+    }
+    Told { status: parts.status, headers: parts.headers, text }
 }
 
 /// Everybody who may call, with what is not for them. What the layers hide is not for the same callers: another test looks at them.
