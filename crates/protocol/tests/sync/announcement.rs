@@ -207,8 +207,8 @@ fn origins_choose_urgent_envelopes_in_order_up_to_the_limits() {
 }
 
 #[test]
-fn a_header_of_a_version_to_come_travels_without_envelope() {
-    // Kind 99 is unknown: the leaf replicates, its envelope cannot be checked and so not ride along.
+fn a_header_of_a_later_version_is_no_fault_with_or_without_its_envelope() {
+    // Kind 99 is unknown: the leaf replicates, and an envelope that cannot be checked is not held against the forwarder.
     let wire = vec![0xa1, 0x02, 0x18, 0x63];
     let mut entry = urgent(1);
     let digest = cresset_protocol::envelope::header_digest_of_wire(&wire, &CONSORTIUM, &log(1)).unwrap();
@@ -216,6 +216,8 @@ fn a_header_of_a_version_to_come_travels_without_envelope() {
     entry.header = Some(wire.clone());
     assert!(EnvelopeHeader::from_wire(&wire, &CONSORTIUM, &log(1)).is_err());
     let mut announcement = before().flush(vec![entry]);
+    assert_eq!(verify(&announcement), Ok(()));
+    announcement.inline[0].bytes = vec![0; INLINE_ENVELOPE_BYTES_MAX + 1];
     assert_eq!(verify(&announcement), Err(AnnouncementError::Inline));
     announcement.inline.clear();
     assert_eq!(verify(&announcement), Ok(()));
