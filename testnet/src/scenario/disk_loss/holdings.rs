@@ -90,7 +90,8 @@ impl Holdings {
         let case = ask(hub, &["review", "list"], 0)?["cases"][0]["id"].to_string();
         seen.push(ask(hub, &["review", "show", &case], 0)?);
         seen.push(ask(hub, &["account", "list"], 0)?);
-        seen.push(ask(hub, &["contacts"], 0)?);
+        // Without `waiting`, which counts deliveries under way.
+        seen.push(ask(hub, &["contacts"], 0)?["hubs"].take());
         seen.push(ask(hub, &["policy", "show"], 0)?);
         Ok(seen)
     }
