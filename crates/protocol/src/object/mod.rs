@@ -13,6 +13,7 @@ mod marking_numbers;
 pub mod proven;
 pub mod publish_share;
 pub mod redact;
+pub mod schema;
 mod subtrees;
 mod tree_leaf;
 pub mod units;

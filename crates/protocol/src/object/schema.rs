@@ -1,0 +1,241 @@
+//! What the fields and units of a format mean (`protocol-spec/06-policy.md`, section 11).
+//!
+//! Policy, detectors, search and quality checks ask a [`Schema`] instead of knowing a format's keys. An obligation drops every field
+//! to which the schema gives no role, so a field that a format's author forgot is withheld rather than leaked.
+
+mod misp;
+
+use std::ops::BitOr;
+
+use crate::object::cti::{Attribute, PathStep, Unit, UnitKind};
+
+pub use misp::MispSchema;
+
+/// The meaning of the fields and units of one format. All methods are pure, and must cope with units from which fields were removed.
+pub trait Schema: Send + Sync {
+    /// The roles of a field of a unit. A coarser form has the roles of the field that it generalises.
+    fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles;
+
+    /// The type of what a unit is about, if it is about a value.
+    fn value_type(&self, unit: &Unit) -> Option<ValueType>;
+
+    /// How a unit relates to the values in it.
+    fn unit_role(&self, unit: &Unit) -> UnitRole {
+        if unit.kind == UnitKind::Attribute { UnitRole::Indicator } else { UnitRole::Content }
+    }
+
+    /// The first field of a unit with the role [`FieldRoles::VALUE`].
+    fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
+        unit.attributes.iter().find(|field| self.roles(unit, field).has(FieldRoles::VALUE))
+    }
+
+    /// Whether a unit is only kept to say that it was deleted.
+    fn is_deleted(&self, _unit: &Unit) -> bool {
+        false
+    }
+
+    /// Whether a unit is an indicator that detection systems are meant to act on.
+    fn is_for_detection(&self, unit: &Unit) -> bool {
+        self.unit_role(unit) == UnitRole::Indicator && !self.is_deleted(unit)
+    }
+
+    /// The steps of a field's path whose keys an author chose. Like values, they can repeat something restricted.
+    fn free_keys<'f>(&self, _field: &'f Attribute) -> &'f [PathStep] {
+        &[]
+    }
+
+    /// The format's name for the field with a role, for messages.
+    fn field_name(&self, _role: FieldRoles) -> Option<&'static str> {
+        None
+    }
+}
+
+/// The schema of a format about which nothing is known: no field has a role, so an obligation leaves nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NoRoles;
+
+impl Schema for NoRoles {
+    fn roles(&self, _: &Unit, _: &Attribute) -> FieldRoles {
+        FieldRoles::NONE
+    }
+
+    fn value_type(&self, _: &Unit) -> Option<ValueType> {
+        None
+    }
+}
+
+/// A set of roles. Combine them with `|`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct FieldRoles(u32);
+
+impl FieldRoles {
+    /// No role: every obligation that changes content drops the field.
+    pub const NONE: Self = Self(0);
+    /// Known, and needs no special treatment.
+    pub const PLAIN: Self = Self(1);
+    /// What an indicator is about. It is indexed, and generalised where it is not an attacker's.
+    pub const VALUE: Self = Self(1 << 1);
+    /// The title of the object, in its container or in the unit of kind `Other` that detectors moved it to.
+    pub const TITLE: Self = Self(1 << 2);
+    /// The text of a tag, in a unit of kind `Tag`.
+    pub const LABEL: Self = Self(1 << 3);
+    /// Says whom the object comes from: `strip-attribution` drops it.
+    pub const ATTRIBUTION: Self = Self(1 << 4);
+    /// Somebody's own words: `drop-free-text` drops it.
+    pub const FREE_TEXT: Self = Self(1 << 5);
+    /// When something was seen: `drop-times` drops it.
+    pub const TIME: Self = Self(1 << 6);
+    /// Identifies nobody, and stays when the unit is generalised.
+    pub const STRUCTURE: Self = Self(1 << 7);
+
+    /// With `LABEL`: a tag on the object as a whole.
+    pub const OBJECT_LABEL: Self = Self(1 << 8);
+    /// With `ATTRIBUTION`: the name of the organisation that created the object.
+    pub const CREATOR_NAME: Self = Self(1 << 9);
+    /// With `ATTRIBUTION`: the identifier of that organisation, as in `CtiObject::source`.
+    pub const CREATOR_ID: Self = Self(1 << 10);
+    /// With `TIME`: when it was first seen.
+    pub const FIRST_SEEN: Self = Self(1 << 11);
+    /// With `TIME`: when it was last seen.
+    pub const LAST_SEEN: Self = Self(1 << 12);
+    /// The day that the object is about.
+    pub const DATE: Self = Self(1 << 13);
+    /// When its element was last changed.
+    pub const MODIFIED: Self = Self(1 << 14);
+    /// When the object was published at its source.
+    pub const PUBLISHED: Self = Self(1 << 15);
+    /// The container's count of indicators. A view with fewer omits it.
+    pub const COUNT: Self = Self(1 << 16);
+
+    /// Text in which indicators may be mentioned. In a restricted unit they are restricted with it.
+    pub const PROSE: Self = Self(1 << 17);
+    /// With `PROSE`: the body of a report or note, which must not be repeated as a whole either.
+    pub const BODY: Self = Self(1 << 18);
+    /// A name that is restricted with its unit.
+    pub const NAME: Self = Self(1 << 19);
+    /// A remark that its unit is useful without. If it needs a stricter marking, it becomes a unit of its own.
+    pub const COMMENT: Self = Self(1 << 20);
+    /// Written by a program or picked from a list: short restricted values in it are coincidence.
+    pub const VOCABULARY: Self = Self(1 << 21);
+    /// With `VOCABULARY`: holds the UUID of an element, which repeats nothing.
+    pub const REFERENCE: Self = Self(1 << 22);
+    /// A file in Base64.
+    pub const ATTACHMENT: Self = Self(1 << 23);
+    /// Public knowledge or the publisher's own details: not searched for personal data.
+    pub const PUBLIC: Self = Self(1 << 24);
+    /// Shown to a reviewer, like values, titles, labels and prose.
+    pub const DESCRIPTION: Self = Self(1 << 25);
+
+    /// Whether it has any of these roles.
+    pub const fn has(self, roles: Self) -> bool {
+        self.0 & roles.0 != 0
+    }
+
+    /// Whether it has no role.
+    pub const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    /// These roles if the condition holds, else none.
+    #[must_use]
+    pub const fn when(self, condition: bool) -> Self {
+        if condition { self } else { Self::NONE }
+    }
+}
+
+impl BitOr for FieldRoles {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+/// How a unit relates to the values in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnitRole {
+    /// It lists a value: its marking is the marking of that value.
+    Indicator,
+    /// An indicator that somebody else suggests. It gets no pseudonym, which would confirm a guess.
+    Proposal,
+    /// A copy of an indicator that is listed elsewhere.
+    Quotation,
+    /// A report, note or grouping: what its prose mentions is restricted with it.
+    Content,
+    /// It repeats other units or public knowledge by its nature, and restricts nothing.
+    Derived,
+}
+
+/// The type of the value that a unit is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ValueType {
+    /// Of the value, or of its first part.
+    pub kind: ValueKind,
+    /// Of the second part, if the value is two joined by `|`.
+    pub second: Option<ValueKind>,
+    /// The name of an organisation or person, which identifies it even when short or without its legal form.
+    pub is_name: bool,
+    /// Said to be a version number, which can look like an address.
+    pub is_version: bool,
+}
+
+impl ValueType {
+    /// A single value.
+    pub const fn of(kind: ValueKind) -> Self {
+        Self { kind, second: None, is_name: false, is_version: false }
+    }
+
+    /// Two values joined by `|`.
+    pub const fn pair(first: ValueKind, second: ValueKind) -> Self {
+        Self { second: Some(second), ..Self::of(first) }
+    }
+
+    /// The kind of a value that is not a pair.
+    pub const fn single(self) -> Option<ValueKind> {
+        if self.second.is_none() { Some(self.kind) } else { None }
+    }
+}
+
+/// Kinds of value, as far as search or the detectors treat them differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ValueKind {
+    /// An IP address or network.
+    IpAddress,
+    /// The name of a machine.
+    HostName,
+    /// A link to a report, which says nothing about the site that has it.
+    Link,
+    /// An e-mail address.
+    Mailbox,
+    /// The e-mail address of a target, whose domain gives the target away.
+    TargetMailbox,
+    /// The country code of a target.
+    TargetCountry,
+    /// A telephone number.
+    Telephone,
+    /// A bank account, payment card or wallet.
+    Payment,
+    /// A user account.
+    Account,
+    /// The name of a person.
+    PersonName,
+    /// The number of a passport or similar document.
+    IdentityDocument,
+    /// A file name, which can look like a domain.
+    FileName,
+    /// The number of an autonomous system.
+    AutonomousSystem,
+    /// A property that many people share, such as a nationality.
+    Demographic,
+    /// Identifies nothing: a port, a counter, a flag.
+    Generic,
+    /// Free text.
+    Text,
+    /// Text picked from a list.
+    Term,
+    /// Recognised by how it is written: domains, URLs, hashes and all others.
+    Other,
+}

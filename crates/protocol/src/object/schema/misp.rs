@@ -1,0 +1,243 @@
+//! The roles of MISP's fields.
+//!
+//! This table is normative (`protocol-spec/06-policy.md`, sections 6 and 11) and applies to every document without a specific media type,
+//! so it stands below policy. Parsing and rebuilding MISP documents is the job of `cresset-interop`.
+
+use super::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
+use crate::object::cti::{Attribute, PathStep, Unit, UnitKind};
+
+/// The schema of MISP events.
+///
+/// Every field has a role: the parser has already limited fields that MISP does not define to the own organisation.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MispSchema;
+
+const WRAPPER: &str = "Event";
+const PROPOSAL: &str = "ShadowAttribute";
+
+impl Schema for MispSchema {
+    fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
+        let path = field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path);
+        let (mut roles, mut last, mut is_meta) = (FieldRoles::PLAIN, "", false);
+        for key in keys(path) {
+            (roles, last, is_meta) = (roles | of_subtree(key), key, is_meta || key == "meta");
+        }
+        let is_leaf = matches!(path.last(), Some(PathStep::Key(_)));
+        roles
+            | of_last_key(unit, last)
+            | of_place(path, last)
+            | FieldRoles::STRUCTURE.when(is_leaf && is_structure(last))
+            | FieldRoles::VOCABULARY.when(!is_meta && !is_filled_in(unit, last))
+            | FieldRoles::FREE_TEXT.when(matches!(unit.type_name.as_str(), "comment" | "text" | "other" | "email-body"))
+            | FieldRoles::PUBLIC.when(unit.type_name.starts_with("Galaxy"))
+    }
+
+    fn value_type(&self, unit: &Unit) -> Option<ValueType> {
+        let type_name = match (unit.kind, unit.type_name.as_str()) {
+            (UnitKind::Attribute, type_name) => type_name,
+            (UnitKind::Other, PROPOSAL | "Attribute") => token(unit, "type").unwrap_or_default(),
+            // An object such as `email` is about what its name says.
+            (_, type_name) => return Some(Self::type_named(type_name)).filter(|it| it.kind != ValueKind::Other),
+        };
+        let relation = token(unit, "object_relation").unwrap_or_default().to_ascii_lowercase();
+        let mut value_type = Self::type_named(type_name);
+        value_type.is_name |= matches!(relation.as_str(), "name" | "alias" | "entity-name");
+        if value_type.single() == Some(ValueKind::Text) && unit.kind == UnitKind::Attribute {
+            let comment = token(unit, "comment").unwrap_or_default();
+            value_type.is_version = relation.contains("version") || comment.to_ascii_lowercase().contains("version");
+        }
+        if type_name == "text" && VOCABULARY_RELATIONS.contains(&relation.as_str()) {
+            value_type.kind = ValueKind::Term;
+        }
+        Some(value_type)
+    }
+
+    fn unit_role(&self, unit: &Unit) -> UnitRole {
+        match (unit.kind, unit.type_name.as_str()) {
+            (UnitKind::Attribute, _) => UnitRole::Indicator,
+            (UnitKind::Other, PROPOSAL) => UnitRole::Proposal,
+            // An attribute beside its event as in MISP's ZeroMQ messages, or the copy in a reference.
+            (UnitKind::Other, "Attribute") => UnitRole::Quotation,
+            // A cluster that ships with MISP is public, wherever it is attached.
+            (UnitKind::Other, "GalaxyCluster") if token(unit, "default") == Some("true") => UnitRole::Derived,
+            (UnitKind::Other, "GalaxyCluster" | "EventReport" | "Note" | "Opinion") | (UnitKind::Object, _) => {
+                UnitRole::Content
+            }
+            _ => UnitRole::Derived,
+        }
+    }
+
+    fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
+        holds_value(unit).then(|| named(unit, "value")).flatten()
+    }
+
+    fn is_deleted(&self, unit: &Unit) -> bool {
+        matches!(own_token(unit, "deleted"), Some("true" | "1"))
+    }
+
+    fn is_for_detection(&self, unit: &Unit) -> bool {
+        unit.kind == UnitKind::Attribute
+            && !matches!(own_token(unit, "to_ids"), Some("false" | "0"))
+            && !self.is_deleted(unit)
+    }
+
+    fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {
+        let meta = field.path.iter().position(|step| matches!(step, PathStep::Key(key) if key == "meta"));
+        meta.and_then(|meta| field.path.get(meta + 1..)).unwrap_or_default()
+    }
+
+    fn field_name(&self, role: FieldRoles) -> Option<&'static str> {
+        match role {
+            FieldRoles::TITLE => Some("info"),
+            FieldRoles::FIRST_SEEN => Some("first_seen"),
+            FieldRoles::LAST_SEEN => Some("last_seen"),
+            _ => None,
+        }
+    }
+}
+
+impl MispSchema {
+    /// The type of the values of an attribute type such as `ip-dst` or `filename|md5`.
+    pub fn type_named(type_name: &str) -> ValueType {
+        match type_name.split_once('|') {
+            Some((first, second)) => ValueType::pair(kind_named(first), kind_named(second)),
+            None if type_name == "malware-sample" => ValueType::pair(ValueKind::FileName, ValueKind::Other),
+            None => ValueType { is_name: type_name == "target-org", ..ValueType::of(kind_named(type_name)) },
+        }
+    }
+}
+
+/// Roles that a key gives to everything below it.
+fn of_subtree(key: &str) -> FieldRoles {
+    match key {
+        "Orgc" | "Org" => FieldRoles::ATTRIBUTION | FieldRoles::PUBLIC,
+        // Organisations, authors and users of events, notes, proposals, clusters and sharing groups, and the keys that sign for them.
+        "Organisation" | "orgc" | "org" | "orgc_id" | "org_id" | "orgc_uuid" | "org_uuid" | "organisation_uuid" => {
+            FieldRoles::ATTRIBUTION
+        }
+        "event_org_id" | "event_creator_email" | "authors" | "source" | "user_id" => FieldRoles::ATTRIBUTION,
+        "SharingGroupServer" | "CryptographicKey" | "extends_uuid" => FieldRoles::ATTRIBUTION,
+        "comment" | "info" | "description" | "content" | "note" | "explanation" => FieldRoles::FREE_TEXT,
+        "first_seen" | "last_seen" | "date_sighting" => FieldRoles::TIME,
+        _ => FieldRoles::NONE,
+    }
+}
+
+fn of_last_key(unit: &Unit, key: &str) -> FieldRoles {
+    let is_other = |type_name: &str| unit.kind == UnitKind::Other && unit.type_name == type_name;
+    let shown = match key {
+        "value" => FieldRoles::VALUE.when(holds_value(unit)) | FieldRoles::NAME.when(is_other("GalaxyCluster")),
+        "name" => {
+            FieldRoles::LABEL.when(unit.kind == UnitKind::Tag) | FieldRoles::PROSE.when(unit.kind == UnitKind::Other)
+        }
+        "info" => FieldRoles::TITLE.when(unit.kind == UnitKind::Container || is_other("info")),
+        // An opinion is nothing without its comment.
+        "comment" => FieldRoles::PROSE | FieldRoles::COMMENT.when(unit.type_name != "Opinion"),
+        "content" | "note" => FieldRoles::PROSE | FieldRoles::BODY,
+        "description" => FieldRoles::NONE,
+        "data" => return FieldRoles::ATTACHMENT,
+        "first_seen" => return FieldRoles::FIRST_SEEN,
+        "last_seen" => return FieldRoles::LAST_SEEN,
+        "timestamp" => return FieldRoles::MODIFIED,
+        "attribute_count" => return FieldRoles::COUNT,
+        _ => return FieldRoles::REFERENCE.when(key.ends_with("uuid")),
+    };
+    shown | FieldRoles::DESCRIPTION
+}
+
+/// Roles of the event's own fields, in whichever unit they stand.
+fn of_place(path: &[PathStep], last: &str) -> FieldRoles {
+    let inside = match path.split_first() {
+        Some((PathStep::Key(first), inside)) if first == WRAPPER => inside,
+        _ => path,
+    };
+    match (inside, last) {
+        ([_], "date") => FieldRoles::DATE,
+        ([_], "publish_timestamp") => FieldRoles::PUBLISHED,
+        ([PathStep::Key(owner), _], "name") if owner == "Orgc" => FieldRoles::CREATOR_NAME,
+        ([PathStep::Key(owner), _], "uuid") if owner == "Orgc" => FieldRoles::CREATOR_ID,
+        ([PathStep::Key(list), _, PathStep::Key(_)], "name") if list == "Tag" => FieldRoles::OBJECT_LABEL,
+        _ => FieldRoles::NONE,
+    }
+}
+
+/// All that stays of a generalised unit: anything else could name the same person.
+fn is_structure(key: &str) -> bool {
+    matches!(key, "uuid" | "type" | "category" | "object_relation" | "timestamp" | "deleted" | "distribution")
+        || matches!(key, "to_ids" | "disable_correlation")
+}
+
+/// Whether people fill a field in. An object takes its `name` and `description` from its template.
+fn is_filled_in(unit: &Unit, key: &str) -> bool {
+    let is_text = matches!(key, "value" | "value1" | "value2" | "data" | "malware_filename" | "name" | "tag_name")
+        || matches!(key, "info" | "description" | "content" | "note" | "releasability")
+        || matches!(key, "authors" | "org" | "orgc" | "source");
+    key == "comment" || is_text && unit.kind != UnitKind::Object
+}
+
+fn holds_value(unit: &Unit) -> bool {
+    unit.kind == UnitKind::Attribute
+        || unit.kind == UnitKind::Other && matches!(unit.type_name.as_str(), PROPOSAL | "Attribute")
+}
+
+fn kind_named(type_name: &str) -> ValueKind {
+    match type_name {
+        "ip-src" | "ip-dst" => ValueKind::IpAddress,
+        "hostname" | "target-machine" => ValueKind::HostName,
+        "link" => ValueKind::Link,
+        "email" | "email-src" | "email-dst" | "email-reply-to" | "whois-registrant-email" | "dns-soa-email" => {
+            ValueKind::Mailbox
+        }
+        "target-email" => ValueKind::TargetMailbox,
+        "target-location" => ValueKind::TargetCountry,
+        "phone-number" => ValueKind::Telephone,
+        "iban" | "bic" | "cc-number" | "bank-account-nr" | "aba-rtn" | "prtn" | "btc" | "xmr" | "dash" => {
+            ValueKind::Payment
+        }
+        "target-user" | "jabber-id" | "github-username" | "twitter-id" | "frequent-flyer-number" => ValueKind::Account,
+        "first-name" | "middle-name" | "last-name" | "full-name" | "whois-registrant-name" => ValueKind::PersonName,
+        "identity-card-number" | "passport-number" | "visa-number" | "redress-number" => ValueKind::IdentityDocument,
+        "filename" | "filename-pattern" => ValueKind::FileName,
+        "AS" => ValueKind::AutonomousSystem,
+        "country-of-residence" | "date-of-birth" | "nationality" | "passport-country" | "user-agent" => {
+            ValueKind::Demographic
+        }
+        "boolean" | "counter" | "datetime" | "float" | "gender" | "http-method" | "integer" | "mime-type" | "port"
+        | "size-in-bytes" => ValueKind::Generic,
+        "comment" | "text" | "other" => ValueKind::Text,
+        _ => ValueKind::Other,
+    }
+}
+
+/// Relations in MISP's object templates whose text is picked from a list.
+#[rustfmt::skip] // A table.
+const VOCABULARY_RELATIONS: [&str; 27] = [
+    "classification", "country", "countries", "format", "identity_class", "language", "layer3-protocol", "layer4-protocol",
+    "layer7-protocol", "legal-form", "method", "origin", "os", "perspective", "protocol", "regions", "role", "roles", "rrtype",
+    "scheme", "sector", "sectors", "state", "status", "title", "type", "type-of-organization",
+];
+
+fn keys(path: &[PathStep]) -> impl DoubleEndedIterator<Item = &str> {
+    path.iter().filter_map(|step| match step {
+        PathStep::Key(key) => Some(key.as_str()),
+        _ => None,
+    })
+}
+
+/// The first field whose last key is this one.
+fn named<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
+    unit.attributes.iter().find(|field| keys(&field.path).next_back() == Some(key))
+}
+
+/// Its token without quotes. Escapes stay: the words that it is compared with need none.
+fn token<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
+    named(unit, key).map(|field| field.value.trim_matches('"'))
+}
+
+/// As [`token`], of the unit's own fields only, which are the outermost ones.
+fn own_token<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
+    let depth = unit.attributes.iter().map(|field| field.path.len()).min()?;
+    let mut own = unit.attributes.iter().filter(|field| field.path.len() == depth);
+    let field = own.find(|field| matches!(field.path.last(), Some(PathStep::Key(last)) if last == key))?;
+    Some(field.value.trim_matches('"'))
+}
