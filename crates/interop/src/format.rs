@@ -1,13 +1,20 @@
 //! What every format offers.
 
-use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::marking::Tlp;
+use std::collections::BTreeMap;
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use thiserror::Error;
 
+use crate::intake::{Amendment, Context, IntakeError, Normalised, StatedLabel, Summary};
 use crate::json::JsonError;
+use crate::{CorrectError, Corrected, Correction};
 
-/// A native format.
+/// A native format. Register it with [`Formats::with`](crate::Formats::with).
 pub trait Format {
     /// Media type of its documents, as a PUBLISH names it.
     fn media_type(&self) -> &'static str;
@@ -26,6 +33,100 @@ pub trait Format {
 
     /// What [`Format::rebuild`] cannot carry over from this view.
     fn losses(&self, view: &VerifiedView) -> Vec<Loss>;
+
+    /// What its fields mean. By default none has a role: nothing is indexed, and an obligation leaves nothing.
+    fn schema(&self) -> &dyn Schema {
+        &NoRoles
+    }
+
+    /// Makes sure that [`Format::rebuild`] gives a document back. A format with large objects does so in little memory.
+    ///
+    /// # Errors
+    /// As [`Format::rebuild`].
+    fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
+        self.rebuild(view).map(drop)
+    }
+
+    /// Turns a decoded file into the document that is parsed. By default it is left as it is.
+    ///
+    /// # Errors
+    /// A file that is not of this format.
+    fn normalise(&self, text: Vec<u8>, _hub: &Context<'_>) -> Result<Normalised, IntakeError> {
+        Ok(Normalised { document: text, lacks_timestamp: false })
+    }
+
+    /// Identity, version and label of each object of a normalised document, in order.
+    ///
+    /// # Errors
+    /// As [`Format::normalise`].
+    fn summarise(&self, document: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+        let objects = self.parse_all(document).map_err(|error| IntakeError::new(error.to_string(), AT_THE_SOURCE))?;
+        let summary = |Parsed { object, .. }| Summary {
+            uuid: Some(object.uuid),
+            timestamp: Some(object.version.0),
+            digest: None,
+            label: match (object.marking.held, object.marking.tlp_is_default) {
+                (Some(_), _) => StatedLabel::Unreadable,
+                (None, true) => StatedLabel::Absent,
+                (None, false) => StatedLabel::Tag(object.marking.tlp),
+            },
+            distribution: None,
+        };
+        Ok(objects.into_iter().map(summary).collect())
+    }
+
+    /// Writes what the operator or the hub adds into the objects of a document, in the order of [`Format::summarise`].
+    ///
+    /// # Errors
+    /// By default any label or distribution.
+    fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+        if amendments.iter().any(|amendment| amendment.label.is_some() || amendment.distribution.is_some()) {
+            return Err(IntakeError::new("documents of this format cannot be labelled here", AT_THE_SOURCE));
+        }
+        Ok(document)
+    }
+
+    /// Writes a reviewer's answer into a document of one object, as its next version.
+    ///
+    /// # Errors
+    /// Anything that has to be decided at the source; by default everything.
+    fn correct(&self, _native: &[u8], _correction: &Correction) -> Result<Corrected, CorrectError> {
+        Err(CorrectError::Unsupported)
+    }
+
+    /// A document that holds the object, for each object in this one, by its [`CtiObject::native_digest`]. A format whose documents
+    /// can hold several objects cuts them apart: the review queue keeps each by itself.
+    ///
+    /// # Errors
+    /// As [`Format::parse_all`].
+    fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
+        Ok(BTreeMap::from([(self.parse(native)?.native_digest, native)]))
+    }
+
+    /// An empty version of an object, for hubs that hold an earlier one and get nothing of the newest. By default its document is
+    /// `{"superseded":true}`.
+    ///
+    /// # Errors
+    /// As [`Format::parse`].
+    fn superseded(&self, uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
+        let container = Unit {
+            kind: UnitKind::Container,
+            type_name: "superseded".to_owned(),
+            uuid: Some(uuid),
+            marking: marking.clone(),
+            attributes: vec![Attribute { path: vec![PathStep::Key("superseded".into())], value: "true".to_owned() }],
+        };
+        Ok(CtiObject {
+            uuid,
+            version,
+            media_type: self.media_type().to_owned(),
+            kind: ObjectKind::Intelligence,
+            source: None,
+            marking: marking.clone(),
+            units: vec![container].into(),
+            native_digest: NATIVE.digest(&[br#"{"superseded":true}"#]),
+        })
+    }
 
     /// Parses a document of exactly one object and drops the warnings.
     ///
@@ -48,6 +149,8 @@ pub trait Format {
         }
     }
 }
+
+const AT_THE_SOURCE: &str = "correct it at the source and export it again";
 
 /// An object with what its owner should look at.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Formats to and from the CTI object: MISP first, others beside it.
 //!
 //! A format parses native bytes strictly into a [`CtiObject`](cresset_protocol::object::cti::CtiObject) with one
-//! effective marking per unit, and rebuilds a native document from a verified view. MISP is such a format; of STIX, CSAF,
+//! effective marking per unit, and rebuilds a native document from a verified view; [`Formats`] finds it by media type. MISP is such a format; of STIX, CSAF,
 //! IntelMQ and IEP the [`labels`] are read and written so far.
 //!
 //! Invariants: limits before allocation; numbers and strings keep their exact tokens; unknown fields survive, for the own organisation only; whatever a
@@ -14,16 +14,19 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod csaf;
+pub mod fields;
 mod format;
 pub mod iep;
+pub mod intake;
 pub mod intelmq;
 pub mod json;
 pub mod labels;
 pub mod misp;
 pub mod observable;
-mod rebuild;
+mod registry;
 pub mod sightings;
 pub mod stix;
 
 pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
-pub use rebuild::{check, rebuild};
+pub use misp::{CorrectError, Corrected, Correction, warninglist};
+pub use registry::{Formats, check, rebuild};

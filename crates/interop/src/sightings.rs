@@ -17,10 +17,11 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::format::RebuildError;
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
 use crate::json::DocumentBuilder;
 
 /// Media type of batches.
@@ -28,6 +29,33 @@ pub const SIGHTINGS_MEDIA_TYPE: &str = "application/vnd.cresset.sightings+json";
 
 /// Sightings in one batch.
 pub const BATCH_MAX: usize = 1_000;
+
+/// The format of batches. Only hubs make them, with [`batch`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SightingsFormat;
+
+impl Format for SightingsFormat {
+    fn media_type(&self) -> &'static str {
+        SIGHTINGS_MEDIA_TYPE
+    }
+
+    fn parse_all(&self, _: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+        Err(ParseError::NotThisFormat { format: "publishable", reason: "sightings are reported, not published" })
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        rebuild(view)
+    }
+
+    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
+        Vec::new()
+    }
+
+    /// A batch uses MISP's keys.
+    fn schema(&self) -> &dyn Schema {
+        &MispSchema
+    }
+}
 
 /// Somebody saw an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

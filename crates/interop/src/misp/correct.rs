@@ -257,6 +257,9 @@ pub enum CorrectError {
     /// Not knowing is no answer.
     #[error("say whose identifier it is: the attacker's, a victim's or a bystander's")]
     NoRole,
+    /// A format that takes no corrections.
+    #[error("documents of this format cannot be corrected here; correct it at the source")]
+    Unsupported,
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod distribution;
 mod element_labels;
 mod foreign;
 mod generalised;
+mod group_ids;
 pub mod intake;
 mod labels;
 mod portions;
@@ -28,10 +29,12 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::{UnitRef, Units};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
+use crate::intake::{Amendment, Context, IntakeError, Normalised, Summary};
 use crate::json::{self, DocumentBuilder, Kind, Value};
 use crate::labels::{MarkedDocument, MarkedElement};
 use crate::misp::generalised::Generalised;
@@ -39,6 +42,7 @@ use crate::misp::portions::Plan;
 
 pub use correct::{CorrectError, Corrected, Correction, correct};
 pub use distribution::Distribution;
+pub use group_ids::resolve_groups;
 pub(crate) use labels::tags_beside_tlp;
 pub use labels::{MispLabels, Receiver, SAYABLE, write_labels};
 pub use stated_pap::states_pap_amber;
@@ -71,6 +75,41 @@ impl Format for MispFormat {
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
         view.units().iter().flat_map(|unit| Generalised::of(&unit).losses(&unit).collect::<Vec<_>>()).collect()
     }
+
+    fn schema(&self) -> &dyn Schema {
+        &MispSchema
+    }
+
+    fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
+        check_format(view)?;
+        let plan = Plan::of(view)?;
+        (0..plan.len()).try_for_each(|portion| plan.document(view, portion).map(drop))
+    }
+
+    fn normalise(&self, mut text: Vec<u8>, hub: &Context<'_>) -> Result<Normalised, IntakeError> {
+        resolve_groups(&mut text, hub.groups);
+        intake::normalise(text, Some(hub.secret))
+    }
+
+    fn summarise(&self, document: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+        intake::summarise(document)
+    }
+
+    fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+        intake::amend(document, amendments)
+    }
+
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+        correct(native, correction)
+    }
+
+    fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
+        Ok(texts_of(native)?.into_iter().map(|(digest, text)| (digest, text.as_bytes())).collect())
+    }
+
+    fn superseded(&self, uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
+        superseded(uuid, version, marking)
+    }
 }
 
 /// Title of the version that [`superseded`] makes.
@@ -87,13 +126,6 @@ pub fn superseded(uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -
     let mut object = MispFormat.parse(event.as_bytes())?;
     object.units.change(|unit| unit.marking = marking.clone());
     Ok(CtiObject { marking: marking.clone(), ..object })
-}
-
-/// Makes sure that a view makes a document, without having all of it in memory.
-pub(crate) fn check(view: &VerifiedView) -> Result<(), RebuildError> {
-    check_format(view)?;
-    let plan = Plan::of(view)?;
-    (0..plan.len()).try_for_each(|portion| plan.document(view, portion).map(drop))
 }
 
 fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {

@@ -52,7 +52,8 @@ impl fmt::Display for IntakeError {
 }
 
 impl IntakeError {
-    pub(super) fn new(cause: impl Into<String>, hint: &'static str) -> Self {
+    /// A refusal of the file as a whole.
+    pub fn new(cause: impl Into<String>, hint: &'static str) -> Self {
         Self { cause: cause.into(), position: None, hint }
     }
 

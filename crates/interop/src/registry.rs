@@ -1,0 +1,119 @@
+//! The formats that a hub knows, by media type.
+
+use std::fmt;
+use std::sync::Arc;
+
+use cresset_protocol::object::schema::{NoRoles, Schema};
+use cresset_protocol::object::view::VerifiedView;
+
+use crate::format::{Format, RebuildError};
+use crate::misp::MispFormat;
+use crate::sightings::SightingsFormat;
+
+/// A registry of formats. The default holds the built-in ones; clones are cheap.
+#[derive(Clone)]
+pub struct Formats(Arc<[Arc<dyn Format + Send + Sync>]>);
+
+impl Default for Formats {
+    fn default() -> Self {
+        Self(Arc::new([])).with(MispFormat).with(SightingsFormat)
+    }
+}
+
+impl Formats {
+    /// Adds a format, in place of any with the same media type.
+    #[must_use]
+    pub fn with(self, format: impl Format + Send + Sync + 'static) -> Self {
+        let mut formats = self.0.to_vec();
+        formats.retain(|known| known.media_type() != format.media_type());
+        formats.push(Arc::new(format));
+        Self(formats.into())
+    }
+
+    /// The media types of all formats.
+    pub fn media_types(&self) -> impl Iterator<Item = &'static str> {
+        self.0.iter().map(|format| format.media_type())
+    }
+
+    /// The format of an object, by the media type that its share names.
+    ///
+    /// # Errors
+    /// [`RebuildError::MediaType`] if none is registered.
+    pub fn get(&self, media_type: &str) -> Result<&(dyn Format + Send + Sync), RebuildError> {
+        let format = self.0.iter().find(|format| format.media_type() == media_type);
+        format.map(Arc::as_ref).ok_or_else(|| RebuildError::MediaType(media_type.to_owned()))
+    }
+
+    /// The format of a submitted document, by its `Content-Type`. A document without a registered media type is MISP.
+    pub fn for_document(&self, content_type: Option<&str>) -> &(dyn Format + Send + Sync) {
+        let essence = content_type.and_then(|stated| stated.split(';').next()).unwrap_or_default().trim();
+        let format = self.0.iter().find(|format| format.media_type().eq_ignore_ascii_case(essence));
+        format.map_or(&MispFormat, Arc::as_ref)
+    }
+
+    /// The schema of an object. In an unknown format no field has a role.
+    pub fn schema(&self, media_type: &str) -> &dyn Schema {
+        self.get(media_type).map_or(&NoRoles, |format| format.schema())
+    }
+
+    /// Rebuilds the document of a view in the format that its share names.
+    ///
+    /// # Errors
+    /// As [`Formats::get`] and [`Format::rebuild`].
+    pub fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        self.get(&view.share().media_type)?.rebuild(view)
+    }
+
+    /// Makes sure that [`Formats::rebuild`] gives a document back.
+    ///
+    /// # Errors
+    /// As [`Formats::get`] and [`Format::check`].
+    pub fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
+        self.get(&view.share().media_type)?.check(view)
+    }
+}
+
+impl fmt::Debug for Formats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.media_types()).finish()
+    }
+}
+
+/// [`Formats::rebuild`] with the built-in formats.
+///
+/// # Errors
+/// As [`Formats::rebuild`].
+pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+    Formats::default().rebuild(view)
+}
+
+/// [`Formats::check`] with the built-in formats.
+///
+/// # Errors
+/// As [`Formats::check`].
+pub fn check(view: &VerifiedView) -> Result<(), RebuildError> {
+    Formats::default().check(view)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::misp::MISP_MEDIA_TYPE;
+    use crate::sightings::SIGHTINGS_MEDIA_TYPE;
+
+    #[test]
+    fn a_document_without_a_registered_media_type_is_misp() {
+        let formats = Formats::default();
+        for stated in [None, Some(""), Some("application/json"), Some("application/x-www-form-urlencoded")] {
+            assert_eq!(formats.for_document(stated).media_type(), MISP_MEDIA_TYPE, "{stated:?}");
+        }
+        let stated = "Application/vnd.cresset.sightings+JSON ; charset=utf-8";
+        assert_eq!(formats.for_document(Some(stated)).media_type(), SIGHTINGS_MEDIA_TYPE);
+    }
+
+    #[test]
+    fn an_object_with_an_unknown_media_type_is_not_read_as_misp() {
+        let unknown = Formats::default().get("application/json").err();
+        assert_eq!(unknown, Some(RebuildError::MediaType("application/json".to_owned())));
+    }
+}
