@@ -2,9 +2,12 @@
 
 use std::borrow::Cow;
 
+use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
+
+use crate::misp::server::moment;
 
 /// The text of a JSON string token, or the digits of a number: scripts write ports and AS numbers without quotes.
 pub fn text(field: &Attribute) -> Option<Cow<'_, str>> {
@@ -36,4 +39,40 @@ pub fn labels(schema: &dyn Schema, units: &Units, role: FieldRoles) -> Vec<Strin
         labels.extend(texts(schema, &unit, role).map(Cow::into_owned));
     }
     labels
+}
+
+/// When an object or any element of it was last changed, in POSIX seconds.
+///
+/// Not every producer raises the version along with the time of an element, and a poll for elements compares their own.
+pub fn last_modified(schema: &dyn Schema, version: ObjectVersion, units: &Units) -> u64 {
+    let seconds = |text: Cow<'_, str>| match text.parse() {
+        Ok(number) => Some(moment::in_seconds(number)),
+        Err(_) => moment::timestamp(&text.as_ref().into()),
+    };
+    let times = units.iter().filter_map(|unit| texts(schema, &unit, FieldRoles::MODIFIED).filter_map(seconds).max());
+    times.fold(moment::in_seconds(version.0), u64::max)
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::schema::MispSchema;
+    use serde_json::json;
+
+    use super::*;
+    use crate::Format;
+    use crate::misp::MispFormat;
+
+    #[test]
+    fn the_latest_timestamp_counts_in_every_form() {
+        let later = [json!("1795219200"), json!(1_795_219_200_000_u64), json!("2026-11-21T00:00:00Z")];
+        let cases = later.map(|time| (time, 1_795_219_200)).into_iter();
+        for (time, expected) in cases.chain([json!("5"), json!("soon")].map(|time| (time, 1_790_000_000))) {
+            let event = json!({ "Event": {
+                "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "x",
+                "Object": [{ "name": "file", "Attribute": [{ "type": "filename", "value": "a", "timestamp": time }] }],
+            }});
+            let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
+            assert_eq!(last_modified(&MispSchema, object.version, &object.units), expected, "{time}");
+        }
+    }
 }

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Host, Observable};
 
-/// Longest key. Of longer ones the beginning stays, and a digest of the whole.
+/// Longest key. Of longer ones the beginning stays, and a digest of the whole in lower case, so that an index can ignore case.
 const KEY_BYTES_MAX: usize = 300;
 
 impl Observable {
@@ -78,5 +78,5 @@ fn bounded(key: String) -> String {
         return key;
     }
     let head = key.get(..key.floor_char_boundary(KEY_BYTES_MAX - 2 * Sha256::output_size())).unwrap_or_default();
-    format!("{head}{:x}", Sha256::digest(key.as_bytes()))
+    format!("{head}{:x}", Sha256::digest(key.to_lowercase()))
 }

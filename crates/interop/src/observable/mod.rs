@@ -41,7 +41,7 @@ pub use plain::plain_value;
 pub(crate) use plain::refanged;
 pub use sought::{KeyRange, Sought};
 pub(crate) use unit::split_composite;
-pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, spellings, values, values_in};
+pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, values, values_in};
 pub use web::WebAddress;
 
 /// Longer texts are texts and nothing else.

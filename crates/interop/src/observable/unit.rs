@@ -10,7 +10,11 @@ use cresset_protocol::object::schema::{MispSchema, Schema, UnitRole, ValueKind, 
 use super::{Observable, identifier};
 use crate::fields::text;
 
-/// Everything that a search finds a unit by: its value, the parts of it, and the pseudonym or network that stands for it elsewhere. Units
+/// Forms that are served in place of a value, other than its pseudonym.
+const GENERALISED: [CoarserForm; 4] =
+    [CoarserForm::Network, CoarserForm::AutonomousSystem, CoarserForm::Country, CoarserForm::MailDomain];
+
+/// Everything that a search finds a unit by: its value, the parts of it, and the pseudonym or generalised form that stands for it elsewhere. Units
 /// that hold no indicator have none.
 ///
 /// Whoever is shown only the network of an address finds it by every address in it. If the exact one alone led there, it could be guessed.
@@ -19,8 +23,8 @@ pub fn of_unit_in(schema: &dyn Schema, unit: &Unit) -> BTreeSet<Observable> {
         return BTreeSet::new();
     }
     let value_type = schema.value_type(unit);
-    let networks = forms(unit, CoarserForm::Network).map(|network| Observable::read(&network));
-    values_in(schema, unit).flat_map(|value| of_typed_value(value_type, &value)).chain(networks).collect()
+    let generalised = GENERALISED.into_iter().flat_map(|form| forms(unit, form)).map(|form| Observable::read(&form));
+    values_in(schema, unit).flat_map(|value| of_typed_value(value_type, &value)).chain(generalised).collect()
 }
 
 /// The values of an indicator as they were written: one, and with it the pseudonym that it has elsewhere.
@@ -67,6 +71,12 @@ pub fn spellings(type_name: &str, value: &str) -> Vec<String> {
         _ => None,
     };
     written.chain(stated.iter().map(Observable::to_string)).chain(stated.iter().filter_map(bare_number)).collect()
+}
+
+/// The inverse of [`spellings`]: a value that is spelled like `text` has one of these observables, whatever its type.
+pub fn readings(text: &str) -> impl Iterator<Item = Observable> + use<> {
+    let system = identifier::as_number(text.trim()).map(Observable::AutonomousSystem);
+    [Observable::read_value(text), Observable::file_name(text)].into_iter().chain(system)
 }
 
 /// The two parts of a composite value, each with its type.

@@ -3,6 +3,7 @@
 mod attributes;
 mod order;
 mod parameters;
+mod selection;
 mod sightings;
 
 use cresset_protocol::ids::ObjectUuid;
@@ -17,6 +18,7 @@ use parameters::{Flag, Span, UNSUPPORTED, is_on, terms};
 
 pub use order::{Order, SortKey};
 pub use parameters::refuse_unknown;
+pub use selection::{Feature, Selection};
 pub use sightings::SightingCriteria;
 
 /// What is searched for: the fields `timestamp` and `uuid` speak of it.
@@ -258,7 +260,7 @@ fn accept<const N: usize>(terms: &Option<Terms>, values: [&str; N]) -> bool {
 }
 
 /// An event as a request names it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventName {
     /// By UUID.
     Uuid(ObjectUuid),

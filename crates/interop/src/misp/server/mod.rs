@@ -25,7 +25,7 @@ mod limits;
 mod local_tags;
 mod markings;
 mod merge;
-mod moment;
+pub(crate) mod moment;
 mod newcomers;
 mod number;
 mod own_notes;
@@ -59,7 +59,8 @@ pub use annotations::{Annotation, AnnotationError, Annotator, NewAnnotation, Tar
 pub use clusters::{ClusterError, CustomCluster, PushedClusters};
 pub use contribution::{Contribution, Creator};
 pub use criteria::{
-    Criteria, CriteriaError, EventName, Order, Page, Scope, SightingCriteria, SortKey, TagCriteria, refuse_unknown,
+    Criteria, CriteriaError, EventName, Feature, Order, Page, Scope, Selection, SightingCriteria, SortKey, TagCriteria,
+    refuse_unknown,
 };
 pub use deleted::{DELETABLE, DELETED, forget_all, forget_deleted, nothing_said};
 pub use document::DocumentWriter;

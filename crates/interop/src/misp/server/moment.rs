@@ -37,7 +37,7 @@ pub(super) fn seconds(value: &Value, now: u64) -> Option<u64> {
 }
 
 /// Whole seconds of a time in an event: a number with or without a fraction, in seconds or a smaller unit, or ISO 8601.
-pub(super) fn timestamp(value: &Value) -> Option<u64> {
+pub(crate) fn timestamp(value: &Value) -> Option<u64> {
     let number = match value {
         Value::String(text) => match text.trim().parse() {
             Ok(number) => number,
@@ -49,7 +49,7 @@ pub(super) fn timestamp(value: &Value) -> Option<u64> {
 }
 
 /// A time beyond the calendar was written in milliseconds, microseconds or nanoseconds.
-pub(super) fn in_seconds(mut time: u64) -> u64 {
+pub(crate) fn in_seconds(mut time: u64) -> u64 {
     while time >= SECONDS_MAX {
         time /= 1_000;
     }

@@ -93,6 +93,12 @@ impl Terms {
         (self.any.is_empty() || has(&self.any)) && self.all.iter().all(&has) && !has(&self.none)
     }
 
+    /// Sets of lower-case terms: whatever is accepted equals a term out of each. Sets with a wildcard or a blank term are left out.
+    pub(super) fn required(&self) -> impl Iterator<Item = &HashSet<String>> {
+        let is_exact = |set: &&Patterns| !set.is_empty() && set.wild.is_empty() && !set.exact.contains("");
+        self.all.iter().chain([&self.any]).filter(is_exact).map(|set| &set.exact)
+    }
+
     /// The terms that demand something, and those that exclude something.
     pub(super) fn split(self) -> (Self, Option<Self>) {
         let Self { any, all, none } = self;

@@ -16,14 +16,14 @@ const ANYWHERE: [&str; 4] = ["searchall", "quickFilter", "quickfilter", "all"];
 pub(super) struct AttributeCriteria {
     scope: Scope,
     pub(super) uuid: Option<Terms>,
-    value: Option<Terms>,
+    pub(super) value: Option<Terms>,
     /// The first and second part of a composite value.
-    parts: [Option<Terms>; 2],
-    type_name: Option<Terms>,
+    pub(super) parts: [Option<Terms>; 2],
+    pub(super) type_name: Option<Terms>,
     category: Option<Terms>,
     relation: Option<Terms>,
     comment: Option<Terms>,
-    object_name: Option<Terms>,
+    pub(super) object_name: Option<Terms>,
     template: Option<Terms>,
     template_version: Option<Terms>,
     pub(super) to_ids: Option<Flag>,
@@ -34,11 +34,11 @@ pub(super) struct AttributeCriteria {
     pub(super) blocked_tags: Option<Terms>,
     /// In any text of the attribute or its event.
     pub(super) anywhere: Option<Terms>,
-    timestamp: Span,
+    pub(super) timestamp: Span,
     /// Of the attribute, or of the object in a search for objects.
-    own_timestamp: Span,
-    first_seen: Span,
-    last_seen: Span,
+    pub(super) own_timestamp: Span,
+    pub(super) first_seen: Span,
+    pub(super) last_seen: Span,
 }
 
 impl AttributeCriteria {

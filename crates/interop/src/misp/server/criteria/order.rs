@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value;
 
 use super::parameters::given;
 use super::{CriteriaError, Scope};
-use crate::misp::server::{Fields, is_true};
+use crate::misp::server::{Fields, is_true, moment};
 
 const EVENT_FIELDS: [&str; 12] = [
     "id",
@@ -77,20 +78,37 @@ impl Order {
         self.0.iter().all(|field| field.is_of_event)
     }
 
+    /// The key of a published event, if its UUID, version and time of storing decide it.
+    pub fn key_of_published(&self, uuid: &ObjectUuid, version: ObjectVersion, stored: UnixSeconds) -> Option<SortKey> {
+        let directed = |field: &SortField| {
+            let scalar = match (field.is_of_event, field.name) {
+                (true, "uuid") => Scalar::Text(uuid.hyphenated()),
+                (true, "timestamp") => Scalar::Number(moment::in_seconds(version.0)),
+                (true, "publish_timestamp") => Scalar::Number(stored.0),
+                _ => return None,
+            };
+            Some(field.directed(scalar))
+        };
+        self.0.iter().map(directed).collect::<Option<_>>().map(SortKey)
+    }
+
     /// The key of an attribute or object of an event, or of the event itself if it is given twice.
     pub fn key(&self, event: &Fields, element: &Fields) -> SortKey {
         let directed = |field: &SortField| {
             let of = if field.is_of_event { event } else { element };
             let text = of.get(field.name).and_then(Value::as_str).unwrap_or_default();
             let folded = || Scalar::Text(text.chars().take(TEXT_CHARS_MAX).flat_map(char::to_lowercase).collect());
-            let scalar = text.parse().map_or_else(|_| folded(), Scalar::Number);
-            if field.is_descending { Directed::Descending(Reverse(scalar)) } else { Directed::Ascending(scalar) }
+            field.directed(text.parse().map_or_else(|_| folded(), Scalar::Number))
         };
         SortKey(self.0.iter().map(directed).collect())
     }
 }
 
 impl SortField {
+    fn directed(&self, scalar: Scalar) -> Directed {
+        if self.is_descending { Directed::Descending(Reverse(scalar)) } else { Directed::Ascending(scalar) }
+    }
+
     fn read(text: &str, scope: Scope) -> Option<Self> {
         let (name, direction) = text.trim().split_once(' ').unwrap_or((text.trim(), "asc"));
         let is_descending = match direction.trim().to_ascii_lowercase().as_str() {

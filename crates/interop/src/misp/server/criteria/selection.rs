@@ -1,0 +1,143 @@
+//! The part of a search that an index can answer.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+
+use super::{Criteria, EventName};
+use crate::misp::server::terms::Terms;
+use crate::misp::server::{ElementKind, moment};
+
+/// Conditions that every result of a search meets. An event that meets them is only a candidate: [`Criteria`] decides.
+///
+/// Filters that an index cannot answer, such as wildcards and exclusions, add no condition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// An event has at least one feature out of each set.
+    pub required: Vec<BTreeSet<Feature>>,
+    /// It was stored at or after this time.
+    pub stored_from: Option<UnixSeconds>,
+    /// It was stored at or before this time.
+    pub stored_to: Option<UnixSeconds>,
+    /// Its [`last_modified`](crate::fields::last_modified) is at or after this time.
+    pub modified_from: Option<UnixSeconds>,
+}
+
+/// Something that an index finds an event by. Texts are in lower case, and the index has to ignore case.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feature {
+    /// A spelling of the value of one of its attributes: see [`readings`](crate::observable::readings).
+    Value(String),
+    /// A tag on the event or on anything in it.
+    Tag(String),
+    /// The type name of one of its units.
+    Type(String),
+    /// The UUID or id of the event or of anything in it.
+    Element(EventName),
+}
+
+/// The type name of a unit whose own is missing or unusable.
+const UNKNOWN_TYPE: &str = "unknown";
+/// Types and object names that a served element can have without its stored unit having them.
+const SERVED_ONLY_TYPES: [&str; 3] = ["other", "anonymised", UNKNOWN_TYPE];
+/// Prefixes of tags that are written from markings and redaction, and need not be stored as tags.
+const SERVED_ONLY_TAGS: [&str; 4] = ["tlp:", "pap:", "exercise:cresset", "generalised:"];
+
+impl Selection {
+    /// Events that have one of these features.
+    pub fn any_of(features: impl IntoIterator<Item = Feature>) -> Self {
+        Self { required: vec![features.into_iter().collect()], ..Self::default() }
+    }
+
+    /// Events that contain an element of one of these kinds. Not for attributes and objects, whose units are named by their own type.
+    pub fn with_kinds(kinds: impl IntoIterator<Item = ElementKind>) -> Self {
+        Self::any_of(kinds.into_iter().map(|kind| Feature::Type(kind.key().to_lowercase())))
+    }
+
+    /// Events that may have this tag.
+    pub fn with_tag(name: &str) -> Self {
+        tag(&name.trim().to_lowercase()).map(Self::any_of).unwrap_or_default()
+    }
+}
+
+impl Criteria {
+    /// What an index can tell about the results.
+    pub fn selection(&self) -> Selection {
+        let (event, attribute) = (&self.event, &self.attribute);
+        let [first, second] = &attribute.parts;
+        let mut required = Vec::new();
+        let mut require = |filters: &[&Option<Terms>], features: fn(&str) -> Option<Vec<Feature>>| {
+            for alternatives in filters.iter().copied().flatten().flat_map(Terms::required) {
+                let features: Option<Vec<_>> = alternatives.iter().map(|term| features(term)).collect();
+                required.extend(features.map(|features| features.into_iter().flatten().collect()));
+            }
+        };
+        require(&[&event.id, &event.uuid], event_name);
+        require(&[&attribute.uuid], element);
+        require(&[&attribute.value, first, second], value);
+        require(&[&event.tags, &event.all_tags, &attribute.tags], tag);
+        require(&[&attribute.type_name, &attribute.object_name], type_name);
+        let modified = [event.timestamp, attribute.timestamp, attribute.own_timestamp].map(|span| span.from);
+        Selection {
+            required,
+            stored_from: event.publish_timestamp.from.map(UnixSeconds),
+            stored_to: event.publish_timestamp.to.map(UnixSeconds),
+            modified_from: modified.into_iter().max().flatten().map(UnixSeconds),
+        }
+    }
+
+    /// Whether a published event with this version and time of storing passes the filters on those, and on being published.
+    pub fn accept_published(&self, version: ObjectVersion, stored: UnixSeconds) -> bool {
+        let event = &self.event;
+        event.published.is_none_or(|flag| flag.accepts(true))
+            && event.timestamp.holds(moment::in_seconds(version.0))
+            && event.publish_timestamp.holds(stored.0)
+    }
+
+    /// Whether [`Self::may_hold`] looks at more of a published event than [`Self::accept_published`] does.
+    pub fn asks_for_event_fields(&self) -> bool {
+        let event = &self.event;
+        let names = [&event.id, &event.uuid, &event.extends, &event.organisation, &event.title];
+        let tags = [&event.tags, &event.all_tags, &event.excluded_tags];
+        let levels = [&event.threat_level, &event.analysis, &event.distribution];
+        names.into_iter().chain(tags).chain(levels).any(Option::is_some) || !event.date.is_open()
+    }
+
+    /// Whether a filter of the index is a time, which may have been given relative to now.
+    pub fn asks_for_times(&self) -> bool {
+        let (event, attribute) = (&self.event, &self.attribute);
+        let of_event = [event.timestamp, event.publish_timestamp, event.date];
+        let of_attribute = [attribute.timestamp, attribute.own_timestamp, attribute.first_seen, attribute.last_seen];
+        !of_event.iter().chain(&of_attribute).all(|span| span.is_open())
+    }
+}
+
+// Each of these gives the features of which an event has one if it matches a term; `None` if it can match without any.
+
+fn event_name(term: &str) -> Option<Vec<Feature>> {
+    Some(EventName::parse(term).map(Feature::Element).into_iter().collect())
+}
+
+fn element(term: &str) -> Option<Vec<Feature>> {
+    let uuid = ObjectUuid::parse_hyphenated(term).ok();
+    // An element without a UUID is served under a derived one, of version 8.
+    let is_derived = uuid.is_some_and(|uuid| uuid::Uuid::from_bytes(uuid.0).get_version_num() == 8);
+    (!is_derived).then(|| uuid.map(|uuid| Feature::Element(EventName::Uuid(uuid))).into_iter().collect())
+}
+
+fn value(term: &str) -> Option<Vec<Feature>> {
+    Some(vec![Feature::Value(term.to_owned())])
+}
+
+fn tag(term: &str) -> Option<Vec<Feature>> {
+    let may_be_id = term.parse::<u64>().is_ok();
+    let may_be_written = SERVED_ONLY_TAGS.iter().any(|prefix| term.starts_with(prefix));
+    (!may_be_id && !may_be_written).then(|| vec![Feature::Tag(term.to_owned())])
+}
+
+fn type_name(term: &str) -> Option<Vec<Feature>> {
+    (!SERVED_ONLY_TYPES.contains(&term)).then(|| [term, UNKNOWN_TYPE].map(|name| Feature::Type(name.to_owned())).into())
+}
+
+#[cfg(test)]
+mod tests;
