@@ -9,16 +9,17 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 13] = [
+const DIRECTION: [(&str, &[&str]); 14] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
     ("crates/provenance", &["protocol", "crypto", "token"]),
     ("crates/policy", &["protocol"]),
     ("crates/interop", &["protocol"]),
-    ("node", &["protocol", "crypto", "token", "policy", "interop", "provenance"]),
-    ("pki", &["protocol", "crypto", "token", "policy"]),
-    ("audit", &["protocol", "crypto", "policy"]),
+    ("crates/cli", &["protocol"]),
+    ("node", &["protocol", "crypto", "token", "policy", "interop", "provenance", "cli"]),
+    ("pki", &["protocol", "crypto", "token", "policy", "cli"]),
+    ("audit", &["protocol", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.
     ("testnet", &["protocol", "crypto", "token", "policy", "interop", "provenance", "audit"]),
     ("testnet/softtoken", &[]),

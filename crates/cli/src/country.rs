@@ -1,0 +1,43 @@
+//! Names of countries, so that a wrong code (`AU` for Austria) is noticed.
+
+const MEMBER_STATES: &str = "AT Austria,BE Belgium,BG Bulgaria,CY Cyprus,CZ Czechia,DE Germany,DK Denmark,EE Estonia,ES Spain,\
+    FI Finland,FR France,GR Greece,HR Croatia,HU Hungary,IE Ireland,IT Italy,LT Lithuania,LU Luxembourg,LV Latvia,MT Malta,\
+    NL Netherlands,PL Poland,PT Portugal,RO Romania,SE Sweden,SI Slovenia,SK Slovakia";
+
+/// Neighbours of the Union, and codes that are easily typed for a Member State.
+const OTHERS: &str = "AL Albania,AU Australia,BA Bosnia and Herzegovina,CH Switzerland,CR Costa Rica,ET Ethiopia,\
+    GB United Kingdom,GE Georgia,IR Iran,IS Iceland,LA Laos,LI Liechtenstein,MA Morocco,MD Moldova,ME Montenegro,\
+    MK North Macedonia,ML Mali,NE Niger,NO Norway,RS Serbia,RU Russia,SL Sierra Leone,SV El Salvador,TR Türkiye,UA Ukraine";
+
+/// Whether the ISO 3166 code is that of a Member State of the European Union.
+pub fn is_member_state(code: &str) -> bool {
+    find(MEMBER_STATES, code).is_some()
+}
+
+/// The code with its name: `AT, Austria`, or `AU, Australia, not an EU Member State`.
+pub fn describe(code: &str) -> String {
+    match (find(MEMBER_STATES, code), find(OTHERS, code)) {
+        (Some(name), _) => format!("{code}, {name}"),
+        (None, Some(name)) => format!("{code}, {name}, not an EU Member State"),
+        (None, None) if code == "EU" => "EU, the European Union".to_owned(),
+        (None, None) if code == "EL" => "EL, not an ISO 3166 code; Greece is GR".to_owned(),
+        (None, None) => format!("{code}, not an EU Member State"),
+    }
+}
+
+fn find(table: &'static str, code: &str) -> Option<&'static str> {
+    table.split(',').filter_map(|entry| entry.split_once(' ')).find(|(known, _)| *known == code).map(|(_, name)| name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn codes_are_named() {
+        assert_eq!(MEMBER_STATES.split(',').filter(|entry| is_member_state(&entry[..2])).count(), 27);
+        assert_eq!(describe("AT"), "AT, Austria");
+        assert_eq!(describe("AU"), "AU, Australia, not an EU Member State");
+        assert_eq!(describe("ZZ"), "ZZ, not an EU Member State");
+    }
+}

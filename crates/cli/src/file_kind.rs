@@ -1,0 +1,128 @@
+//! What kind of file somebody passed, for an error message. Judges by form only and verifies nothing.
+
+use cresset_protocol::codec::decode;
+use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::membership::RosterFile;
+use cresset_protocol::membership::approval::{Approval, ApprovalBody};
+use cresset_protocol::membership::associate::AssociateRequest;
+use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
+use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
+use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
+use cresset_protocol::membership::spoken::read_consortium_id;
+use cresset_protocol::membership::succession::SuccessionRequest;
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
+use cresset_protocol::membership::welcome::Welcome;
+
+/// A kind of file that people carry between the programs, or mistake for one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`name` describes each kind")]
+pub enum FileKind {
+    Certificate,
+    RevocationList,
+    Roster,
+    RosterProposal,
+    RosterSignature,
+    EnrolmentRequest,
+    AssociateRequest,
+    RenewalRequest,
+    GenerationRequest,
+    Approval,
+    Suspension,
+    Welcome,
+    ConsortiumId,
+    Pdf,
+    Text,
+    Empty,
+}
+
+impl FileKind {
+    /// The kind of these bytes, if it is a known one.
+    pub fn of(bytes: &[u8]) -> Option<Self> {
+        use FileKind::*;
+        [
+            Empty,
+            Certificate,
+            RevocationList,
+            Pdf,
+            Roster,
+            RosterProposal,
+            EnrolmentRequest,
+            AssociateRequest,
+            RenewalRequest,
+            GenerationRequest,
+            Approval,
+            Suspension,
+            RosterSignature,
+            Welcome,
+            ConsortiumId,
+            Text,
+        ]
+        .into_iter()
+        .find(|kind| kind.fits(bytes))
+    }
+
+    /// Whether the bytes have the form of this kind.
+    pub fn fits(self, bytes: &[u8]) -> bool {
+        match self {
+            Self::Certificate => bytes.starts_with(b"-----BEGIN CERTIFICATE-----"),
+            Self::RevocationList => bytes.starts_with(b"-----BEGIN X509 CRL-----"),
+            Self::Roster => RosterFile::from_bytes(bytes).is_ok(),
+            Self::RosterProposal => decode::<RosterBody>(bytes, ROSTER_BYTES_MAX).is_ok(),
+            Self::RosterSignature => decode::<RosterSignature>(bytes, STATEMENT_BYTES_MAX).is_ok(),
+            Self::EnrolmentRequest => EnrolmentRequest::from_bytes(bytes)
+                .is_ok_and(|outer| decode::<EnrolmentBody>(&outer.body, ENROLMENT_BYTES_MAX).is_ok()),
+            Self::AssociateRequest => AssociateRequest::from_bytes(bytes).is_ok(),
+            Self::RenewalRequest => RenewalRequest::from_bytes(bytes)
+                .is_ok_and(|outer| decode::<RenewalBody>(&outer.body, ENROLMENT_BYTES_MAX).is_ok()),
+            Self::GenerationRequest => SuccessionRequest::from_bytes(bytes).is_ok(),
+            Self::Approval => Approval::from_bytes(bytes)
+                .is_ok_and(|outer| decode::<ApprovalBody>(&outer.body, STATEMENT_BYTES_MAX).is_ok()),
+            Self::Suspension => SignedSuspension::from_bytes(bytes)
+                .is_ok_and(|outer| decode::<SuspensionBody>(&outer.body, STATEMENT_BYTES_MAX).is_ok()),
+            Self::Welcome => Welcome::from_bytes(bytes).is_ok(),
+            Self::ConsortiumId => str::from_utf8(bytes).is_ok_and(|text| read_consortium_id(text).is_ok()),
+            Self::Pdf => bytes.starts_with(b"%PDF-"),
+            Self::Text => {
+                str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|c| !c.is_control() || c.is_whitespace()))
+            }
+            Self::Empty => bytes.is_empty(),
+        }
+    }
+
+    /// The name with its article, to follow "this is".
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Certificate => "a certificate",
+            Self::RevocationList => "a certificate revocation list",
+            Self::Roster => "a signed roster",
+            Self::RosterProposal => "a roster proposal (an unsigned body)",
+            Self::RosterSignature => "an officer's signature of a roster",
+            Self::EnrolmentRequest => "a hub's request to join",
+            Self::AssociateRequest => "an associate's request to join",
+            Self::RenewalRequest => "a hub's renewal request",
+            Self::GenerationRequest => "a hub's request for a new log generation",
+            Self::Approval => "an officer's approval or rejection",
+            Self::Suspension => "a suspension",
+            Self::Welcome => "a welcome file",
+            Self::ConsortiumId => "a consortium id",
+            Self::Pdf => "a PDF document",
+            Self::Text => "a text file",
+            Self::Empty => "an empty file",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_of_other_programs_are_named() {
+        assert_eq!(FileKind::of(b"-----BEGIN CERTIFICATE-----\nMIIB"), Some(FileKind::Certificate));
+        assert_eq!(FileKind::of(b"%PDF-1.7\n\xff"), Some(FileKind::Pdf));
+        assert_eq!(FileKind::of("ab".repeat(32).as_bytes()), Some(FileKind::ConsortiumId));
+        assert_eq!(FileKind::of(b"name = 1\n"), Some(FileKind::Text));
+        assert_eq!(FileKind::of(b""), Some(FileKind::Empty));
+        assert_eq!(FileKind::of(b"\xa1\x00\x01"), None);
+    }
+}

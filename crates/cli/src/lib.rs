@@ -1,0 +1,46 @@
+//! What the command lines of Cresset's programs share: grouped help with examples, shell completions, the form of errors, and plain
+//! names for countries and files. Internal to those programs.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+pub mod country;
+mod error;
+mod file_kind;
+mod help;
+
+use std::io::Write;
+
+use clap::{ArgMatches, Command, Parser};
+use clap_complete::Shell;
+
+pub use error::{print_error, wants_json};
+pub use file_kind::FileKind;
+pub use help::Help;
+
+/// Parses the program's arguments. Ends the process after `--help`, `completions` and a usage error.
+pub fn parse<C: Parser>(help: &Help) -> C {
+    from_matches(&matches(help.apply(C::command())))
+}
+
+/// The first half of [`parse`], for a program that changes its command after [`Help::apply`].
+pub fn matches(command: Command) -> ArgMatches {
+    let matches = command.clone().try_get_matches().unwrap_or_else(|error| error::exit_with_usage(&error));
+    if let Some(shell) = matches.subcommand_matches(help::COMPLETIONS).and_then(|sub| sub.get_one::<Shell>("shell")) {
+        // A reader that stops early, such as `head`, is not an error.
+        let _ = std::io::stdout().write_all(&completions(*shell, command));
+        std::process::exit(0);
+    }
+    matches
+}
+
+/// The second half of [`parse`].
+pub fn from_matches<C: Parser>(matches: &ArgMatches) -> C {
+    C::from_arg_matches(matches).unwrap_or_else(|error| error::exit_with_usage(&error))
+}
+
+fn completions(shell: Shell, mut command: Command) -> Vec<u8> {
+    let (name, mut script) = (command.get_name().to_owned(), Vec::new());
+    clap_complete::generate(shell, &mut command, name, &mut script);
+    script
+}
