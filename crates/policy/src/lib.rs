@@ -1,7 +1,7 @@
 //! Markings decided by Cedar: engine, release plans, the record that an auditor re-evaluates.
 //!
 //! [`Engine`] holds the shipped baseline and at most one consortium and one national bundle. It answers a
-//! [`DecisionInput`]: question, marking class, principal and situation, as canonical bytes. [`plan::plan_release`] turns a
+//! [`DecisionInput`]: question, marking class, principal and situation, as canonical bytes. [`plan::plan_release_in`] turns a
 //! CTI object and its possible recipients into views; [`release::ReleaseAudit`] records the inputs and outcomes and
 //! [`replay::replay`] evaluates them again.
 //!
@@ -9,7 +9,8 @@
 //! refuses; layers above the baseline can tighten only; the same input and bundles give the same answer everywhere.
 //!
 //! Deliberately absent: clock, randomness and I/O (time is an input; [`source`] alone reads files), attribute values (only
-//! marking classes are seen), formats and their labels (`cresset-interop` maps them to markings), rosters (a
+//! marking classes are seen), formats and their labels (`cresset-interop` maps labels to markings, and a
+//! [`Schema`](cresset_protocol::object::schema::Schema) gives fields their roles), rosters (a
 //! [`plan::Recipient`] is a snapshot row), encryption and logs.
 
 #![warn(missing_docs)]
@@ -25,6 +26,7 @@ pub mod detectors;
 pub mod engine;
 pub mod explain;
 pub mod input;
+mod misp_defaults;
 pub mod obligation;
 pub mod overrides;
 pub mod plan;
@@ -44,7 +46,7 @@ pub use input::{
 };
 pub use obligation::Obligation;
 pub use overrides::Overrides;
-pub use plan::{Addressing, Carriage, Recipient, ReleasePlan, plan_release};
+pub use plan::{Addressing, Carriage, Recipient, ReleasePlan, plan_release, plan_release_in};
 pub use release::ReleaseAudit;
 pub use replay::{BundleSet, Replayed, replay};
 pub use source::{Source, SourceError};

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::object::coarser::CoarserForm;
-use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
+use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 use minicbor::{Decode, Encode};
 use serde::{Serialize, Serializer};
 
@@ -39,47 +40,6 @@ pub enum Obligation {
     #[n(7)]
     Pseudonymise,
 }
-
-/// Keys of native documents that name the source. In MISP: the creating and owning organisation of events, notes, proposals, clusters
-/// and sharing groups, their authors and users, and the keys that sign for them.
-const ATTRIBUTION_KEYS: [&str; 18] = [
-    "Orgc",
-    "Org",
-    "Organisation",
-    "orgc",
-    "org",
-    "orgc_id",
-    "org_id",
-    "orgc_uuid",
-    "org_uuid",
-    "organisation_uuid",
-    "event_org_id",
-    "event_creator_email",
-    "authors",
-    "source",
-    "user_id",
-    "SharingGroupServer",
-    "CryptographicKey",
-    "extends_uuid",
-];
-/// Keys that hold somebody's own words.
-const FREE_TEXT_KEYS: [&str; 6] = ["comment", "info", "description", "content", "note", "explanation"];
-/// Types of units that are nothing else.
-const FREE_TEXT_TYPES: [&str; 4] = ["comment", "text", "other", "email-body"];
-/// Keys that hold when something was seen.
-const TIME_KEYS: [&str; 3] = ["first_seen", "last_seen", "date_sighting"];
-/// All that goes of a generalised unit beside the coarser forms: whatever else it has could name the same person.
-const STRUCTURE_KEYS: [&str; 9] = [
-    "uuid",
-    "type",
-    "category",
-    "object_relation",
-    "timestamp",
-    "deleted",
-    "distribution",
-    "to_ids",
-    "disable_correlation",
-];
 
 impl Obligation {
     /// Every obligation.
@@ -145,12 +105,13 @@ impl Obligation {
     }
 
     /// Whether it changes anything about a unit.
-    pub fn concerns(self, unit: &Unit) -> bool {
-        match self.forms() {
-            // Coarser forms stand beside nothing that may leave as it is. Asked for each attribute: no look at all the others.
-            Some(_) => unit.marking.identifier_role > Some(IdentifierRole::Attacker),
-            None => unit.attributes.iter().any(|attribute| self.drops(unit, attribute)),
-        }
+    pub fn concerns_in(self, schema: &dyn Schema, unit: &Unit) -> bool {
+        self.generalises(unit) || unit.attributes.iter().any(|field| self.drops_in(schema, unit, field))
+    }
+
+    /// Coarser forms stand beside nothing that may leave as it is, so the marking alone decides.
+    fn generalises(self, unit: &Unit) -> bool {
+        self.forms().is_some() && unit.marking.identifier_role > Some(IdentifierRole::Attacker)
     }
 
     /// Whether these duties generalise an identifier and leave one of its coarser forms, the same for all of them.
@@ -159,35 +120,30 @@ impl Obligation {
         !allowed.is_empty() && coarser.iter().any(|form| allowed.iter().all(|forms| forms.contains(form)))
     }
 
-    /// Whether this attribute of a unit must be dropped.
-    pub fn drops(self, unit: &Unit, attribute: &Attribute) -> bool {
-        let has_key = |keys: &[&str]| {
-            attribute.path.iter().any(|step| matches!(step, PathStep::Key(key) if keys.contains(&key.as_str())))
-        };
+    /// Whether this field of a unit must be dropped. A field without a role always is: it might hold anything.
+    pub fn drops_in(self, schema: &dyn Schema, unit: &Unit, field: &Attribute) -> bool {
+        let roles = schema.roles(unit, field);
         match self {
             Self::SecondPerson => false,
-            Self::StripAttribution => is_attribution(attribute),
-            Self::DropFreeText => has_key(&FREE_TEXT_KEYS) || FREE_TEXT_TYPES.contains(&unit.type_name.as_str()),
-            Self::DropTimes => has_key(&TIME_KEYS),
+            _ if roles.is_empty() => true,
+            Self::StripAttribution => {
+                roles.has(FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID)
+            }
+            Self::DropFreeText => roles.has(FieldRoles::FREE_TEXT),
+            Self::DropTimes => roles.has(FieldRoles::TIME | FieldRoles::FIRST_SEEN | FieldRoles::LAST_SEEN),
             Self::GeneraliseToNetwork
             | Self::GeneraliseToAutonomousSystem
             | Self::GeneraliseToCountry
-            | Self::Pseudonymise => self.concerns(unit) && !self.may_go(attribute),
+            | Self::Pseudonymise => self.generalises(unit) && !self.survives_generalising(field, roles),
         }
     }
 
-    fn may_go(self, attribute: &Attribute) -> bool {
-        match (attribute.coarser_of(), attribute.path.last()) {
-            (Some((_, form)), _) => self.forms().is_some_and(|forms| forms.contains(&form)),
-            (None, Some(PathStep::Key(key))) => STRUCTURE_KEYS.contains(&key.as_str()),
-            _ => false,
+    fn survives_generalising(self, field: &Attribute, roles: FieldRoles) -> bool {
+        match field.coarser_of() {
+            Some((_, form)) => self.forms().is_some_and(|forms| forms.contains(&form)),
+            None => roles.has(FieldRoles::STRUCTURE),
         }
     }
-}
-
-/// Whether a field says whom an object comes from.
-pub(crate) fn is_attribution(attribute: &Attribute) -> bool {
-    attribute.path.iter().any(|step| matches!(step, PathStep::Key(key) if ATTRIBUTION_KEYS.contains(&key.as_str())))
 }
 
 impl Serialize for Obligation {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
-use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, MarkingError, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
 use thiserror::Error;
@@ -23,6 +24,7 @@ mod hubs;
 mod table;
 mod unclear;
 
+pub use crate::misp_defaults::plan_release;
 pub use unclear::Unclear;
 
 /// A possible recipient: one row of a roster snapshot.
@@ -104,26 +106,30 @@ pub struct PlannedView {
 
 impl PlannedView {
     /// Whether the view discloses a unit, by its number in the object, and this attribute of it.
-    pub fn discloses(&self, number: usize, unit: &Unit, attribute: Option<&Attribute>) -> bool {
+    pub fn discloses_in(&self, schema: &dyn Schema, number: usize, unit: &Unit, attribute: Option<&Attribute>) -> bool {
         let Ok(number) = u32::try_from(number) else { return false };
         let mut duties = self.obligations.get(&number).into_iter().flatten();
         self.units.binary_search(&number).is_ok()
-            && attribute.is_none_or(|attribute| !duties.any(|duty| duty.drops(unit, attribute)))
+            && attribute.is_none_or(|attribute| !duties.any(|duty| duty.drops_in(schema, unit, attribute)))
     }
 
-    /// What the payload of the view holds: what it [discloses](Self::discloses), without a count that tells of attributes which are not
+    /// What the payload of the view holds: what it [discloses](Self::discloses_in), without a count that tells of attributes which are not
     /// in it.
-    pub fn payload_filter(&self, object: &CtiObject) -> impl Fn(usize, &Unit, Option<&Attribute>) -> bool {
-        let is_count =
-            |field: &Attribute| matches!(field.path.last(), Some(PathStep::Key(key)) if key == "attribute_count");
-        let count =
-            object.units.first().and_then(|event| event.attributes.iter().find(|field| is_count(field)).cloned());
+    pub fn payload_filter_in(
+        &self,
+        schema: &dyn Schema,
+        object: &CtiObject,
+    ) -> impl Fn(usize, &Unit, Option<&Attribute>) -> bool {
+        let is_count = move |unit: &Unit, field: &Attribute| schema.roles(unit, field).has(FieldRoles::COUNT);
+        let container = object.units.first();
+        let count = container.and_then(|unit| unit.attributes.iter().find(|field| is_count(&unit, field)).cloned());
         let tells_of_more = count.is_some_and(|count| {
             let shown = object.units.numbered(&self.units).filter(|(_, unit)| unit.kind == UnitKind::Attribute).count();
             count.value.trim_matches('"').parse::<usize>().is_ok_and(|stated| stated > shown)
         });
         move |number, unit, field| {
-            !(tells_of_more && number == 0 && field.is_some_and(is_count)) && self.discloses(number, unit, field)
+            !(tells_of_more && number == 0 && field.is_some_and(|field| is_count(unit, field)))
+                && self.discloses_in(schema, number, unit, field)
         }
     }
 }
@@ -196,7 +202,8 @@ pub const CONTAINER_HELD: &str = "container-held";
 ///
 /// # Errors
 /// An object without units, a hub named with `--to` that is no possible recipient, or more than one record can hold.
-pub fn plan_release(
+pub fn plan_release_in(
+    schema: &dyn Schema,
     engine: &Engine,
     object: &CtiObject,
     recipients: &[Recipient],
@@ -210,7 +217,7 @@ pub fn plan_release(
     }
     let units = planned_units(object)?;
     let situation = situation(object, addressing, origin);
-    let audit = table::decide(engine, object, &units, &recipients, addressing, situation)?;
+    let audit = table::decide(schema, engine, object, &units, &recipients, addressing, situation)?;
     let views = views(&audit, &units);
     views.iter().try_for_each(|view| view.marking.check_limits()).map_err(PlanError::Marking)?;
     let domain = |hub: &HubId| recipients.get(hub).map(|recipient| recipient.domain.clone()).unwrap_or_default();

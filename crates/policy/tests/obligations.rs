@@ -9,6 +9,7 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::verify;
 use cresset_protocol::suite::Suite;
 use proptest::prelude::*;
@@ -160,4 +161,41 @@ proptest! {
         }
         prop_assert!(!holds(&bytes, "J. Doe") && !holds(&bytes, "T10:11:12"));
     }
+}
+
+/// Another format: it calls the source `Orgc` nowhere, and says nothing of `extra`.
+struct Bulletins;
+
+impl Schema for Bulletins {
+    fn roles(&self, _: &Unit, field: &Attribute) -> FieldRoles {
+        match field.path.last() {
+            Some(PathStep::Key(key)) if key == "issuer" => FieldRoles::ATTRIBUTION,
+            Some(PathStep::Key(key)) if key == "remark" => FieldRoles::FREE_TEXT,
+            Some(PathStep::Key(key)) if key == "seen" => FieldRoles::TIME,
+            Some(PathStep::Key(key)) if key == "source" => FieldRoles::PLAIN,
+            Some(PathStep::Key(key)) if key == "kind" => FieldRoles::STRUCTURE,
+            _ => FieldRoles::NONE,
+        }
+    }
+
+    fn value_type(&self, _: &Unit) -> Option<ValueType> {
+        None
+    }
+}
+
+#[test]
+fn obligations_go_by_role_and_drop_a_field_without_one() {
+    let all = ["issuer", "remark", "seen", "source", "kind", "extra"];
+    let kept = |duty: Obligation, of: IdentifierRole| {
+        let attributes = all.iter().map(|key| attribute(keys(&[key]), key)).collect();
+        let unit = Unit { attributes, ..unit(1, of, "text", "") };
+        let kept = unit.attributes.iter().zip(all).filter(|(field, _)| !duty.drops_in(&Bulletins, &unit, field));
+        kept.map(|(_, key)| key).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(kept(Obligation::StripAttribution, IdentifierRole::Attacker), "remark seen source kind");
+    assert_eq!(kept(Obligation::DropFreeText, IdentifierRole::Attacker), "issuer seen source kind");
+    assert_eq!(kept(Obligation::DropTimes, IdentifierRole::Attacker), "issuer remark source kind");
+    assert_eq!(kept(Obligation::Pseudonymise, IdentifierRole::Attacker), "issuer remark seen source kind");
+    assert_eq!(kept(Obligation::Pseudonymise, IdentifierRole::Victim), "kind");
+    assert_eq!(kept(Obligation::SecondPerson, IdentifierRole::Victim), all.join(" "));
 }

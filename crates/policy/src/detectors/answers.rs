@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
-use super::field::{common_steps, name, text};
+use super::field::{common_steps, labels};
 
 /// Elements with such a tag, by their path.
 pub(super) struct Answers(BTreeMap<Vec<PathStep>, IdentifierRole>);
 
 impl Answers {
-    pub(super) fn of(units: &Units) -> Self {
+    pub(super) fn of(schema: &dyn Schema, units: &Units) -> Self {
         let mut answers: BTreeMap<Vec<PathStep>, IdentifierRole> = BTreeMap::new();
         for unit in units.of_kind(UnitKind::Tag) {
-            for tag in unit.attributes.iter().filter(|attribute| name(attribute) == "name") {
-                let role = text(tag)
-                    .and_then(|tag| IdentifierRole::of_tag(&tag.replace(char::is_whitespace, "").to_ascii_lowercase()));
+            for (tag, text) in labels(schema, &unit) {
+                let role = IdentifierRole::of_tag(&text.replace(char::is_whitespace, "").to_ascii_lowercase());
                 if let (Some(role), Some(element)) = (role, owner(&tag.path)) {
                     let said = answers.entry(element.to_vec()).or_default();
                     *said = role.max(*said);

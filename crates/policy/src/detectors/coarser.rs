@@ -6,14 +6,15 @@ use std::mem::take;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::coarser::{CoarserForm, address_of};
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
+use cresset_protocol::object::schema::{Schema, UnitRole};
 
 use super::Detectors;
-use super::field::{PROPOSAL, identifier, text};
+use super::field::{identifier, text};
 
 /// Adds every form that a value has. What is not one value of a known kind has none but a pseudonym, and that only if the unit is about it.
-pub(super) fn add(unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
-    let subject = identifier(unit).map(|attribute| attribute.path.clone());
-    let is_proposal = unit.type_name == PROPOSAL;
+pub(super) fn add(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
+    let subject = identifier(schema, unit).map(|attribute| attribute.path.clone());
+    let is_proposal = schema.unit_role(unit) == UnitRole::Proposal;
     for attribute in take(&mut unit.attributes) {
         let is_subject = subject.as_ref() == Some(&attribute.path);
         // A moment that a unit is about is somebody's date of birth, which stays the same by the day.

@@ -4,6 +4,7 @@ use std::mem::take;
 use std::ops::Range;
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::schema::FieldRoles;
 
 use super::answers::{Answers, settled};
 use super::field::{common_steps, fields, identifier};
@@ -68,13 +69,14 @@ impl<'a> Cutter<'a> {
 
     /// What restricts the unit as a whole, and the fields that can leave it instead.
     fn examine(&self, unit: &Unit, depth: usize) -> (Finding, Vec<(Range<usize>, Finding)>) {
-        let (subject, answer, fields) = (identifier(unit), self.answers.on(unit), fields(unit));
+        let schema = self.look.schema;
+        let (subject, answer, fields) = (identifier(schema, unit), self.answers.on(unit), fields(unit));
         let (mut own, mut apart) = (Finding::default(), Vec::new());
         for field in &fields {
             let attributes = unit.attributes.get(field.clone()).unwrap_or_default();
             let seen = attributes.iter().map(|attribute| self.look.at(unit, attribute, subject)).max();
             let mut finding = Finding::default();
-            if let Some(source) = self.restricted.repeated_in(unit, attributes) {
+            if let Some(source) = self.restricted.repeated_in(schema, unit, attributes) {
                 let role = settled(source.restriction.role, answer);
                 finding.restriction = Restriction { limits: source.restriction.limits.clone(), role };
                 finding.repeats = (!finding.restriction.is_none()).then(|| (source.unit, finding.restriction.clone()));
@@ -84,8 +86,10 @@ impl<'a> Cutter<'a> {
                 continue;
             }
             // An element is useful without its comment, and an event without its title. A report is not without its content.
-            let is_comment = attributes.first().and_then(|first| key_at(first, depth)) == Some("comment");
-            if fields.len() > 1 && (unit.kind == UnitKind::Container || is_comment && unit.type_name != "Opinion") {
+            let is_comment = attributes.first().is_some_and(|first| {
+                first.path.len() == depth + 1 && schema.roles(unit, first).has(FieldRoles::COMMENT)
+            });
+            if fields.len() > 1 && (unit.kind == UnitKind::Container || is_comment) {
                 apart.push((field.clone(), finding));
             } else {
                 own.restriction = own.restriction.and(&finding.restriction);

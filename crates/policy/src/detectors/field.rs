@@ -3,16 +3,23 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 
 /// The attribute that holds what an indicator is about; the others describe it.
-pub(super) fn identifier(unit: &Unit) -> Option<&Attribute> {
-    let holds_one = unit.kind == UnitKind::Attribute || unit.type_name == PROPOSAL;
-    holds_one.then(|| unit.attributes.iter().find(|attribute| name(attribute) == "value")).flatten()
+pub(super) fn identifier<'u>(schema: &dyn Schema, unit: &'u Unit) -> Option<&'u Attribute> {
+    let holds_one = matches!(schema.unit_role(unit), UnitRole::Indicator | UnitRole::Proposal);
+    holds_one.then(|| schema.value(unit)).flatten()
 }
 
-/// Type of the units of MISP's proposals: attributes that somebody else would like an event to have.
-pub(super) const PROPOSAL: &str = "ShadowAttribute";
+/// The labels in a unit, each with its text.
+pub(super) fn labels<'u>(
+    schema: &'u dyn Schema,
+    unit: &'u Unit,
+) -> impl Iterator<Item = (&'u Attribute, Cow<'u, str>)> {
+    let labels = unit.attributes.iter().filter(|field| schema.roles(unit, field).has(FieldRoles::LABEL));
+    labels.filter_map(|field| Some((field, text(field)?)))
+}
 
 /// The text of a string token.
 pub(super) fn text(attribute: &Attribute) -> Option<Cow<'_, str>> {
@@ -28,11 +35,6 @@ pub(super) fn scalar_text(attribute: &Attribute) -> Option<Cow<'_, str>> {
         b'n' | b'[' | b'{' => None,
         _ => Some(Cow::Borrowed(&attribute.value)),
     }
-}
-
-/// The text of the first field of a unit with this key.
-pub(super) fn field_text<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
-    unit.attributes.iter().find(|attribute| name(attribute) == key).and_then(scalar_text)
 }
 
 /// The last key of a path.

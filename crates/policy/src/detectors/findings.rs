@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::object::cti::{PathStep, Unit};
+use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 
 use super::Victims;
 use super::field::text;
@@ -13,7 +14,7 @@ use crate::input::{Findings, PersonalData};
 /// Classes of personal data in a unit, as far as it is somebody's, beside what its object says of victims.
 ///
 /// An attacker's identifiers are nobody's personal data here: units that differ in them alone stay in one class.
-pub fn findings(unit: &Unit, role: IdentifierRole, victims: &Victims) -> Findings {
+pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victims: &Victims) -> Findings {
     let mut found = Findings {
         victim_countries: victims.countries.clone(),
         victim_sectors: victims.sectors.clone(),
@@ -22,10 +23,10 @@ pub fn findings(unit: &Unit, role: IdentifierRole, victims: &Victims) -> Finding
     if role == IdentifierRole::Attacker {
         return found;
     }
-    found.personal_data.extend(class_of_type(unit));
+    found.personal_data.extend(class_of_type(schema, unit));
     for attribute in &unit.attributes {
         match attribute.coarser_of() {
-            Some((path, form)) if matches!(path.last(), Some(PathStep::Key(field)) if field == "value") => {
+            Some((_, form)) if schema.roles(unit, attribute).has(FieldRoles::VALUE) => {
                 found.coarser.insert(form);
             }
             Some(_) => {}
@@ -51,26 +52,21 @@ fn add_classes(text: &str, classes: &mut BTreeSet<PersonalData>) {
     });
 }
 
-/// What a unit's identifier is by its type (MISP's names), where that could be a person's.
-pub(super) fn class_of_type(unit: &Unit) -> Option<PersonalData> {
-    Some(match unit.type_name.as_str() {
-        "ip-src" | "ip-dst" | "ip-src|port" | "ip-dst|port" => PersonalData::IpAddress,
-        "phone-number" => PersonalData::Telephone,
-        "iban" | "bic" | "cc-number" | "bank-account-nr" | "aba-rtn" | "prtn" | "btc" | "xmr" | "dash" => {
-            PersonalData::Payment
-        }
-        "target-user" | "jabber-id" | "github-username" | "twitter-id" | "frequent-flyer-number" => {
-            PersonalData::Account
-        }
-        "first-name" | "middle-name" | "last-name" | "full-name" | "whois-registrant-name" => PersonalData::Name,
-        "identity-card-number" | "passport-number" | "visa-number" | "redress-number" => PersonalData::IdentityDocument,
-        "email"
-        | "email-src"
-        | "email-dst"
-        | "email-reply-to"
-        | "target-email"
-        | "whois-registrant-email"
-        | "dns-soa-email" => PersonalData::EmailAddress,
+/// What a unit's identifier is by its type, where that could be a person's. The type of a proposal or quotation is not trusted.
+pub(super) fn class_of_type(schema: &dyn Schema, unit: &Unit) -> Option<PersonalData> {
+    if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
+        return None;
+    }
+    let value_type = schema.value_type(unit)?;
+    Some(match (value_type.kind, value_type.second) {
+        // Alone, or with a port.
+        (ValueKind::IpAddress, None | Some(ValueKind::Generic)) => PersonalData::IpAddress,
+        (ValueKind::Telephone, None) => PersonalData::Telephone,
+        (ValueKind::Payment, None) => PersonalData::Payment,
+        (ValueKind::Account, None) => PersonalData::Account,
+        (ValueKind::PersonName, None) => PersonalData::Name,
+        (ValueKind::IdentityDocument, None) => PersonalData::IdentityDocument,
+        (ValueKind::Mailbox | ValueKind::TargetMailbox, None) => PersonalData::EmailAddress,
         _ => return None,
     })
 }

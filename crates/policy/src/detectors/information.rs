@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
-use super::field::{name, text};
+use super::field::labels;
 
 /// Sources of which everything is of one sort, by the names that formats give them (of MISP the organisation's UUID).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,17 +43,16 @@ impl NationalSources {
 }
 
 /// What the parser, the source and the tags say; where they differ, what is closest to a victim.
-pub(super) fn kind_of(object: &CtiObject, sources: &NationalSources) -> ObjectKind {
-    stated_kind(&object.units).max(object.kind).max(sources.kind_of(object.source.as_deref()))
+pub(super) fn kind_of(schema: &dyn Schema, object: &CtiObject, sources: &NationalSources) -> ObjectKind {
+    stated_kind_in(schema, &object.units).max(object.kind).max(sources.kind_of(object.source.as_deref()))
 }
 
 /// What the tags of an object say: all that another hub's recipients can know of it.
-pub fn stated_kind(units: &Units) -> ObjectKind {
-    let stated = |attribute: &Attribute| {
-        let tag = text(attribute).filter(|_| name(attribute) == "name")?;
+pub fn stated_kind_in(schema: &dyn Schema, units: &Units) -> ObjectKind {
+    let stated = |tag: &str| {
         let tag = tag.to_lowercase().replace(|c: char| c == '"' || c.is_whitespace(), "");
         TAGS.into_iter().find(|(known, _)| *known == tag).map(|(_, kind)| kind)
     };
     let tags = units.of_kind(UnitKind::Tag);
-    tags.filter_map(|tag| tag.attributes.iter().filter_map(stated).max()).max().unwrap_or_default()
+    tags.filter_map(|tag| labels(schema, &tag).filter_map(|(_, text)| stated(&text)).max()).max().unwrap_or_default()
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
 use super::field::{identifier, text};
@@ -16,11 +17,11 @@ pub(super) struct Known(BTreeMap<String, IdentifierRole>);
 
 impl Known {
     /// Reads the identifiers of all units.
-    pub(super) fn of(units: &Units) -> Self {
+    pub(super) fn of(schema: &dyn Schema, units: &Units) -> Self {
         let mut roles: BTreeMap<String, IdentifierRole> = BTreeMap::new();
         for unit in units.iter() {
             let role = unit.marking.identifier_role.unwrap_or_default();
-            let Some(value) = identifier(&unit).and_then(text) else { continue };
+            let Some(value) = identifier(schema, &unit).and_then(text) else { continue };
             for part in value.split('|').filter(|part| part.len() <= IDENTIFIER_BYTES_MAX) {
                 for spelling in spellings(&part.to_lowercase()) {
                     let known = roles.entry(spelling).or_insert(role);

@@ -1,9 +1,10 @@
 //! One look at one attribute: whom does it tell of?
 
-use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
+use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-use super::field::{field_text, text};
+use super::field::text;
 use super::findings::class_of_type;
 use super::internal::{Internal, is_private, is_range_bound};
 use super::known::Known;
@@ -11,6 +12,7 @@ use super::text::{Found, any_identifier, readings};
 
 /// What is known before a text is read.
 pub(super) struct Look<'a> {
+    pub(super) schema: &'a dyn Schema,
     pub(super) internal: &'a Internal,
     pub(super) known: &'a Known,
 }
@@ -18,17 +20,18 @@ pub(super) struct Look<'a> {
 impl Look<'_> {
     /// The role that needs most protection among those that an attribute tells of; `subject` is what the unit is about.
     pub(super) fn at(&self, unit: &Unit, attribute: &Attribute, subject: Option<&Attribute>) -> IdentifierRole {
-        if is_public_knowledge(unit, attribute) {
-            return IdentifierRole::Attacker;
-        }
         let Some(text) = text(attribute).filter(|text| text.len() >= TEXT_BYTES_MIN) else {
             return IdentifierRole::Attacker;
         };
         let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
-        let is_version = is_subject && is_version_number(unit, &text);
+        let is_version =
+            is_subject && is_dotted_number(&text) && self.schema.value_type(unit).is_some_and(|it| it.is_version);
         // Of the subject itself the type says whose it is; in what only describes it nobody does.
-        let judged_by_type = is_subject && class_of_type(unit).is_some();
-        readings(&text).iter().map(|text| self.in_text(text, judged_by_type, is_version)).max().unwrap_or_default()
+        let judged_by_type = is_subject && class_of_type(self.schema, unit).is_some();
+        let seen = readings(&text).iter().map(|text| self.in_text(text, judged_by_type, is_version)).max();
+        // Knowledge bases that everybody has, and who published the object: rules on attribution decide about that.
+        let is_public = || self.schema.roles(unit, attribute).has(FieldRoles::PUBLIC);
+        seen.filter(|role| *role > IdentifierRole::Attacker && !is_public()).unwrap_or_default()
     }
 
     /// Only what the operator configured or the document states makes a victim. Any guess is [`IdentifierRole::Unknown`], which a
@@ -61,23 +64,12 @@ impl Look<'_> {
     }
 }
 
-/// Whether a text attribute is a dotted number that its relation or comment calls a version.
-fn is_version_number(unit: &Unit, value: &str) -> bool {
-    let says_so = |key| field_text(unit, key).is_some_and(|text| text.to_ascii_lowercase().contains("version"));
-    matches!(unit.type_name.as_str(), "text" | "comment" | "other")
-        && value.trim().bytes().all(|c| c.is_ascii_digit() || c == b'.')
-        && value.contains('.')
-        && (says_so("object_relation") || says_so("comment"))
+fn is_dotted_number(value: &str) -> bool {
+    value.trim().bytes().all(|c| c.is_ascii_digit() || c == b'.') && value.contains('.')
 }
 
 /// Shorter texts identify nobody.
 const TEXT_BYTES_MIN: usize = 4;
-
-/// Knowledge bases that everybody has, and who published the object: rules on attribution decide about that.
-fn is_public_knowledge(unit: &Unit, attribute: &Attribute) -> bool {
-    let of_source = |step: &PathStep| matches!(step, PathStep::Key(key) if key == "Orgc" || key == "Org");
-    unit.type_name.starts_with("Galaxy") || attribute.path.iter().any(of_source)
-}
 
 /// Mailboxes of a desk (RFC 2142, and what incident response added): no person is told by them.
 fn is_desk(mailbox: &str) -> bool {

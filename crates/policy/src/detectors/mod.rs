@@ -36,13 +36,15 @@ use std::mem::take;
 
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use thiserror::Error;
 
+pub use crate::misp_defaults::{findings, stated_kind};
 pub use answers::answering_element;
 pub use classified::Authority;
-pub use findings::findings;
-pub use information::{NationalSources, stated_kind};
+pub use findings::findings_in;
+pub use information::{NationalSources, stated_kind_in};
 pub use internal::{Internal, InternalError};
 pub use networks::{NetworkTable, NetworkTableError};
 pub use pseudonym::PseudonymKey;
@@ -73,25 +75,18 @@ pub struct Detectors {
 
 impl Detectors {
     /// Marks what an object that was just parsed holds of others, moves fields that need another marking out of their units,
-    /// and puts coarser forms beside the identifiers of whoever is not an attacker.
+    /// and puts coarser forms beside the identifiers of whoever is not an attacker. Reports the units that were restricted because
+    /// they repeat a value.
     ///
     /// # Errors
     /// A classification mark anywhere in the object; more identifiers than one search can hold.
-    pub fn examine(&self, object: &mut CtiObject) -> Result<(), DetectorError> {
-        self.examine_with_report(object).map(drop)
-    }
-
-    /// As [`Detectors::examine`], and reports the units that were restricted because they repeat a value.
-    ///
-    /// # Errors
-    /// As [`Detectors::examine`].
-    pub fn examine_with_report(&self, object: &mut CtiObject) -> Result<Repeats, DetectorError> {
+    pub fn examine_in(&self, schema: &dyn Schema, object: &mut CtiObject) -> Result<Repeats, DetectorError> {
         refuse_classified(&object.units)?;
-        object.kind = information::kind_of(object, &self.sources);
-        let known = Known::of(&object.units);
-        let restricted = Restricted::of(object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
-        let answers = Answers::of(&object.units);
-        let mut cutter = Cutter::new(Look { internal: &self.internal, known: &known }, &restricted, &answers);
+        object.kind = information::kind_of(schema, object, &self.sources);
+        let known = Known::of(schema, &object.units);
+        let restricted = Restricted::of(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
+        let answers = Answers::of(schema, &object.units);
+        let mut cutter = Cutter::new(Look { schema, internal: &self.internal, known: &known }, &restricted, &answers);
         let (mut report, mut positions) = (Repeats::default(), Vec::with_capacity(object.units.len()));
         for unit in take(&mut object.units) {
             positions.push(object.units.len() as u32);
@@ -109,7 +104,7 @@ impl Detectors {
                     repeats => report.further += usize::from(repeats.is_some()),
                 }
                 if unit.marking.identifier_role > Some(IdentifierRole::Attacker) {
-                    coarser::add(&mut unit, &object.uuid, self);
+                    coarser::add(schema, &mut unit, &object.uuid, self);
                 }
                 object.units.push(unit);
             }

@@ -3,23 +3,24 @@
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
-use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use data_encoding::BASE64_MIME;
 
-use super::field::{identifier, name, scalar_text};
+use super::field::{identifier, scalar_text};
 use super::ipv6;
 use super::known::Known;
 use super::phrases::{Endings, Phrase};
 use super::restriction::Restriction;
 use super::text::readings;
 use super::values::{Holding, each_creator_name, each_value};
-use crate::obligation::is_attribution;
+use crate::obligation::Obligation;
 
 /// Restricted values of one object that are looked for. An event of 200,000 restricted attributes has about two for each.
 pub(super) const VALUES_MAX: usize = 1 << 20;
 
-/// Letters and digits from which a value counts in fields that describe the structure: `type` is `domain` whatever a secret text says.
+/// Letters and digits from which a value counts in fields with a fixed vocabulary: a type is `domain` whatever a secret text says.
 const STRUCTURAL_CHARS_MIN: usize = 12;
 
 /// An object with more than [`VALUES_MAX`] restricted values.
@@ -59,13 +60,13 @@ pub(super) struct Restricted {
 
 impl Restricted {
     /// Collects the values of all units that are more restricted than the object itself.
-    pub(super) fn of(object: &CtiObject, known: &Known) -> Result<Self, TooManyValues> {
+    pub(super) fn of(schema: &dyn Schema, object: &CtiObject, known: &Known) -> Result<Self, TooManyValues> {
         let mut restricted = Self::default();
         if let Some(container) = object.units.first()
             && object.units.markings().any(|marking| marking.strip_attribution)
         {
             let source = Source { restriction: Rc::new(Restriction::own_organisation()), unit: 0 };
-            each_creator_name(&container, &mut |_, _, phrase| {
+            each_creator_name(schema, &container, &mut |_, _, phrase| {
                 restricted.endings.add(&phrase);
                 restricted.creator.insert(phrase.key, source.clone());
             });
@@ -80,22 +81,37 @@ impl Restricted {
         }
         for (number, unit) in (0..).zip(object.units.iter()) {
             if let Some(restriction) = restrictions.get(&unit.marking).filter(|restriction| !restriction.is_none()) {
-                restricted.add_unit(&unit, &Source { restriction: restriction.clone(), unit: number }, known)?;
+                restricted.add_unit(
+                    schema,
+                    &unit,
+                    &Source { restriction: restriction.clone(), unit: number },
+                    known,
+                )?;
             }
         }
         if !restricted.mentions.is_empty() {
             for (number, unit) in (0..).zip(object.units.iter()) {
                 if let Some(restriction) = restrictions.get(&unit.marking) {
-                    restricted.relabel_mentions(&unit, &Source { restriction: restriction.clone(), unit: number });
+                    restricted.relabel_mentions(
+                        schema,
+                        &unit,
+                        &Source { restriction: restriction.clone(), unit: number },
+                    );
                 }
             }
         }
         Ok(restricted)
     }
 
-    fn add_unit(&mut self, unit: &Unit, source: &Source, known: &Known) -> Result<(), TooManyValues> {
+    fn add_unit(
+        &mut self,
+        schema: &dyn Schema,
+        unit: &Unit,
+        source: &Source,
+        known: &Known,
+    ) -> Result<(), TooManyValues> {
         let mut is_full = false;
-        each_value(unit, source.restriction.limits.is_some(), &mut |holding, value, phrase| {
+        each_value(schema, unit, source.restriction.limits.is_some(), &mut |holding, value, phrase| {
             is_full |= self.subjects.len() + self.mentions.len() >= VALUES_MAX;
             // Another attribute has answered whose it is.
             let is_answered = source.restriction.role == IdentifierRole::Unknown
@@ -111,8 +127,11 @@ impl Restricted {
     }
 
     /// A TLP:AMBER report may well discuss a TLP:GREEN indicator: a mentioned value takes the label of an attribute that lists it.
-    fn relabel_mentions(&mut self, unit: &Unit, listing: &Source) {
-        let Some(value) = identifier(unit).filter(|_| is_indicator(unit)).and_then(scalar_text) else { return };
+    fn relabel_mentions(&mut self, schema: &dyn Schema, unit: &Unit, listing: &Source) {
+        let Some(value) = identifier(schema, unit).filter(|value| is_listed(schema, unit, value)).and_then(scalar_text)
+        else {
+            return;
+        };
         let (mut listing, mut keys) = (listing.clone(), Vec::new());
         each_candidate(&self.endings, &value, 0, &mut |key| {
             // The attribute may itself be held for repeating another one.
@@ -131,15 +150,16 @@ impl Restricted {
     }
 
     /// The restricted values in a field of a unit, as far as they would tighten its marking.
-    pub(super) fn repeated_in(&self, unit: &Unit, field: &[Attribute]) -> Option<Source> {
+    pub(super) fn repeated_in(&self, schema: &dyn Schema, unit: &Unit, field: &[Attribute]) -> Option<Source> {
         if self.subjects.is_empty() && self.mentions.is_empty() && self.creator.is_empty() {
             return None;
         }
         let mut found: Option<Source> = None;
         for attribute in field {
             // These fields are what `tlp:ex:chr` removes.
-            let creator = (!self.creator.is_empty() && !is_attribution(attribute)).then_some(&self.creator);
-            self.each_candidate_in(unit, attribute, &mut |key| {
+            let creator = (!self.creator.is_empty() && !Obligation::StripAttribution.drops_in(schema, unit, attribute))
+                .then_some(&self.creator);
+            self.each_candidate_in(schema, unit, attribute, &mut |key| {
                 let sources = [Some(&self.subjects), Some(&self.mentions), creator].into_iter().flatten();
                 for source in sources.filter_map(|sources| sources.get(&key)) {
                     match &mut found {
@@ -154,27 +174,29 @@ impl Restricted {
         found
     }
 
-    fn each_candidate_in(&self, unit: &Unit, attribute: &Attribute, candidate: &mut dyn FnMut(u64)) {
-        let key = name(attribute);
-        let mut in_meta = attribute.path.iter().skip_while(|step| !matches!(step, PathStep::Key(key) if key == "meta"));
-        let is_meta = in_meta.next().is_some();
-        // The keys of a cluster's `meta` are free text, too.
-        for step in in_meta {
+    fn each_candidate_in(
+        &self,
+        schema: &dyn Schema,
+        unit: &Unit,
+        attribute: &Attribute,
+        candidate: &mut dyn FnMut(u64),
+    ) {
+        for step in schema.free_keys(attribute) {
             if let PathStep::Key(key) = step {
                 each_candidate(&self.endings, key, STRUCTURAL_CHARS_MIN, candidate);
             }
         }
         let Some(text) = scalar_text(attribute) else { return };
-        let is_free_text = is_meta || FREE_TEXT.contains(&key) && unit.kind != UnitKind::Object || key == "comment";
-        let is_identity = key.ends_with("uuid") && text.len() == UUID_BYTES;
-        if key == "data"
+        let roles = schema.roles(unit, attribute);
+        let is_identity = roles.has(FieldRoles::REFERENCE) && text.len() == UUID_BYTES;
+        if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(bytes) = BASE64_MIME.decode(text.as_bytes())
         {
             // The text between the binary parts of a file. Nothing shorter than three bytes is a value.
             for text in bytes.utf8_chunks().map(|chunk| chunk.valid()).filter(|text| text.len() >= 3) {
                 each_candidate(&self.endings, text, 0, candidate);
             }
-        } else if is_free_text {
+        } else if !roles.has(FieldRoles::VOCABULARY) {
             each_candidate(&self.endings, &text, 0, candidate);
         } else if text.len() >= STRUCTURAL_CHARS_MIN && !is_identity {
             each_candidate(&self.endings, &text, STRUCTURAL_CHARS_MIN, candidate);
@@ -193,29 +215,10 @@ fn each_candidate(endings: &Endings, text: &str, chars_min: usize, candidate: &m
 }
 
 /// Whether a unit lists a value, rather than talking about it.
-fn is_indicator(unit: &Unit) -> bool {
-    let is_prose = || identifier(unit).is_some_and(|value| value.value.contains(' '));
-    unit.kind == UnitKind::Attribute && !(matches!(unit.type_name.as_str(), "comment" | "text" | "other") && is_prose())
+fn is_listed(schema: &dyn Schema, unit: &Unit, value: &Attribute) -> bool {
+    let kind = || schema.value_type(unit).and_then(|value_type| value_type.single());
+    let is_prose = value.value.contains(' ') && matches!(kind(), Some(ValueKind::Text | ValueKind::Term));
+    schema.unit_role(unit) == UnitRole::Indicator && !is_prose
 }
 
 const UUID_BYTES: usize = 36;
-
-/// Fields that people fill in. Of an object, `name` and `description` come from its template.
-const FREE_TEXT: [&str; 16] = [
-    "authors",
-    "content",
-    "data",
-    "description",
-    "info",
-    "malware_filename",
-    "name",
-    "note",
-    "org",
-    "orgc",
-    "releasability",
-    "source",
-    "tag_name",
-    "value",
-    "value1",
-    "value2",
-];

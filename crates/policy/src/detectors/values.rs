@@ -2,10 +2,11 @@
 //!
 //! Short and common values are left out: a restricted port 443 or the word `Victim` would hold back half an event.
 
-use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 use data_encoding::BASE64;
 
-use super::field::{PROPOSAL, field_text, name, text};
+use super::field::{scalar_text, text};
 use super::names::{host_names, is_file_name, spellings};
 use super::phrases::Phrase;
 use super::text::{Found, any_identifier, readings};
@@ -20,43 +21,40 @@ pub(super) enum Holding {
 }
 
 /// Calls `found` for each value of a unit. `is_labelled` tells a restriction by label from one by the role of the identifier alone.
-pub(super) fn each_value(unit: &Unit, is_labelled: bool, found: &mut dyn FnMut(Holding, &str, Phrase)) {
+pub(super) fn each_value(
+    schema: &dyn Schema,
+    unit: &Unit,
+    is_labelled: bool,
+    found: &mut dyn FnMut(Holding, &str, Phrase),
+) {
+    let holding = match schema.unit_role(unit) {
+        UnitRole::Derived => return,
+        // Whoever deletes an indicator and adds its value again has labelled it anew.
+        UnitRole::Indicator if !schema.is_deleted(unit) => Holding::Subject,
+        _ => Holding::Mention,
+    };
     let mut values = Values { found, chars_min: CHARS_MIN };
-    let is_deleted = field_text(unit, "deleted").is_some_and(|flag| matches!(flag.as_ref(), "true" | "1"));
-    // Whoever deletes an attribute and adds its value again has labelled it anew.
-    let holding = if is_deleted { Holding::Mention } else { Holding::Subject };
-    match (unit.kind, unit.type_name.as_str()) {
-        (UnitKind::Attribute, _) => values.of_attribute(unit, holding, is_labelled),
-        // A proposal, an attribute beside its event as in MISP's ZeroMQ messages, or the copy in a reference.
-        (UnitKind::Other, PROPOSAL | "Attribute") => values.of_attribute(unit, Holding::Mention, is_labelled),
-        // A cluster that ships with MISP is public, wherever it is attached.
-        (UnitKind::Other, "GalaxyCluster") if field_text(unit, "default").is_some_and(|flag| flag == "true") => return,
-        (UnitKind::Other, "GalaxyCluster") => {
-            values.add(Holding::Mention, &field_text(unit, "value").unwrap_or_default());
-        }
-        (UnitKind::Other, "EventReport" | "Note" | "Opinion") | (UnitKind::Object, _) => {}
-        // Correlations and references repeat other units by their nature.
-        _ => return,
+    if let Some(value) = schema.value(unit).and_then(scalar_text) {
+        let value_type = schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other));
+        values.of_indicator(&value, value_type, holding, is_labelled);
     }
-    for attribute in &unit.attributes {
-        let is_body = matches!(name(attribute), "content" | "note");
-        let is_prose =
-            is_body || name(attribute) == "comment" || unit.kind == UnitKind::Other && name(attribute) == "name";
-        if let Some(prose) = text(attribute).filter(|_| is_prose) {
-            values.of_prose(&prose, is_body);
+    for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
+        let roles = schema.roles(unit, field);
+        if roles.has(FieldRoles::NAME) {
+            values.add(Holding::Mention, &scalar_text(field).unwrap_or_default());
+        }
+        if let Some(prose) = text(field).filter(|_| roles.has(FieldRoles::PROSE)) {
+            values.of_prose(&prose, roles.has(FieldRoles::BODY));
         }
     }
 }
 
-/// Calls `found` for the names of the organisation that created an event.
-pub(super) fn each_creator_name(container: &Unit, found: &mut dyn FnMut(Holding, &str, Phrase)) {
+/// Calls `found` for the names of the organisation that created an object.
+pub(super) fn each_creator_name(schema: &dyn Schema, container: &Unit, found: &mut dyn FnMut(Holding, &str, Phrase)) {
     let mut values = Values { found, chars_min: NAME_CHARS_MIN };
-    for attribute in &container.attributes {
-        if let [.., PathStep::Key(organisation), PathStep::Key(field)] = attribute.path.as_slice()
-            && organisation == "Orgc"
-            && (field == "name" || field == "uuid")
-        {
-            values.add(Holding::Mention, &text(attribute).unwrap_or_default());
+    for field in &container.attributes {
+        if schema.roles(container, field).has(FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID) {
+            values.add(Holding::Mention, &text(field).unwrap_or_default());
         }
     }
 }
@@ -67,20 +65,17 @@ struct Values<'f> {
 }
 
 impl Values<'_> {
-    fn of_attribute(&mut self, unit: &Unit, holding: Holding, is_labelled: bool) {
-        let Some(value) = field_text(unit, "value") else { return };
-        let stated_type = (unit.kind != UnitKind::Attribute).then(|| field_text(unit, "type")).flatten();
-        let type_name = stated_type.as_deref().unwrap_or(&unit.type_name);
-        let relation = field_text(unit, "object_relation").unwrap_or_default().to_ascii_lowercase();
-        if GENERIC_TYPES.contains(&type_name) || !is_labelled && SHARED_TYPES.contains(&type_name) {
-            return;
+    fn of_indicator(&mut self, value: &str, value_type: ValueType, holding: Holding, is_labelled: bool) {
+        let kind = value_type.single().unwrap_or(ValueKind::Other);
+        match kind {
+            ValueKind::Generic => return,
+            // Many people share these: a title may name the country of a victim.
+            ValueKind::Demographic | ValueKind::TargetCountry if !is_labelled => return,
+            ValueKind::Term => return self.of_prose(value, false),
+            _ => {}
         }
-        if type_name == "text" && VOCABULARY_RELATIONS.contains(&relation.as_str()) {
-            return self.of_prose(&value, false);
-        }
-        let is_name = type_name == "target-org" || matches!(relation.as_str(), "name" | "alias" | "entity-name");
-        let is_composite = type_name.contains('|') || type_name == "malware-sample";
-        for reading in readings(&value) {
+        let (is_name, is_composite) = (value_type.is_name, value_type.second.is_some());
+        for reading in readings(value) {
             for part in reading.split(|c| is_composite && c == '|').map(str::trim) {
                 self.chars_min = if is_name { NAME_CHARS_MIN } else { CHARS_MIN };
                 self.add(holding, without_scheme(part));
@@ -88,31 +83,31 @@ impl Values<'_> {
                     self.add(Holding::Mention, name);
                 }
                 self.chars_min = CHARS_MIN;
-                self.of_parts(part, holding, type_name, is_labelled);
+                self.of_parts(part, holding, kind, is_labelled);
             }
         }
     }
 
     /// What gives a value away without being all of it.
-    fn of_parts(&mut self, value: &str, holding: Holding, type_name: &str, is_labelled: bool) {
+    fn of_parts(&mut self, value: &str, holding: Holding, kind: ValueKind, is_labelled: bool) {
         if value.contains(char::is_whitespace) {
             return self.of_prose(value, false);
         }
         if let Some((_, domain)) = value.rsplit_once('@').filter(|_| !value.contains('/')) {
             // Phishing links carry their recipient in Base64.
             self.add(holding, &BASE64.encode(value.as_bytes()));
-            if type_name == "target-email" && !is_mail_provider(domain) {
+            if kind == ValueKind::TargetMailbox && !is_mail_provider(domain) {
                 self.add(Holding::Mention, domain);
             }
         } else if value.contains(['/', ':', '|']) {
             // A link to a report says nothing about the site that has it.
-            if type_name != "link" {
+            if kind != ValueKind::Link {
                 self.of_word(without_scheme(value).split(['/', '?', '#']).next().unwrap_or_default());
             }
         } else if let Some((first, rest)) = value.split_once('.') {
             if first.eq_ignore_ascii_case("www") {
                 self.add(Holding::Mention, rest);
-            } else if !is_labelled && matches!(type_name, "hostname" | "target-machine") && is_machine_name(first) {
+            } else if !is_labelled && kind == ValueKind::HostName && is_machine_name(first) {
                 self.add(Holding::Mention, first);
             }
         }
@@ -220,32 +215,6 @@ fn is_mail_provider(domain: &str) -> bool {
         ["aol", "gmail", "gmx", "hotmail", "icloud", "live", "mail", "outlook", "proton", "protonmail", "web", "yahoo"];
     PROVIDERS.iter().any(|provider| domain.split('.').next().is_some_and(|name| name.eq_ignore_ascii_case(provider)))
 }
-
-/// Types whose values identify nothing.
-const GENERIC_TYPES: [&str; 10] = [
-    "boolean",
-    "counter",
-    "datetime",
-    "float",
-    "gender",
-    "http-method",
-    "integer",
-    "mime-type",
-    "port",
-    "size-in-bytes",
-];
-
-/// Types whose values many people share: a title may name the country of a victim.
-const SHARED_TYPES: [&str; 6] =
-    ["country-of-residence", "date-of-birth", "nationality", "passport-country", "target-location", "user-agent"];
-
-/// Relations in MISP's object templates whose text is picked from a list.
-#[rustfmt::skip] // A table.
-const VOCABULARY_RELATIONS: [&str; 27] = [
-    "classification", "country", "countries", "format", "identity_class", "language", "layer3-protocol", "layer4-protocol",
-    "layer7-protocol", "legal-form", "method", "origin", "os", "perspective", "protocol", "regions", "role", "roles", "rrtype",
-    "scheme", "sector", "sectors", "state", "status", "title", "type", "type-of-organization",
-];
 
 /// Values that stand in any event. `deleted` is what remains of a deleted element.
 #[rustfmt::skip] // A table.

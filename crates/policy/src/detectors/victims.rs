@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::Country;
 use cresset_protocol::object::coarser::CoarserForm;
-use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::cti::{Attribute, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{Schema, ValueKind};
 use cresset_protocol::object::units::Units;
 
-use super::field::{name, text};
+use super::field::{labels, text};
 use crate::input::Sector;
 
 /// Countries and sectors of an object's victims.
@@ -24,25 +25,22 @@ pub struct Victims {
 
 impl Victims {
     /// Reads all units.
-    pub fn of(units: &Units) -> Self {
+    pub fn of_in(schema: &dyn Schema, units: &Units) -> Self {
         let mut victims = Self::default();
+        let country = |field: &Attribute| Country::parse(&text(field)?).ok();
         for unit in units.iter() {
-            let is_victims = unit.marking.identifier_role == Some(IdentifierRole::Victim);
-            if !is_victims && unit.kind != UnitKind::Tag && unit.type_name != "target-location" {
-                continue;
+            if unit.marking.identifier_role == Some(IdentifierRole::Victim) {
+                let is_country = |field: &&Attribute| matches!(field.coarser_of(), Some((_, CoarserForm::Country)));
+                victims.countries.extend(unit.attributes.iter().filter(is_country).filter_map(country));
             }
-            for attribute in &unit.attributes {
-                let names_country = match attribute.coarser_of() {
-                    Some((_, form)) => is_victims && form == CoarserForm::Country,
-                    None => unit.type_name == "target-location" && name(attribute) == "value",
-                };
-                if names_country {
-                    victims.countries.extend(text(attribute).and_then(|code| Country::parse(&code).ok()));
-                }
-                if unit.kind == UnitKind::Tag && name(attribute) == "name" {
-                    victims.sectors.extend(text(attribute).and_then(|tag| sector(&tag)));
-                }
+            if unit.kind == UnitKind::Tag {
+                victims.sectors.extend(labels(schema, &unit).filter_map(|(_, tag)| sector(&tag)));
             }
+            // The value comes first: few are country codes, and reading the type costs more.
+            let stated = (unit.kind == UnitKind::Attribute).then(|| schema.value(&unit)).flatten();
+            let stated = stated.filter(|value| value.coarser_of().is_none()).and_then(country);
+            let is_target = || schema.value_type(&unit).and_then(|it| it.single()) == Some(ValueKind::TargetCountry);
+            victims.countries.extend(stated.filter(|_| is_target()));
         }
         victims
     }

@@ -9,10 +9,11 @@ use cresset_protocol::limits::{MARKING_LIST_MAX, MARKING_TEXT_BYTES_MAX};
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::schema::Schema;
 use minicbor::{Decode, Encode};
 
 use super::Sector;
-use crate::detectors::{Victims, findings};
+use crate::detectors::{Victims, findings_in};
 
 /// A marking as policy sees it, with what detectors found. Equal classes have equal bytes and equal answers.
 ///
@@ -81,9 +82,9 @@ pub struct MarkingClass {
 
 impl MarkingClass {
     /// The class of a unit under its effective marking.
-    pub fn of_unit(unit: &Unit, effective: &Marking, victims: &Victims) -> Self {
+    pub fn of_unit_in(schema: &dyn Schema, unit: &Unit, effective: &Marking, victims: &Victims) -> Self {
         let class = Self::from(effective);
-        Self { findings: findings(unit, class.identifier_role, victims), ..class }
+        Self { findings: findings_in(schema, unit, class.identifier_role, victims), ..class }
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::{GroupId, HubId};
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::schema::Schema;
 
 use super::{Addressing, PlanError, PlannedUnit, Recipient};
 use crate::decision::Decision;
@@ -15,6 +16,7 @@ use crate::input::{DecisionInput, HubPrincipal, MarkingClass, Situation};
 use crate::release::{Answer, ReleaseAudit, ReleaseError, UnitRun};
 
 pub(super) fn decide(
+    schema: &dyn Schema,
     engine: &Engine,
     object: &CtiObject,
     units: &[PlannedUnit],
@@ -22,14 +24,14 @@ pub(super) fn decide(
     addressing: &Addressing,
     situation: Situation,
 ) -> Result<ReleaseAudit, PlanError> {
-    let victims = Victims::of(&object.units);
+    let victims = Victims::of_in(schema, &object.units);
     // A million units have a few classes.
     let mut distinct: BTreeMap<MarkingClass, usize> = BTreeMap::new();
     let of_units: Vec<usize> = units
         .iter()
         .zip(object.units.iter())
         .map(|(planned, unit)| {
-            let (class, next) = (MarkingClass::of_unit(&unit, &planned.marking, &victims), distinct.len());
+            let (class, next) = (MarkingClass::of_unit_in(schema, &unit, &planned.marking, &victims), distinct.len());
             *distinct.entry(class).or_insert(next)
         })
         .collect();
