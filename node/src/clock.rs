@@ -2,9 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use cresset_network::transport::Clock;
 use cresset_protocol::ids::UnixSeconds;
-
-use crate::transport::Clock;
 
 /// The machine's clock. A time before 1970 counts as 1970.
 pub(crate) fn system_clock() -> Clock {

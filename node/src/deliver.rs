@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cresset_network::{Delivery, DeliveryAck, DeliveryHead, Refusal, RequestError};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, header_digest_of_wire};
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
@@ -16,7 +17,6 @@ use cresset_provenance::deferred::Retry;
 use cresset_provenance::envelopes::EnvelopeHolding;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
 
-use crate::network::{Delivery, DeliveryAck, DeliveryHead, Refusal, RequestError};
 use crate::own_log::backup;
 use crate::parts::Parts;
 use crate::receive::{self, Fate, Received, Way};

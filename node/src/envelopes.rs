@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use cresset_network::{EnvelopeRange, RequestError};
 use cresset_protocol::envelope::{EnvelopeHeader, Relay};
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
 use cresset_protocol::limits::{ENVELOPE_RANGE_BYTES_MAX, OBJECT_BYTES_MAX};
@@ -15,7 +16,6 @@ use cresset_provenance::{Bulk, StoreError};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::network::{EnvelopeRange, RequestError};
 use crate::parts::Parts;
 use crate::receive::{self, Body, Intake, ReceiveError, Received, Way};
 use crate::serve::may_fetch;

@@ -1,5 +1,6 @@
 //! Heads: comparing this hub's with a peer's, and answering peers that compare theirs.
 
+use cresset_network::{Head, PathRequest, RequestError};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::log::heads::LogHead;
@@ -10,7 +11,6 @@ use cresset_protocol::sync::comparison::{
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use crate::network::{Head, PathRequest, RequestError};
 use crate::parts::Parts;
 
 /// Asks a peer until all of its heads that are not this hub's are found.

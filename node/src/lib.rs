@@ -11,8 +11,9 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod cli;
-pub mod network;
-pub mod transport;
+
+pub use cresset_network as network;
+pub use cresset_network::transport;
 
 mod anchoring;
 mod api;

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError};
 
 use cresset_crypto::group::{GroupError, open_group_document};
 use cresset_crypto::{EncryptionKeyPair, Verifier};
+use cresset_network::{RosterStanding, transport};
 use cresset_protocol::ids::{
     ConsortiumId, Country, GroupId, HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds,
 };
@@ -32,12 +33,11 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
 
-pub(crate) use self::bar::{Bar, Barred};
 use self::brake::{Brake, Order};
 use crate::home::{Home, HomeError};
-use crate::network::RosterStanding;
 use crate::renewal::revocation;
-use crate::transport;
+
+pub(crate) use self::bar::{Bar, Barred};
 
 /// Countries whose jurisdiction the default relay rule covers: EU and EEA member states.
 const EEA: [&str; 30] = [

@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_network::{EntriesRequest, RequestError};
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::{Entry, EntryError};
 use cresset_protocol::log::package::{Package, PackageError};
 use cresset_provenance::{DiskTrouble, StoreError};
 use thiserror::Error;
 
-use crate::network::{EntriesRequest, RequestError};
 use crate::own_log::erasures;
 use crate::parts::Parts;
 

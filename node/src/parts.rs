@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
+use cresset_network::NetworkHandle;
+use cresset_network::transport::Clock;
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
@@ -15,7 +17,6 @@ use crate::home::Home;
 use crate::leaving::Leaving;
 use crate::membership::Membership;
 use crate::national::contributions::Contributions;
-use crate::network::NetworkHandle;
 use crate::own_log::standing::OwnLog;
 use crate::policy::Policy;
 use crate::publish::UnderWay;
@@ -24,7 +25,6 @@ use crate::quality::Checks;
 use crate::receive::NotTakenCounts;
 use crate::renewal::Renewals;
 use crate::review::ReviewTerms;
-use crate::transport::Clock;
 
 /// A note that a hub showed: who, of which log, the text.
 pub(crate) type SeenNote = (HubId, LogId, String);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_crypto::Verifier;
+use cresset_network::{EntriesRequest, NetworkEvent, PathRequest, RequestError};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
@@ -24,7 +25,6 @@ use tokio::sync::mpsc;
 
 use crate::envelopes::{Answer, Envelopes};
 use crate::membership::push::Couriers;
-use crate::network::{EntriesRequest, NetworkEvent, PathRequest, RequestError};
 use crate::own_log::gate;
 use crate::parts::{Parts, SeenNote};
 use crate::serve::may_fetch;

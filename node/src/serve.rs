@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use cresset_network::{
+    Delivery, DeliveryAck, EntriesRequest, EnvelopeBytes, EnvelopeRange, Head, LogRequest, LogResponse, Peer, Refusal,
+    RosterRequest, RosterResponse, Serve,
+};
 use cresset_protocol::envelope::{EnvelopeHeader, Relay};
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
 use cresset_protocol::limits::PACKAGE_LEAVES;
@@ -10,10 +14,6 @@ use cresset_provenance::StoreError;
 
 use crate::membership::is_eea;
 use crate::membership::portions::portions;
-use crate::network::{
-    Delivery, DeliveryAck, EntriesRequest, EnvelopeBytes, EnvelopeRange, Head, LogRequest, LogResponse, Peer, Refusal,
-    RosterRequest, RosterResponse, Serve,
-};
 use crate::parts::Parts;
 use crate::{deliver, heads, policy};
 

@@ -1,11 +1,11 @@
 //! `cresset --version`.
 
+use cresset_network::transport::SUPPORTED_VERSIONS;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::SCHEMA_VERSION;
 use serde::Serialize;
 
 use crate::output::Output;
-use crate::transport::SUPPORTED_VERSIONS;
 
 #[derive(Debug, Serialize)]
 struct Version {

@@ -1,6 +1,8 @@
 //! Consortium, roster and certificate, as they lie on disk.
 
 use cresset_crypto::Verifier;
+use cresset_network::resolve::select;
+use cresset_network::transport::spki_digest;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
@@ -11,11 +13,9 @@ use super::Finding;
 use crate::clock::system_clock;
 use crate::home::{Home, HomeError};
 use crate::membership::suspensions_on_disk;
-use crate::network::resolve::select;
 use crate::output::{clean, span, time};
 use crate::renewal::certificate::{Life, WARN_SECONDS};
 use crate::renewal::revocation;
-use crate::transport::spki_digest;
 
 const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the welcome of the officers";
 /// A roster is renewed in good time.

@@ -1,8 +1,10 @@
 //! Takes in the welcome bundle. Nothing is stored before everything in it has been verified.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_crypto::{Verifier, encryption_key_id, hpke_open};
+use cresset_network::transport::{self, judge_certificate};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
@@ -12,13 +14,11 @@ use cresset_protocol::suite::Suite;
 use cresset_token::KeyStore;
 use cresset_token::csr::HubKeyNames;
 use rustls::pki_types::UnixTime;
-use std::time::Duration;
 use tokio::sync::watch;
 
 use super::EnrolError;
 use crate::home::{Home, HomeError};
 use crate::renewal::listing::{Holdings, LOG};
-use crate::transport::{self, judge_certificate};
 
 /// Why a bundle is taken in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! From a request to an enrolled hub, with a welcome that is right, and with one thing wrong in it at a time.
 
 use cresset_crypto::{EncryptionKeyPair, encryption_key_id, hpke_seal};
+use cresset_network::transport::fixture::{Consortium, NOW, hub_params};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Country, HubId, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
@@ -20,7 +21,6 @@ use super::finish::{Occasion, finish};
 use super::request::{Order, designation, make};
 use crate::config::{Api, Certificate, Config, Log, Metrics, National, Network, Policy, Publish, Review, Storage};
 use crate::home::Home;
-use crate::transport::fixture::{Consortium, NOW, hub_params};
 
 const DOMAIN: &str = "at.hub.example";
 const ROLE: &str = "officer-1";

@@ -7,6 +7,7 @@ pub(crate) mod recovery;
 pub(crate) mod request;
 
 use cresset_crypto::{HpkeError, RandomnessError};
+use cresset_network::transport::MembershipError;
 use cresset_protocol::codec::CodecError;
 use cresset_protocol::ids::{ConsortiumId, EncryptionKeyId, HubId, RosterVersion};
 use cresset_protocol::log::checkpoint::OriginError;
@@ -19,7 +20,6 @@ use thiserror::Error;
 use self::recovery::RecoveryError;
 use crate::exit_code::ExitCode;
 use crate::home::HomeError;
-use crate::transport::MembershipError;
 
 /// Why a hub cannot be enrolled.
 #[derive(Debug, Error)]

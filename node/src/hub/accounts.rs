@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_network::transport::spki_digest;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
 use cresset_protocol::ids::{GroupId, ObjectUuid, SpkiDigest, UnixSeconds};
@@ -17,7 +18,6 @@ use crate::membership::Snapshot;
 use crate::national::account::{Account, AccountId, AccountKey, KeyScope, Organisation};
 use crate::national::accounts::{Accounts, AccountsError, Book};
 use crate::national::api_key::ApiKey;
-use crate::transport::spki_digest;
 
 const DAY_S: u64 = 86_400;
 /// Longest life of a key.

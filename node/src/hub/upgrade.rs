@@ -1,8 +1,9 @@
 //! What an operator needs to know about upgrades: wire versions, and objects that wait for a newer program.
 
+use cresset_network::transport::SUPPORTED_VERSIONS;
+
 use super::{COUNTED_MAX, Hub};
 use crate::api::types::WireVersions;
-use crate::transport::SUPPORTED_VERSIONS;
 
 impl Hub {
     pub(super) fn wire_versions(&self) -> WireVersions {

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_network::{Refusal, RequestError, RosterRequest, RosterResponse, RosterStanding};
 use cresset_protocol::ids::{HubId, RosterDigest, RosterVersion};
 use cresset_protocol::limits::SUSPENSIONS_PER_MESSAGE_MAX;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use tokio::task::JoinHandle;
 
 use super::portions::portions;
-use crate::network::{Refusal, RequestError, RosterRequest, RosterResponse, RosterStanding};
 use crate::parts::Parts;
 
 /// How often a hub that knows everything is asked whether it still does: another hub may have told it something newer.

@@ -1,6 +1,7 @@
 //! Who is kept out although the roster lists them, and for how long: with real signatures, on a real disk.
 
 use cresset_crypto::EncryptionKeyPair;
+use cresset_network::transport::fixture::{Consortium, NOW};
 use cresset_protocol::codec;
 use cresset_protocol::ids::Country;
 use cresset_protocol::membership::chain::RosterFile;
@@ -14,7 +15,6 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 use super::*;
 use crate::config::{Api, Certificate, Config, Log, Metrics, National, Network, Policy, Publish, Review, Storage};
 use crate::enrol::request::{Order as Request, designation, make};
-use crate::transport::fixture::{Consortium, NOW};
 
 const ROLE: &str = "officer-1";
 const HOUR: u64 = 3_600;

@@ -15,6 +15,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum_server::tls::TlsInfo;
+use cresset_network::transport::{Clock, spki_digest};
 use cresset_protocol::ids::SpkiDigest;
 use rustls::pki_types::CertificateDer;
 use tokio::sync::OwnedSemaphorePermit;
@@ -30,7 +31,6 @@ use super::neighbourhood::Neighbourhood;
 use super::places::Places;
 use super::refused::Refused;
 use super::tokens::Tokens;
-use crate::transport::{Clock, spki_digest};
 
 /// Names a request in the answer and in the access log.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

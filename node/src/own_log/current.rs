@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use cresset_network::transport::Clock;
+use cresset_network::{EntriesRequest, NetworkHandle, RosterRequest, RosterResponse};
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::manifest::{LogManifest, log_id_of};
@@ -11,9 +13,7 @@ use cresset_protocol::log::public::PublicShare;
 
 use crate::home::{Home, HomeError};
 use crate::membership::Membership;
-use crate::network::{EntriesRequest, NetworkHandle, RosterRequest, RosterResponse};
 use crate::parts::Parts;
-use crate::transport::Clock;
 
 /// How often the peers are looked at.
 const LOOK_PERIOD: Duration = Duration::from_millis(500);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
+use cresset_network::{Peer, Refusal, RequestError};
 use cresset_protocol::ids::{HubId, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::key_period::LogKeyPeriod;
@@ -14,7 +15,6 @@ use cresset_provenance::StoreError;
 use tokio::task::JoinSet;
 
 use super::standing::Standing;
-use crate::network::{Peer, Refusal, RequestError};
 use crate::parts::Parts;
 
 /// How often one peer is asked. Heads are compared with all of them every minute; this finds a second node sooner.

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_network::{EntriesRequest, RequestError};
 use cresset_protocol::ids::{HubId, LeafIndex, TreeSize};
 use cresset_protocol::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
@@ -21,7 +22,6 @@ use thiserror::Error;
 use super::shared::{self, SharedFault};
 use super::standing::Standing;
 use super::{envelopes, erasures, gate};
-use crate::network::{EntriesRequest, RequestError};
 use crate::parts::Parts;
 use crate::policy;
 

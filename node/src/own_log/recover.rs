@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::envelope::{StanzaChoice, open_direct};
+use cresset_network::{EnvelopeRange, RequestError};
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, TreeSize};
 use cresset_protocol::limits::{DELIVERY_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX, HEADER_BYTES_MAX};
 use cresset_protocol::log::backup::{BackedUpLeaf, Backup};
@@ -13,9 +14,8 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_provenance::StoreError;
 use serde::Serialize;
 
-use super::envelopes::Envelopes;
-use super::{backup, envelopes, erasures, standing};
-use crate::network::{EnvelopeRange, RequestError};
+use super::envelopes::{self, Envelopes};
+use super::{backup, erasures, standing};
 use crate::parts::Parts;
 
 /// Leaves read at a time.

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use cresset_network::PathRequest;
 use cresset_protocol::ids::{HubId, LeafIndex, NodeHash, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use crate::network::PathRequest;
 use crate::parts::Parts;
 
 /// How many of the first `size` leaves here a peer does not contradict. Leaves that it lacks do not count against it.

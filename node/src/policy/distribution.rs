@@ -1,12 +1,12 @@
 //! How the consortium's bundle reaches every hub: whoever has it gives it to whoever asks for its digest, which the officers signed
 //! in the roster.
 
+use cresset_network::{Refusal, RosterRequest, RosterResponse};
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
 use cresset_protocol::ids::PolicyDigest;
 use cresset_provenance::{Store, StoreError};
 
 use super::selection;
-use crate::network::{Refusal, RosterRequest, RosterResponse};
 use crate::parts::Parts;
 
 /// Asks the connected hubs, one after the other, until one has it. Returns whether it is here.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cresset_network::transport::judge_certificate;
 use cresset_protocol::ids::{RosterDigest, UnixSeconds};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_cert::Certificate;
@@ -15,7 +16,6 @@ use super::desk::Desk;
 use super::{RenewalFault, revocation};
 use crate::output::{span, time};
 use crate::parts::Parts;
-use crate::transport::judge_certificate;
 
 /// How often it is looked whether there is a new certificate.
 const LOOK_PERIOD: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use cresset_network::transport::{Identity, TlsIdentity, spki_digest};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::HubEntry;
@@ -15,7 +16,6 @@ use rustls::pki_types::CertificateDer;
 
 use super::RenewalFault;
 use crate::parts::Parts;
-use crate::transport::{Identity, TlsIdentity, spki_digest};
 
 /// A key of this hub and its name in the key store.
 pub(crate) type Held<K> = (KeyName, K);

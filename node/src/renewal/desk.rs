@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use cresset_network::transport::spki_digest;
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::SpkiDigest;
 use cresset_protocol::limits::{CERTIFICATE_BYTES_MAX, CERTIFICATE_CHAIN_MAX, REVOCATION_LIST_BYTES_MAX};
@@ -23,7 +24,6 @@ use super::connection_keys::ConnectionKeys;
 use super::{RenewalFault, request, revocation};
 use crate::client::exchange;
 use crate::parts::Parts;
-use crate::transport::spki_digest;
 
 /// A call takes no longer than this.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -200,7 +200,7 @@ pub(super) enum DeskFault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::fixture::{Consortium, hub_params};
+    use cresset_network::transport::fixture::{Consortium, hub_params};
 
     #[test]
     fn an_old_certificate_does_not_come_back() {
@@ -209,7 +209,7 @@ mod tests {
         let issue = |year| {
             let mut params = hub_params("hub-0.example");
             params.not_after = rcgen::date_time_ymd(year, 1, 1);
-            let key = hub.keys.p384(&crate::transport::fixture::name("tls")).unwrap();
+            let key = hub.keys.p384(&cresset_network::transport::fixture::name("tls")).unwrap();
             consortium.issue(&params, key.as_bytes())
         };
         let (old, new) = (issue(2028), issue(2029));

@@ -141,7 +141,7 @@ pub(crate) enum RenewalFault {
     Refused(#[from] rustls::Error),
     /// Certificate and key store do not fit.
     #[error(transparent)]
-    Tls(#[from] crate::transport::TlsError),
+    Tls(#[from] cresset_network::transport::TlsError),
     /// The token.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),

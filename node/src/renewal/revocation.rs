@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
+use cresset_network::transport::{ListError, RevocationList, Revocations, SIGNATURES, Serial};
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{RosterVersion, UnixSeconds};
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
@@ -16,7 +17,6 @@ use x509_cert::der::{DecodePem, Encode as _};
 
 use crate::home::{Home, HomeError};
 use crate::parts::Parts;
-use crate::transport::{ListError, RevocationList, Revocations, SIGNATURES, Serial};
 
 /// The list, and a row of at most 32 octets for each certificate that was ever on one.
 const KEPT_BYTES_MAX: usize = 2 * REVOCATION_LIST_BYTES_MAX;

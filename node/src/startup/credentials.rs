@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use cresset_crypto::Verifier;
+use cresset_network::transport::Clock;
+use cresset_network::{Network, NetworkParts, Serve};
 use cresset_protocol::ids::HubId;
 use cresset_token::KeyStore;
 use rustls::pki_types::CertificateDer;
@@ -11,9 +13,7 @@ use super::StartError;
 use crate::config::Config;
 use crate::home::{Home, wrapping_key};
 use crate::membership::Membership;
-use crate::network::{Network, NetworkParts, Serve};
 use crate::renewal::connection_keys;
-use crate::transport::Clock;
 
 /// What other hubs recognise this one by.
 pub(super) struct Credentials {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
+use cresset_network::transport::fixture::{Consortium, NOW, hub_params, name};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Country, PolicyDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
@@ -18,17 +19,15 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
 use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyStore, KeyStoreConfig};
-
-use super::Node;
 use zeroize::Zeroizing;
 
+use super::Node;
 use crate::config::{
     Api, Certificate, Config, Log, Metrics, National, Network as NetworkConfig, Policy, Publish, Review, Storage,
 };
 use crate::enrol::request::{Order, designation, make};
 use crate::home::Home;
 use crate::stored_view;
-use crate::transport::fixture::{Consortium, NOW, hub_params, name};
 
 /// A running hub, AT, in a consortium with EE and LU.
 pub(crate) struct TestNode {

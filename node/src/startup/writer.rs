@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_crypto::RandomnessError;
+use cresset_network::transport::Clock;
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::domain;
 use cresset_protocol::ids::{Binding, LogId};
@@ -26,7 +27,6 @@ use crate::own_log::{log_keys, pull};
 use crate::parts::Parts;
 use crate::policy;
 use crate::records::LeafMaker;
-use crate::transport::Clock;
 
 /// A paused writer of the hub's log.
 #[allow(clippy::too_many_arguments, reason = "one call, at start")]

@@ -6,9 +6,13 @@
 //!
 //! Deliberately absent: identify, Kademlia, relays, hole punching, DNS discovery. Membership is closed and addresses come
 //! from the roster.
+//!
+//! This crate is internal to the node; `cresset_node::{network, transport}` are its stable paths.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod behaviour;
-mod budget;
 mod codec;
 mod dialer;
 mod frame;
@@ -17,10 +21,12 @@ mod gossip;
 mod handle;
 mod messages;
 mod peers;
-pub(crate) mod resolve;
+mod rate_limit;
+pub mod resolve;
 mod serve;
 mod streams;
 mod swarm_task;
+pub mod transport;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -33,6 +39,8 @@ use libp2p::core::multiaddr::Protocol;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::transport::{Clock, Identity, MembershipReader, TlsError};
+
 pub use frame::FrameError;
 pub use handle::{NetworkHandle, Packages, RequestError, roster_push_bytes};
 pub use messages::{
@@ -41,8 +49,6 @@ pub use messages::{
 };
 pub use peers::Peer;
 pub use serve::{EnvelopeBytes, Serve};
-
-use crate::transport::{self, Clock, Identity, MembershipReader, TlsError};
 
 /// Events that wait for the node; beyond it announcements are dropped (gossip is lossy, the log is the truth).
 const EVENTS_WAITING_MAX: usize = 1_024;
@@ -104,7 +110,7 @@ impl Network {
         let (command_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
         let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let peers = peers::Peers::default();
-        let budgets = Arc::new(Mutex::new(budget::Budgets::default()));
+        let budgets = Arc::new(Mutex::new(rate_limit::Budgets::default()));
         let consortium = parts.membership.borrow().consortium;
         let built = transport::build(&parts.identity, parts.membership.clone(), parts.clock, parts.verifier)?;
         let handshaker = built.handshaker.clone();

@@ -13,7 +13,7 @@ const ADDRESSES_MAX: usize = 16;
 const ADDRESSES_PER_NAME_MAX: usize = 4;
 
 /// Endpoints on our networks, most preferred network first; all of them if we name none.
-pub(crate) fn select(endpoints: &[Endpoint], networks: &[String]) -> Vec<Endpoint> {
+pub fn select(endpoints: &[Endpoint], networks: &[String]) -> Vec<Endpoint> {
     if networks.is_empty() {
         return endpoints.to_vec();
     }
@@ -24,7 +24,7 @@ pub(crate) fn select(endpoints: &[Endpoint], networks: &[String]) -> Vec<Endpoin
 }
 
 /// Resolves endpoints, all at once, in their order; those that do not resolve are left out.
-pub(crate) async fn resolve(endpoints: &[Endpoint]) -> Vec<SocketAddr> {
+pub async fn resolve(endpoints: &[Endpoint]) -> Vec<SocketAddr> {
     let mut found = Vec::new();
     for address in join_all(endpoints.iter().map(addresses)).await.into_iter().flatten() {
         if !found.contains(&address) {

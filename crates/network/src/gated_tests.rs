@@ -5,7 +5,7 @@ use cresset_protocol::membership::roster::HubStatus;
 use tokio::sync::watch;
 
 use super::*;
-use crate::network::behaviour::Behaviour;
+use crate::behaviour::Behaviour;
 use crate::transport::fixture::Consortium;
 use crate::transport::{Authenticated, Membership, RosterRelation, Serial, peer_id};
 

@@ -30,10 +30,11 @@ pub(crate) struct PeerVerifier {
 /// ECDSA on P-384 with SHA-384, in certificates and in handshakes.
 pub(crate) static SIGNATURE_ALGORITHMS: WebPkiSupportedAlgorithms =
     WebPkiSupportedAlgorithms { all: ALL, mapping: &[(SignatureScheme::ECDSA_NISTP384_SHA384, ALL)] };
-pub(crate) const ALL: &[&dyn SignatureVerificationAlgorithm] = &[webpki::aws_lc_rs::ECDSA_P384_SHA384];
+/// The signature algorithms that certificates and revocation lists may use.
+pub const ALL: &[&dyn SignatureVerificationAlgorithm] = &[webpki::aws_lc_rs::ECDSA_P384_SHA384];
 
 /// Judges a certificate of our own the way peers will, in both roles.
-pub(crate) fn judge_certificate(
+pub fn judge_certificate(
     membership: MembershipReader,
     leaf: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],

@@ -16,11 +16,11 @@ use libp2p_stream::{Control, IncomingStreams};
 use tokio::task::JoinSet;
 
 use super::behaviour::{DELIVER_PROTOCOL, ENTRIES_PROTOCOL, ENVELOPES_PROTOCOL};
-use super::budget::{Budgets, Spending};
 use super::frame::{self, Frame, FrameError};
 use super::messages::{Delivery, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, RangeHead, Refusal};
 use super::peers::{Peer, Peers};
 use super::serve::{EnvelopeBytes, Serve, Server};
+use crate::rate_limit::{Budgets, Spending};
 
 /// No stream lives longer: a peer that drips bytes gives its place back.
 const STREAM_LIFETIME_MAX: Duration = Duration::from_secs(600);

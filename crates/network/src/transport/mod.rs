@@ -4,12 +4,12 @@
 //! session. Deliberately absent: multistream-select before or around TLS, Noise, QUIC, relays, and any second key
 //! exchange.
 
+mod connection_limit;
 mod handshake;
 mod hello;
 mod idle;
 mod kx;
 mod membership;
-mod places;
 mod profile;
 mod revocation;
 mod sessions;
@@ -42,12 +42,12 @@ pub use hello::{
 pub(crate) use idle::IDLE_TIMEOUT;
 pub use membership::{Member, Membership, MembershipError, MembershipReader, SUPPORTED_VERSIONS, key_of_peer, peer_id};
 pub use profile::ProfileError;
-pub(crate) use revocation::{ListError, RevocationList};
+pub use revocation::{ListError, RevocationList};
 pub use revocation::{Revocations, Serial};
 pub(crate) use sessions::{Route, Sessions};
 pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest};
 pub use verifier::CertificateRefused;
-pub(crate) use verifier::{ALL as SIGNATURES, judge_certificate};
+pub use verifier::{ALL as SIGNATURES, judge_certificate};
 
 /// The kernel would try a filtered port for two minutes, at the end only once a minute.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -83,7 +83,7 @@ pub(crate) fn build(
     let handshaker = Arc::new(Handshaker::new(identity, membership, clock, verifier)?);
     let (greeter, own_key) = (handshaker.clone(), handshaker.presence().own_key);
     let sessions = Sessions::default();
-    let places = places::Places::new();
+    let places = connection_limit::Places::new();
     let table = sessions.clone();
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
     let transport = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT)
@@ -94,7 +94,7 @@ pub(crate) fn build(
 
 async fn upgrade<S>(
     handshaker: Arc<Handshaker>,
-    places: places::Places,
+    places: connection_limit::Places,
     sessions: Sessions,
     stream: S,
     endpoint: ConnectedPoint,
@@ -124,7 +124,7 @@ where
 /// Waiting for a place counts against the time, so that a flood of half-open connections drains within the limit.
 async fn authenticate<S>(
     handshaker: &Handshaker,
-    places: &places::Places,
+    places: &connection_limit::Places,
     stream: S,
     endpoint: &ConnectedPoint,
 ) -> Result<(Authenticated, TlsStream<S>), HandshakeError>
@@ -144,8 +144,9 @@ where
     handshaker.answer(client).await
 }
 
-#[cfg(test)]
-pub(crate) mod fixture;
+#[cfg(any(test, feature = "test-util"))]
+#[allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
+pub mod fixture;
 #[cfg(test)]
 mod limbo_tests;
 #[cfg(test)]

@@ -19,7 +19,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::behaviour::{Behaviour, BehaviourEvent, FullEvent};
-use super::budget::{Budgets, Spending};
 use super::dialer::Dialer;
 use super::handle::{Command, RequestError};
 use super::messages::{LogRequest, LogResponse, Refusal, RosterRequest, RosterResponse};
@@ -27,6 +26,7 @@ use super::peers::{Peer, Peers};
 use super::serve::Server;
 use super::streams::{StreamKind, StreamServer};
 use super::{EVENTS_WAITING_MAX, NetworkError, NetworkEvent, gossip, multiaddr, resolve};
+use crate::rate_limit::{Budgets, Spending};
 use crate::transport::{Authenticated, Built, Member, MembershipReader, peer_id};
 
 const TICK: Duration = Duration::from_millis(250);

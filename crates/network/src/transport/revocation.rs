@@ -52,7 +52,7 @@ impl Revocations {
     }
 
     /// Every serial number that was ever on a list.
-    pub(crate) fn serials(&self) -> impl Iterator<Item = &Serial> {
+    pub fn serials(&self) -> impl Iterator<Item = &Serial> {
         self.entries.keys()
     }
 
@@ -62,12 +62,12 @@ impl Revocations {
     }
 
     /// Notes that a hub was refused; true the first time.
-    pub(crate) fn note(&self, hub: HubId, serial: Serial) -> bool {
+    pub fn note(&self, hub: HubId, serial: Serial) -> bool {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner).insert((hub, serial))
     }
 
     /// Hubs that were refused and still would be.
-    pub(crate) fn refused(&self, version: RosterVersion) -> BTreeSet<HubId> {
+    pub fn refused(&self, version: RosterVersion) -> BTreeSet<HubId> {
         let refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         refused.iter().filter(|(_, serial)| self.refuses(serial, version)).map(|(hub, _)| *hub).collect()
     }
@@ -75,13 +75,13 @@ impl Revocations {
 
 /// A revocation list that the issuing CA signed and that keeps to our profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RevocationList {
+pub struct RevocationList {
     /// CRLNumber, big-endian.
-    pub(crate) number: Serial,
+    pub number: Serial,
     /// When the next one is due.
-    pub(crate) next_update: UnixSeconds,
+    pub next_update: UnixSeconds,
     /// Serial numbers with the time of their revocation.
-    pub(crate) entries: Vec<(Serial, UnixSeconds)>,
+    pub entries: Vec<(Serial, UnixSeconds)>,
 }
 
 impl RevocationList {
@@ -90,7 +90,7 @@ impl RevocationList {
     ///
     /// # Errors
     /// The first rule broken.
-    pub(crate) fn read(
+    pub fn read(
         der: &[u8],
         issuer: &CertificateDer<'_>,
         algorithms: &[&dyn SignatureVerificationAlgorithm],
@@ -126,7 +126,7 @@ impl RevocationList {
     }
 
     /// Whether its number is higher than another list's.
-    pub(crate) fn follows(&self, other: &Self) -> bool {
+    pub fn follows(&self, other: &Self) -> bool {
         (self.number.0.len(), &self.number) > (other.number.0.len(), &other.number)
     }
 }
@@ -161,7 +161,7 @@ fn extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(extensi
 
 /// The rule that a revocation list breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ListError {
+pub enum ListError {
     /// Not DER, or no revocation list.
     #[error("the revocation list cannot be parsed")]
     Encoding,

@@ -16,38 +16,38 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use tokio::sync::watch;
 
-use super::{Clock, Handshaker, Identity, Membership, MembershipReader, TlsIdentity, spki_digest};
+use super::{Clock, Identity, Membership, MembershipReader, TlsIdentity, spki_digest};
 
 /// The time of all tests, within every certificate's validity (January 2027).
-pub(crate) const NOW: UnixSeconds = UnixSeconds(1_800_000_000);
+pub const NOW: UnixSeconds = UnixSeconds(1_800_000_000);
 
-pub(crate) struct Consortium {
-    pub(crate) root: CertificateDer<'static>,
-    pub(crate) issuing: CertificateDer<'static>,
+pub struct Consortium {
+    pub root: CertificateDer<'static>,
+    pub issuing: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
-    pub(crate) hubs: Vec<TestHub>,
-    pub(crate) roster: RosterBody,
+    pub hubs: Vec<TestHub>,
+    pub roster: RosterBody,
 }
 
-pub(crate) struct TestHub {
-    pub(crate) id: HubId,
-    pub(crate) keys: Arc<dyn KeyStore>,
-    pub(crate) chain: Vec<CertificateDer<'static>>,
-    pub(crate) key: SpkiDigest,
+pub struct TestHub {
+    pub id: HubId,
+    pub keys: Arc<dyn KeyStore>,
+    pub chain: Vec<CertificateDer<'static>>,
+    pub key: SpkiDigest,
     _directory: tempfile::TempDir,
 }
 
-pub(crate) fn name(name: &str) -> KeyName {
+pub fn name(name: &str) -> KeyName {
     KeyName::new(name).unwrap()
 }
 
-pub(crate) fn clock() -> Clock {
+pub fn clock() -> Clock {
     Arc::new(|| NOW)
 }
 
 impl Consortium {
     /// `n` active hubs named `hub-0.example` and so on.
-    pub(crate) fn found(n: u8) -> Self {
+    pub fn found(n: u8) -> Self {
         let root_key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
         let root_params = ca_params("root");
         let root = root_params.self_signed(&root_key).unwrap().der().clone();
@@ -66,7 +66,7 @@ impl Consortium {
     }
 
     /// Makes a hub and enters it into the roster.
-    pub(crate) fn enrol(&mut self, index: u8) {
+    pub fn enrol(&mut self, index: u8) {
         let directory = tempfile::tempdir().unwrap();
         let keys = FileKeyStore::open(directory.path().join("keys")).unwrap();
         let tls_key = keys.generate_p384(&name("tls")).unwrap();
@@ -95,31 +95,31 @@ impl Consortium {
     }
 
     /// A certificate for a P-384 point, by the issuing CA.
-    pub(crate) fn issue(&self, params: &CertificateParams, point: &[u8]) -> CertificateDer<'static> {
+    pub fn issue(&self, params: &CertificateParams, point: &[u8]) -> CertificateDer<'static> {
         params.signed_by(&Point(point.to_vec()), &self.issuer).unwrap().der().clone()
     }
 
     /// A revocation list by the issuing CA, DER.
-    pub(crate) fn revocation_list(&self, list: &CertificateRevocationListParams) -> Vec<u8> {
+    pub fn revocation_list(&self, list: &CertificateRevocationListParams) -> Vec<u8> {
         list.signed_by(&self.issuer).unwrap().der().to_vec()
     }
 
     /// A snapshot of the roster as it stands in `self`, under a digest made of its version.
-    pub(crate) fn membership(&self) -> Membership {
+    pub fn membership(&self) -> Membership {
         self.membership_of(&self.roster, ConsortiumId([7; 32]))
     }
 
-    pub(crate) fn membership_of(&self, roster: &RosterBody, consortium: ConsortiumId) -> Membership {
+    pub fn membership_of(&self, roster: &RosterBody, consortium: ConsortiumId) -> Membership {
         let mut digest = [9; 32];
         digest[..8].copy_from_slice(&roster.version.0.to_be_bytes());
         Membership::new(consortium, RosterDigest(digest), roster, &self.root).unwrap()
     }
 
-    pub(crate) fn reader(&self) -> (watch::Sender<Arc<Membership>>, MembershipReader) {
+    pub fn reader(&self) -> (watch::Sender<Arc<Membership>>, MembershipReader) {
         watch::channel(Arc::new(self.membership()))
     }
 
-    pub(crate) fn identity(&self, hub: usize) -> Identity {
+    pub fn identity(&self, hub: usize) -> Identity {
         let hub = &self.hubs[hub];
         let held = ["auth", "auth-2"].map(name).into_iter().filter(|name| hub.keys.ml_dsa_65(name).is_ok()).collect();
         Identity {
@@ -130,21 +130,22 @@ impl Consortium {
         }
     }
 
-    pub(crate) fn set_endpoint(&mut self, hub: usize, address: SocketAddr) {
+    pub fn set_endpoint(&mut self, hub: usize, address: SocketAddr) {
         self.roster.hubs[hub].endpoints =
             vec![Endpoint { network: "internet".into(), host: address.ip().to_string(), port: address.port() }];
     }
 
     /// The handshaker of a hub that believes in `membership`.
-    pub(crate) fn handshaker(&self, hub: usize, membership: Membership) -> Handshaker {
+    #[cfg(test)]
+    pub(crate) fn handshaker(&self, hub: usize, membership: Membership) -> super::Handshaker {
         // The last value stays readable when the sender is gone.
         let (_, reader) = watch::channel(Arc::new(membership));
-        Handshaker::new(&self.identity(hub), reader, clock(), Arc::new(cresset_crypto::Verifier)).unwrap()
+        super::Handshaker::new(&self.identity(hub), reader, clock(), Arc::new(cresset_crypto::Verifier)).unwrap()
     }
 }
 
 /// The hub profile; tests spoil one field at a time.
-pub(crate) fn hub_params(domain: &str) -> CertificateParams {
+pub fn hub_params(domain: &str) -> CertificateParams {
     let mut params = dated(CertificateParams::new(vec![domain.to_owned()]).unwrap());
     params.distinguished_name.push(DnType::CommonName, domain);
     params.is_ca = IsCa::ExplicitNoCa;

@@ -146,7 +146,7 @@ impl Membership {
 
     /// The same roster with other standings: an officer's statement or this hub's operators may keep out whom it lists.
     #[must_use]
-    pub(crate) fn restrict(mut self, standing: impl Fn(&Member) -> HubStatus) -> Self {
+    pub fn restrict(mut self, standing: impl Fn(&Member) -> HubStatus) -> Self {
         self.hubs.values_mut().for_each(|member| member.status = standing(member));
         self
     }
