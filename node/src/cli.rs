@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode as ProcessExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use cresset_hub::duration;
 use cresset_protocol::membership::roster::Endpoint;
 
 use self::policy::PolicyCommand;
@@ -15,7 +16,6 @@ use crate::api::renewal::KeyKind;
 use crate::api::types::GenerationReason;
 use crate::commands;
 use crate::config::DEFAULT_PATH;
-use crate::duration;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::telemetry::{self, LogFormat};

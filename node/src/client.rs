@@ -3,18 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Full, Limited};
+use cresset_hub::http::exchange;
+use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 
 use crate::api::types::ErrorAnswer;
 use crate::exit_code::ExitCode;
-use crate::hub_error::HubError;
 
 /// Largest answer; an object comes back whole.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
@@ -71,28 +69,6 @@ impl Client {
             .map_err(ClientError::Request)?;
         exchange(stream, request, ANSWER_BYTES_MAX).await?.ok_or(ClientError::Cut)
     }
-}
-
-/// One request over a connection of its own. `None` if the answer breaks off or is too long.
-pub(crate) async fn exchange<S>(
-    stream: S,
-    request: Request<Full<Bytes>>,
-    answer_bytes_max: usize,
-) -> Result<Option<(StatusCode, Bytes)>, hyper::Error>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // The sender moves in and is dropped with the answer: while it lives, the connection waits for more requests.
-    let answer = async move {
-        let answer = sender.send_request(request).await?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), answer_bytes_max).collect().await;
-        Ok(body.ok().map(|body| (status, body.to_bytes())))
-    };
-    // The connection has to be driven while the answer is read.
-    let (answer, _) = tokio::join!(answer, connection);
-    answer
 }
 
 impl Query {
@@ -154,7 +130,7 @@ impl ClientError {
             Self::Unreachable { .. } | Self::Silent | Self::Http(_) | Self::Cut => ExitCode::Unreachable,
             Self::Request(_) => ExitCode::Usage,
             Self::Answer(_) => ExitCode::Failure,
-            Self::Refused(answer) => HubError::exit_code(&answer.code),
+            Self::Refused(answer) => exit_code_of(&answer.code),
         }
     }
 
@@ -169,6 +145,18 @@ impl ClientError {
             Self::Refused(answer) => answer.hint.clone(),
             Self::Request(_) | Self::Answer(_) => None,
         }
+    }
+}
+
+/// The exit code for an error code of the control API.
+fn exit_code_of(code: &str) -> ExitCode {
+    match code {
+        "not-found" => ExitCode::NotFound,
+        "busy" | "disk-full" => ExitCode::Busy,
+        "integrity" => ExitCode::Integrity,
+        "token" => ExitCode::Token,
+        "unreachable" => ExitCode::Unreachable,
+        _ => ExitCode::Failure,
     }
 }
 

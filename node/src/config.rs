@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish, Review, Storage};
+use cresset_hub::review::quality::{Checks, ListsError};
 use cresset_policy::detectors::{Detectors, Internal, InternalError, NationalSources, NetworkTable, NetworkTableError};
-use cresset_protocol::membership::endpoint::DEFAULT_NETWORK;
 use cresset_token::KeyStoreConfig;
 use ipnet::IpNet;
 use serde::Deserialize;
@@ -13,8 +14,7 @@ use thiserror::Error;
 
 use crate::national::default_pap::DefaultPap;
 use crate::national::link::{FeedSettings, MispSettings};
-use crate::quality::{Checks, Demands, ListsError};
-use crate::{duration, outbound};
+use crate::outbound;
 
 /// Where the configuration is when nobody says otherwise.
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
@@ -22,63 +22,86 @@ pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 /// The commented file that `cresset init` writes; a test parses it.
 pub(crate) const EXAMPLE: &str = include_str!("../../deploy/config/cresset.toml");
 
-/// The whole file.
+/// The whole file, with the sections of the hub in one place.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "File")]
 pub(crate) struct Config {
-    /// Everything that this hub keeps: see `docs/guides/data-directory.md`.
-    pub(crate) data_dir: PathBuf,
-    /// Where the private signing keys are.
-    pub(crate) keys: KeyStoreConfig,
-    /// Where they were before, while the hub moves to another token.
-    #[serde(default)]
-    pub(crate) former_keys: Option<KeyStoreConfig>,
-    /// Hub to hub.
-    #[serde(default)]
-    pub(crate) network: Network,
+    /// What the services of the hub read.
+    pub(crate) hub: HubConfig,
     /// Control API.
-    #[serde(default)]
     pub(crate) api: Api,
     /// Prometheus metrics.
-    #[serde(default)]
     pub(crate) metrics: Metrics,
-    /// The writer.
-    #[serde(default)]
-    pub(crate) log: Log,
-    /// The store.
-    #[serde(default)]
-    pub(crate) storage: Storage,
-    /// Renewal of the certificate.
-    #[serde(default)]
-    pub(crate) certificate: Certificate,
     /// Own organisation and constituents.
-    #[serde(default)]
     pub(crate) national: National,
     /// MISP servers that events are exchanged with.
-    #[serde(default)]
     pub(crate) misp: Vec<MispSettings>,
     /// Feeds whose events this hub publishes.
-    #[serde(default)]
     pub(crate) feed: Vec<FeedSettings>,
-    /// Publishing.
-    #[serde(default)]
-    pub(crate) publish: Publish,
-    /// What waits for a person.
-    #[serde(default)]
-    pub(crate) review: Review,
-    /// What is recognised before a release.
-    #[serde(default)]
-    pub(crate) policy: Policy,
 }
 
-/// `[network]`
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Network {
-    /// Addresses to listen on; empty for a hub that only dials.
-    pub(crate) listen: Vec<SocketAddr>,
-    /// Labels of the networks that this hub is on, the preferred one first: endpoints on others are not dialled.
-    pub(crate) networks: Vec<String>,
+/// The file as it is written. `serde(flatten)` would lose unknown keys and the positions of errors.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    data_dir: PathBuf,
+    keys: KeyStoreConfig,
+    #[serde(default)]
+    former_keys: Option<KeyStoreConfig>,
+    #[serde(default)]
+    network: Network,
+    #[serde(default)]
+    api: Api,
+    #[serde(default)]
+    metrics: Metrics,
+    #[serde(default)]
+    log: Log,
+    #[serde(default)]
+    storage: Storage,
+    #[serde(default)]
+    certificate: Certificate,
+    #[serde(default)]
+    national: National,
+    #[serde(default)]
+    misp: Vec<MispSettings>,
+    #[serde(default)]
+    feed: Vec<FeedSettings>,
+    #[serde(default)]
+    publish: Publish,
+    #[serde(default)]
+    review: Review,
+    #[serde(default)]
+    policy: Policy,
+}
+
+impl From<File> for Config {
+    fn from(file: File) -> Self {
+        let File {
+            data_dir,
+            keys,
+            former_keys,
+            network,
+            api,
+            metrics,
+            log,
+            storage,
+            certificate,
+            national,
+            misp,
+            feed,
+            publish,
+            review,
+            policy,
+        } = file;
+        Self {
+            hub: HubConfig { data_dir, keys, former_keys, network, log, storage, certificate, publish, review, policy },
+            api,
+            metrics,
+            national,
+            misp,
+            feed,
+        }
+    }
 }
 
 /// `[api]`
@@ -95,36 +118,6 @@ pub(crate) struct Api {
 pub(crate) struct Metrics {
     /// Address to serve metrics on.
     pub(crate) listen: SocketAddr,
-}
-
-/// `[log]`
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Log {
-    /// How long a publish waits for its signature before it answers pending, in seconds.
-    pub(crate) sign_wait_s: u64,
-    /// How long a restarted node waits for a peer before it signs, in seconds.
-    pub(crate) gate_wait_s: u64,
-    /// The fence; best on another file system than the database, and never in its backups.
-    pub(crate) fence_dir: Option<PathBuf>,
-}
-
-/// `[storage]`
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Storage {
-    /// Days to keep envelopes of others.
-    pub(crate) relay_retention_days: u32,
-    /// Bytes that they may take; beyond it the oldest go first.
-    pub(crate) relay_bytes: u64,
-}
-
-/// `[certificate]`
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Certificate {
-    /// Issuing desk, HOST:PORT, that renews the certificate; without one an operator exchanges files.
-    pub(crate) desk: Option<String>,
 }
 
 /// `[national]`
@@ -193,61 +186,6 @@ fn subject() -> String {
     "sub".to_owned()
 }
 
-/// `[publish]`
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Publish {
-    /// How long a publish can be taken back before it goes out, in seconds. The URGENT lane does not wait.
-    #[serde(deserialize_with = "duration::deserialize")]
-    pub(crate) hold: u64,
-    /// Folder of MISP warning lists: values on them are likely false positives.
-    pub(crate) warninglists: Option<PathBuf>,
-    /// How long a publish with such values can be taken back, in seconds.
-    #[serde(deserialize_with = "duration::deserialize")]
-    pub(crate) hold_listed: u64,
-    /// What an object should say of itself.
-    pub(crate) quality: Demands,
-}
-
-/// `[review]`
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Review {
-    /// In which time somebody should look at what waits, in seconds.
-    #[serde(deserialize_with = "duration::deserialize")]
-    pub(crate) due: u64,
-    /// Another hub's object with more units waits for a person.
-    pub(crate) units_max: u64,
-}
-
-impl Default for Review {
-    fn default() -> Self {
-        Self { due: 24 * 3_600, units_max: 250_000 }
-    }
-}
-
-/// `[policy]`
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Policy {
-    /// Networks of the hub's own side: addresses in them are a victim's.
-    pub(crate) internal_networks: Vec<String>,
-    /// Domains of the hub's own side, subdomains included.
-    pub(crate) internal_domains: Vec<String>,
-    /// File that says whose networks are whose, so that an address can leave as its autonomous system or country.
-    pub(crate) networks_file: Option<PathBuf>,
-    /// Sources of raw telemetry: their objects stay national by default.
-    pub(crate) telemetry_sources: BTreeSet<String>,
-    /// Sources of victims' notifications: likewise.
-    pub(crate) notification_sources: BTreeSet<String>,
-}
-
-impl Default for Network {
-    fn default() -> Self {
-        Self { listen: vec![SocketAddr::from(([0, 0, 0, 0], 7443))], networks: vec![DEFAULT_NETWORK.into()] }
-    }
-}
-
 impl Default for Api {
     fn default() -> Self {
         Self { socket: PathBuf::from("/run/cresset/cresset.sock") }
@@ -257,18 +195,6 @@ impl Default for Api {
 impl Default for Metrics {
     fn default() -> Self {
         Self { listen: SocketAddr::from(([127, 0, 0, 1], 9464)) }
-    }
-}
-
-impl Default for Log {
-    fn default() -> Self {
-        Self { sign_wait_s: 15, gate_wait_s: 20, fence_dir: None }
-    }
-}
-
-impl Default for Storage {
-    fn default() -> Self {
-        Self { relay_retention_days: 7, relay_bytes: 10 << 30 }
     }
 }
 
@@ -289,8 +215,8 @@ impl Config {
         if let Some((name, _)) = links.into_iter().find(is_taken) {
             return Err(ConfigError::SameName { path: path.to_owned(), name: name.clone() });
         }
-        match &config.former_keys {
-            Some(former) if former.overlaps(&config.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
+        match &config.hub.former_keys {
+            Some(former) if former.overlaps(&config.hub.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
             _ => Ok(config),
         }
     }
@@ -299,50 +225,25 @@ impl Config {
         toml::from_str(text)
     }
 
-    /// RocksDB.
-    pub(crate) fn database_dir(&self) -> PathBuf {
-        self.data_dir.join("db")
-    }
-
-    /// The fence.
-    pub(crate) fn fence_dir(&self) -> PathBuf {
-        self.log.fence_dir.clone().unwrap_or_else(|| self.data_dir.join("fence"))
-    }
-
-    /// Data keys of opened objects, outside the database.
-    pub(crate) fn erase_dir(&self) -> PathBuf {
-        self.data_dir.join("erase")
-    }
-
-    /// Roster chain, certificates, consortium id.
-    pub(crate) fn roster_dir(&self) -> PathBuf {
-        self.data_dir.join("roster")
-    }
-
     /// Accounts and certificate of the national side.
     pub(crate) fn national_dir(&self) -> PathBuf {
-        self.data_dir.join("national")
+        self.hub.data_dir.join("national")
     }
 
     /// Detectors that know what is internal here.
     pub(crate) fn detectors(&self) -> Result<Detectors, ConfigError> {
-        let internal = Internal::new(&self.policy.internal_networks, &self.policy.internal_domains)?;
-        let networks = self.policy.networks_file.as_deref().map(networks).transpose()?.unwrap_or_default();
+        let internal = Internal::new(&self.hub.policy.internal_networks, &self.hub.policy.internal_domains)?;
+        let networks = self.hub.policy.networks_file.as_deref().map(networks).transpose()?.unwrap_or_default();
         let sources = NationalSources {
-            telemetry: self.policy.telemetry_sources.clone(),
-            notifications: self.policy.notification_sources.clone(),
+            telemetry: self.hub.policy.telemetry_sources.clone(),
+            notifications: self.hub.policy.notification_sources.clone(),
         };
         Ok(Detectors { internal, networks, sources, pseudonyms: None })
     }
 
     /// What is checked before a release.
     pub(crate) fn checks(&self) -> Result<Checks, ConfigError> {
-        Checks::load(&self.publish).map_err(ConfigError::Warninglists)
-    }
-
-    /// Wrapped encryption keys and the log manifest.
-    pub(crate) fn keys_dir(&self) -> PathBuf {
-        self.data_dir.join("keys")
+        Checks::load(&self.hub.publish).map_err(ConfigError::Warninglists)
     }
 }
 
@@ -402,17 +303,19 @@ pub(crate) enum ConfigError {
 
 #[cfg(test)]
 mod tests {
+    use cresset_hub::review::quality::Demands;
+
     use super::*;
 
     #[test]
     fn the_example_that_init_writes_parses_to_the_defaults() {
         let config = Config::parse(EXAMPLE).unwrap();
-        assert_eq!(config.network.listen, Network::default().listen);
+        assert_eq!(config.hub.network.listen, Network::default().listen);
         assert_eq!(config.api.socket, Api::default().socket);
         assert_eq!(config.metrics.listen, Metrics::default().listen);
-        assert_eq!((config.log.sign_wait_s, config.log.gate_wait_s), (15, 20));
-        assert_eq!(config.storage.relay_retention_days, Storage::default().relay_retention_days);
-        assert_eq!(config.storage.relay_bytes, Storage::default().relay_bytes);
+        assert_eq!((config.hub.log.sign_wait_s, config.hub.log.gate_wait_s), (15, 20));
+        assert_eq!(config.hub.storage.relay_retention_days, Storage::default().relay_retention_days);
+        assert_eq!(config.hub.storage.relay_bytes, Storage::default().relay_bytes);
     }
 
     #[test]
@@ -429,10 +332,10 @@ mod tests {
         ];
         let text = uncommented.iter().fold(EXAMPLE.to_owned(), |text, (from, to)| text.replace(from, to));
         let config = Config::parse(&text).unwrap();
-        assert_eq!(config.network.networks, Network::default().networks);
-        assert_eq!((config.storage.relay_retention_days, config.storage.relay_bytes), (7, 10 << 30));
-        assert_eq!((config.publish.hold, config.review.due, config.review.units_max), (0, 86_400, 250_000));
-        assert_eq!((config.publish.hold_listed, config.publish.quality), (0, Demands::default()));
+        assert_eq!(config.hub.network.networks, Network::default().networks);
+        assert_eq!((config.hub.storage.relay_retention_days, config.hub.storage.relay_bytes), (7, 10 << 30));
+        assert_eq!((config.hub.publish.hold, config.hub.review.due, config.hub.review.units_max), (0, 86_400, 250_000));
+        assert_eq!((config.hub.publish.hold_listed, config.hub.publish.quality), (0, Demands::default()));
     }
 
     #[test]
@@ -485,7 +388,7 @@ mod tests {
                 .unwrap();
             Config::load(&path)
         };
-        assert!(load("/former").unwrap().former_keys.is_some());
+        assert!(load("/former").unwrap().hub.former_keys.is_some());
         assert!(matches!(load("/keys"), Err(ConfigError::SameKeys { .. })));
     }
 

@@ -7,6 +7,7 @@ mod token;
 
 use std::path::Path;
 
+use cresset_hub::state::data_dir::DataDir;
 use serde::Serialize;
 
 use crate::api::types::StatusAnswer;
@@ -14,7 +15,6 @@ use crate::client::{Client, Query};
 use crate::commands::{Outcome, block_on};
 use crate::config::Config;
 use crate::exit_code::ExitCode;
-use crate::home::Home;
 use crate::output::Output;
 use crate::output::table::Table;
 
@@ -74,7 +74,7 @@ impl Finding {
 /// Checks everything; a failed check does not stop the others.
 pub(crate) fn run(path: &Path, output: Output) -> Outcome {
     let config = Config::load(path)?;
-    let home = Home::new(&config);
+    let home = DataDir::new(&config.hub);
     let client = Client::new(&config.api.socket);
     let daemon = block_on(client.get::<StatusAnswer>("/v1/status", Query::default()));
     let running = daemon.is_ok();
@@ -84,7 +84,7 @@ pub(crate) fn run(path: &Path, output: Output) -> Outcome {
     checks.extend(environment::data_keys(&config, daemon.as_ref().ok()));
     checks.extend(daemon.as_ref().ok().and_then(environment::contributions));
     checks.extend(token::check(&config, &home));
-    checks.extend(membership::check(&home, &config.network.networks));
+    checks.extend(membership::check(&home, &config.hub.network.networks));
     checks.push(environment::clock(&home, &client, running));
     checks.push(environment::disk(&config));
     checks.push(environment::fence(&config));

@@ -18,16 +18,18 @@ mod intake_tests;
 mod leaving;
 mod plans;
 mod policy;
-mod publish;
-mod published;
 mod renewal;
 mod review;
 mod review_answer;
 mod search;
+#[cfg(test)]
+mod search_tests;
 mod static_log;
 #[cfg(test)]
 mod supersede_tests;
 mod upgrade;
+#[cfg(test)]
+mod upgrade_tests;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -35,6 +37,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use cresset_hub::catalog::stored_view;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::lifecycle::renewal::certificate;
+use cresset_hub::lifecycle::succession;
+use cresset_hub::log::anchoring::Confirmations;
+use cresset_hub::log::opening_backup;
+use cresset_hub::log::status::{self, LogStatus};
+use cresset_hub::log::two_person::{Consent, OperatorApproval};
+use cresset_hub::membership::Block;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::{LeafPosition, PublishAnswer, UnitLabel};
+use cresset_hub::sync::evidence::{self, LogStanding};
+use cresset_hub::sync::replicate::ReplicationStatus;
 use cresset_policy::PolicyBundle;
 use cresset_policy::input::Anchoring as Level;
 use cresset_protocol::codec;
@@ -57,26 +72,13 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
 use data_encoding::{BASE64, HEXLOWER};
 use tokio::sync::watch;
 
-pub(crate) use self::explain::Published;
-use crate::anchoring::Confirmations;
 use crate::api::socket::Caller;
 use crate::api::types::{
     Anchoring, EvidenceAnswer, EvidenceItem, ExportAnswer, ExportRequest, GateAnswer, GateRequest, GateWord,
-    GenerationAnswer, GenerationReason, GenerationRequest, LeafAnswer, LeafPosition, LogAnswer, LogQuery, ObjectAnswer,
-    ObjectQuery, ObjectSummary, PeerAnswer, PeersAnswer, RosterAnswer, StatusAnswer, SuspendedHub, UnitLabel,
+    GenerationAnswer, GenerationReason, GenerationRequest, LeafAnswer, LogAnswer, LogQuery, ObjectAnswer, ObjectQuery,
+    ObjectSummary, PeerAnswer, PeersAnswer, RosterAnswer, StatusAnswer, SuspendedHub,
 };
-use crate::evidence::{self, LogStanding};
-use crate::first_contact;
-use crate::hub_error::HubError;
-use crate::membership::Bar;
-use crate::own_log::backup;
-use crate::own_log::operators::{Consent, Word};
-use crate::own_log::standing::{self, Standing};
-use crate::own_log::succession;
 use crate::parts::Parts;
-use crate::renewal::certificate;
-use crate::replicate::ReplicationStatus;
-use crate::stored_view;
 
 pub(crate) use inspect::STORE_WORKS;
 pub(crate) use search::VALUES_MAX;
@@ -127,7 +129,7 @@ pub(crate) struct Figures {
     /// Objects of others that were not taken as they came, by code.
     pub(crate) not_taken: std::collections::BTreeMap<&'static str, u64>,
     /// What waits for a person.
-    pub(crate) review: crate::review::Waiting,
+    pub(crate) review: cresset_hub::review::Waiting,
     /// Publishes on hold.
     pub(crate) holds: u64,
     /// Refused messages by reason.
@@ -147,34 +149,45 @@ pub(crate) struct Figures {
 }
 
 impl Hub {
+    /// Publishes a document for a caller of the control API.
+    pub(crate) async fn publish(
+        &self,
+        caller: Caller,
+        body: Vec<u8>,
+        query: PublishQuery,
+    ) -> Result<PublishAnswer, ServiceError> {
+        self.parts.publisher.publish(caller.uid, body, query).await
+    }
+
     pub(crate) fn new(
         parts: Arc<Parts>,
         replication: watch::Receiver<ReplicationStatus>,
         sign_us: Arc<AtomicU64>,
     ) -> Self {
-        let started = parts.now();
+        let started = parts.log.now();
         let inspection = inspect::Inspection::default();
         Self { parts, replication, sign_us, started, inspection }
     }
 
     /// The newest version of an object that this hub holds, rebuilt, with its proof; waits for it where asked to.
-    pub(crate) async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectAnswer, HubError> {
-        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| HubError::usage("that is no UUID"))?;
+    pub(crate) async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectAnswer, ServiceError> {
+        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("that is no UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let patience = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
-        let mut arrivals = self.parts.arrivals.subscribe();
+        let mut arrivals = self.parts.ingest.arrivals.subscribe();
         let record = tokio::time::timeout(patience, async {
             loop {
                 match self.newest(&uuid, version) {
-                    Err(error) if error.code == HubError::NOT_FOUND && arrivals.changed().await.is_ok() => {}
+                    Err(error) if error.kind == ErrorKind::NotFound && arrivals.changed().await.is_ok() => {}
                     outcome => return outcome,
                 }
             }
         });
         let record = record.await.unwrap_or_else(|_| self.newest(&uuid, version))?;
-        let view = stored_view::open(&self.parts, &record.object)?.ok_or_else(|| HubError::not_found("the object"))?;
-        let native = cresset_interop::rebuild(&view).map_err(|error| HubError::internal(error.to_string()))?;
-        let native = serde_json::from_slice(&native).map_err(|error| HubError::internal(error.to_string()))?;
+        let view = stored_view::open(&self.parts.catalog, &record.object)?
+            .ok_or_else(|| ServiceError::not_found("the object"))?;
+        let native = cresset_interop::rebuild(&view).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let native = serde_json::from_slice(&native).map_err(|error| ServiceError::internal(error.to_string()))?;
         let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
         Ok(ObjectAnswer {
             summary: self.summary(&record),
@@ -186,9 +199,9 @@ impl Hub {
     }
 
     /// A stretch of a log.
-    pub(crate) async fn log(&self, query: LogQuery) -> Result<LogAnswer, HubError> {
+    pub(crate) async fn log(&self, query: LogQuery) -> Result<LogAnswer, ServiceError> {
         let log = match &query.origin {
-            None => self.parts.log,
+            None => self.parts.log.id,
             Some(text) => self.find_log(text)?,
         };
         let record = self.parts.store.log(&log)?;
@@ -220,9 +233,9 @@ impl Hub {
     }
 
     /// Every other hub of the roster.
-    pub(crate) async fn peers(&self) -> Result<PeersAnswer, HubError> {
+    pub(crate) async fn peers(&self) -> Result<PeersAnswer, ServiceError> {
         let snapshot = self.parts.membership.snapshot();
-        let connected = self.parts.network.peers();
+        let connected = self.parts.sync.network.peers();
         let mut peers = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != self.parts.me) {
             let session = connected.iter().find(|peer| peer.hub == hub.id);
@@ -235,7 +248,7 @@ impl Hub {
             let mirrored = log.and_then(|log| self.parts.store.log_size(&log).ok()).map_or(0, |size| size.0);
             let head = log.and_then(|log| self.parts.store.head(&log).ok().flatten());
             let head_time = head.as_ref().map(|head| head.timestamp);
-            let standing = log.map(|log| evidence::standing(&self.parts, &log, head_time));
+            let standing = log.map(|log| evidence::standing(&self.parts.log, &log, head_time));
             peers.push(PeerAnswer {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
@@ -247,34 +260,34 @@ impl Hub {
                 head_time: head_time.map(|time| time.0),
                 log: standing.map(|standing| standing.to_string()).unwrap_or_default(),
                 pq: custody_name(hub.pq).to_owned(),
-                wire_version: self.parts.network.wire_version(&hub.id),
+                wire_version: self.parts.sync.network.wire_version(&hub.id),
             });
         }
         Ok(PeersAnswer { peers })
     }
 
     /// How this hub stands.
-    pub(crate) async fn status(&self) -> Result<StatusAnswer, HubError> {
+    pub(crate) async fn status(&self) -> Result<StatusAnswer, ServiceError> {
         let snapshot = self.parts.membership.snapshot();
-        let own = snapshot.roster.hub(&self.parts.me).ok_or_else(|| HubError::internal("not in the roster"))?;
-        let writer = self.parts.writer.status();
+        let own = snapshot.roster.hub(&self.parts.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
+        let writer = self.parts.log.writer.status();
         let replication = self.replication.borrow().clone();
-        let now = self.parts.now();
-        let peers = self.parts.network.peers().iter().filter(|peer| !peer.limited).count();
-        let waiting = crate::review::waiting(&self.parts)?;
+        let now = self.parts.log.now();
+        let peers = self.parts.sync.network.peers().iter().filter(|peer| !peer.limited).count();
+        let waiting = cresset_hub::review::waiting(&self.parts.review)?;
         Ok(StatusAnswer {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
-            consortium_id: self.parts.consortium.to_string(),
+            consortium_id: self.parts.log.consortium.to_string(),
             roster_version: snapshot.roster.version().0,
             roster_expires: snapshot.roster.body().expires.0,
             wire_version: self.wire_versions(),
             deferred: self.deferred(),
-            origin: self.parts.origin.to_string(),
-            size: self.parts.store.log_size(&self.parts.log)?.0,
+            origin: self.parts.log.origin.to_string(),
+            size: self.parts.store.log_size(&self.parts.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
-            gate: standing::words(&self.parts),
-            backed_up: backup::backed_up(&self.parts)?.0,
+            gate: status::words(&self.parts.log),
+            backed_up: opening_backup::backed_up(&self.parts.log)?.0,
             peers,
             objects: self.parts.store.objects_since(UnixSeconds(0), COUNTED_MAX)?.len() as u64,
             unreadable_objects: self.unreadable().objects,
@@ -287,7 +300,7 @@ impl Hub {
             holds: self.parts.store.desk_len(Desk::Hold, COUNTED_MAX)? as u64,
             contributions: self.contributions_waiting()?,
             not_taken: self.not_taken(),
-            pq: custody_name(self.parts.keys.pq_custody()).to_owned(),
+            pq: custody_name(self.parts.lifecycle.keys.pq_custody()).to_owned(),
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
             groups_refusing_software_keys: snapshot
                 .groups
@@ -302,7 +315,7 @@ impl Hub {
     }
 
     /// Logs that signed two histories, with the proof.
-    pub(crate) fn evidence(&self) -> Result<EvidenceAnswer, HubError> {
+    pub(crate) fn evidence(&self) -> Result<EvidenceAnswer, ServiceError> {
         let directory = self.parts.membership.snapshot().directory.clone();
         let mut evidence = Vec::new();
         for (log, _, bytes) in self.parts.store.all_evidence()? {
@@ -326,14 +339,14 @@ impl Hub {
         warnings.extend(brake::warnings(&snapshot, &self.parts.me));
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };
-            if let LogStanding::Frozen(_) = evidence::standing(&self.parts, &log.id, None) {
+            if let LogStanding::Frozen(_) = evidence::standing(&self.parts.log, &log.id, None) {
                 warnings.push(format!(
                     "{} signed two histories and is frozen; `cresset evidence` has the proof",
                     log.origin
                 ));
             }
         }
-        if let Some(trouble) = self.parts.keys.trouble() {
+        if let Some(trouble) = self.parts.lifecycle.keys.trouble() {
             warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
         }
         if snapshot.roster.signed().rescue.is_some() {
@@ -346,15 +359,17 @@ impl Hub {
         warnings.extend(self.upgrade_warnings());
         warnings.extend(self.hold_warning());
         warnings.extend(self.review_warning());
-        warnings.extend(first_contact::check(&self.parts).err().map(|refusal| refusal.message));
-        let foreign = self.parts.renewal.foreign();
+        warnings.extend(
+            self.parts.publisher.first_contact.check(self.parts.log.now()).err().map(|refusal| refusal.message),
+        );
+        let foreign = self.parts.lifecycle.renewal.foreign();
         if !foreign.is_empty() {
             warnings.push(format!(
                 "the roster lists for this hub what it does not have: {}; if nobody here asked for it, call the officers",
                 foreign.join(", ")
             ));
         }
-        warnings.extend(certificate::warnings(&self.parts, now));
+        warnings.extend(certificate::warnings(&self.parts.lifecycle, now));
         warnings.extend(self.contacts_warning(now));
         match self.parts.store.closed_publishes() {
             Ok(left) if left.is_empty() => {}
@@ -369,82 +384,87 @@ impl Hub {
     }
 
     /// One operator's word that the log may be signed although its gate cannot open by itself.
-    pub(crate) fn open_gate(&self, caller: Caller, request: GateRequest) -> Result<GateAnswer, HubError> {
+    pub(crate) fn open_gate(&self, caller: Caller, request: GateRequest) -> Result<GateAnswer, ServiceError> {
         let uid = caller.person()?;
-        let can_open = matches!(self.parts.own_log.standing(), Standing::Writer | Standing::Unaccounted { .. });
-        if !can_open || self.parts.writer.status().halted {
-            return Err(HubError::usage(format!(
+        let can_open = matches!(self.parts.log.state.standing(), LogStatus::Writer | LogStatus::Unaccounted { .. });
+        if !can_open || self.parts.log.writer.status().halted {
+            return Err(ServiceError::usage(format!(
                 "signing now would fork this log; it is {}",
-                standing::words(&self.parts)
+                status::words(&self.parts.log)
             )));
         }
-        if self.parts.writer.status().gate_open {
-            return Err(HubError::usage("the gate is open"));
+        if self.parts.log.writer.status().gate_open {
+            return Err(ServiceError::usage("the gate is open"));
         }
         let reason = request.reason.trim().to_owned();
         if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
-            return Err(HubError::usage(format!("a reason of 1 to {REASON_BYTES_MAX} bytes is recorded with it")));
+            return Err(ServiceError::usage(format!("a reason of 1 to {REASON_BYTES_MAX} bytes is recorded with it")));
         }
-        let word = Word { uid, about: String::new(), reason, at: self.parts.now() };
-        let wire = |word: &Word| GateWord { uid: word.uid, reason: word.reason.clone(), at: word.at.0 };
+        let word = OperatorApproval { uid, about: String::new(), reason, at: self.parts.log.now() };
+        let wire = |word: &OperatorApproval| GateWord { uid: word.uid, reason: word.reason.clone(), at: word.at.0 };
         let second = wire(&word);
-        let answer = match self.parts.own_log.operators.say(word) {
+        let answer = match self.parts.log.state.operators.say(word) {
             Consent::First { until } => GateAnswer { open: false, words: vec![second], until: Some(until.0) },
             Consent::Both { first } => GateAnswer { open: true, words: vec![wire(&first), second], until: None },
         };
-        let record = serde_json::to_vec(&answer).map_err(|error| HubError::internal(error.to_string()))?;
+        let record = serde_json::to_vec(&answer).map_err(|error| ServiceError::internal(error.to_string()))?;
         self.parts.store.put_access(&record)?;
         if answer.open {
             tracing::warn!(words = ?answer.words, "two operators open the gate: the log is signed from here on");
-            self.parts.writer.override_gate();
+            self.parts.log.writer.override_gate();
         }
         Ok(answer)
     }
 
     /// Makes the request for the next generation of the own log.
-    pub(crate) async fn next_generation(&self, request: GenerationRequest) -> Result<GenerationAnswer, HubError> {
+    pub(crate) async fn next_generation(&self, request: GenerationRequest) -> Result<GenerationAnswer, ServiceError> {
         let reason = match request.reason {
             GenerationReason::Lost => EndReason::Lost,
             GenerationReason::Forked => EndReason::Forked,
             GenerationReason::KeyCompromise => EndReason::KeyCompromise,
             GenerationReason::Planned => EndReason::Planned,
         };
-        let next = succession::request(&self.parts, &*self.parts.keys, reason).await;
-        let next = next.map_err(|error| HubError::internal(error.to_string()))?;
+        let next = succession::request(&self.parts.lifecycle, &*self.parts.lifecycle.keys, reason).await;
+        let next = next.map_err(|error| ServiceError::internal(error.to_string()))?;
         Ok(GenerationAnswer {
             origin: next.manifest.value().origin.to_string(),
             log_id: LogManifest::log_id(&next.manifest).to_string(),
             continues: next.before.origin.to_string(),
             size: next.before.size.0,
-            dropped: self.parts.store.log_size(&self.parts.log)?.0.saturating_sub(next.before.size.0),
+            dropped: self.parts.store.log_size(&self.parts.log.id)?.0.saturating_sub(next.before.size.0),
             request: HEXLOWER.encode(&next.request),
         })
     }
 
     /// Writes an audit bundle.
-    pub(crate) async fn export(&self, request: ExportRequest) -> Result<ExportAnswer, HubError> {
+    pub(crate) async fn export(&self, request: ExportRequest) -> Result<ExportAnswer, ServiceError> {
         let directory = PathBuf::from(&request.directory);
         if !directory.is_absolute() {
-            return Err(HubError::usage("the directory must be an absolute path"));
+            return Err(ServiceError::usage("the directory must be an absolute path"));
         }
         let rosters = self.parts.membership.all_rosters();
         let associates = self.parts.membership.snapshot().associates.clone();
         let has_auditor = associates.iter().any(|associate| associate.role.may_read(Matter::Openings));
         let scope = BundleScope {
-            consortium: self.parts.consortium,
-            own: request.generation.map_or(Ok(self.parts.log), |generation| self.own_generation(generation))?,
+            consortium: self.parts.log.consortium,
+            own: request.generation.map_or(Ok(self.parts.log.id), |generation| self.own_generation(generation))?,
             logs: LogSelection::All,
             openings: OpeningSelection::Private,
             backups: if has_auditor { BackupSelection::Kept } else { BackupSelection::LeftOut },
             rosters: rosters.iter().map(|(version, signed)| (*version, codec::encode(signed))).collect(),
-            suspensions: self.parts.home.past_suspensions().map_err(|error| HubError::internal(error.to_string()))?,
-            created: self.parts.now(),
+            suspensions: self
+                .parts
+                .log
+                .data_dir
+                .past_suspensions()
+                .map_err(|error| ServiceError::internal(error.to_string()))?,
+            created: self.parts.log.now(),
         };
         let parts = self.parts.clone();
         let target = directory.clone();
         let export = move || parts.store.export_bundle(&target, &scope);
         let manifest =
-            tokio::task::spawn_blocking(export).await.map_err(|_| HubError::internal("the export stopped"))??;
+            tokio::task::spawn_blocking(export).await.map_err(|_| ServiceError::internal("the export stopped"))??;
         let logs = self.parts.store.logs()?;
         let leaves = logs.iter().filter_map(|log| self.parts.store.log_size(&log.id).ok());
         Ok(ExportAnswer {
@@ -455,7 +475,7 @@ impl Hub {
     }
 
     /// The log of one generation of this hub.
-    fn own_generation(&self, generation: u32) -> Result<LogId, HubError> {
+    fn own_generation(&self, generation: u32) -> Result<LogId, ServiceError> {
         let manifests = self
             .parts
             .store
@@ -464,27 +484,27 @@ impl Hub {
             .filter_map(|log| Some((log.id, LogManifest::decode(&log.manifest).ok()?.into_value())));
         let mut own = manifests.filter(|(_, manifest)| manifest.hub == self.parts.me);
         own.find(|(_, manifest)| manifest.origin.generation() == generation).map(|(id, _)| id).ok_or_else(|| {
-            HubError::usage(format!("this hub holds no generation {generation} of its log"))
-                .hint(format!("its current log is {}", self.parts.origin))
+            ServiceError::usage(format!("this hub holds no generation {generation} of its log"))
+                .hint(format!("its current log is {}", self.parts.log.origin))
         })
     }
 
     /// Takes in what officers make for every hub: the next roster versions, one officer's suspension, or the policy bundle that a roster names.
-    pub(crate) async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterAnswer, HubError> {
-        let (membership, now) = (&self.parts.membership, self.parts.now());
+    pub(crate) async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterAnswer, ServiceError> {
+        let (membership, now) = (&self.parts.membership, self.parts.log.now());
         let mut policy = None;
         if let Ok(suspension) = SignedSuspension::from_bytes(&bytes) {
             let accepted = membership.accept_suspensions(&[suspension], now);
-            accepted.map_err(|error| HubError::integrity(error.to_string()))?;
+            accepted.map_err(|error| ServiceError::integrity(error.to_string()))?;
         } else if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
             policy = Some(self.import_policy(bundle).await?);
         } else {
-            let file = RosterFile::from_bytes(&bytes).map_err(|error| HubError::integrity(error.to_string()))?;
-            membership.accept(&file.rosters, now).map_err(|error| HubError::integrity(error.to_string()))?;
+            let file = RosterFile::from_bytes(&bytes).map_err(|error| ServiceError::integrity(error.to_string()))?;
+            membership.accept(&file.rosters, now).map_err(|error| ServiceError::integrity(error.to_string()))?;
         }
         let snapshot = membership.snapshot();
         let suspended = snapshot.barred.iter().filter_map(|(id, bar)| match (snapshot.roster.hub(id)?, bar) {
-            (hub, Bar::Suspended(body)) => Some(SuspendedHub {
+            (hub, Block::Suspended(body)) => Some(SuspendedHub {
                 country: hub.country.to_string(),
                 domain: hub.domain.clone(),
                 officer: body.role.clone(),
@@ -503,22 +523,22 @@ impl Hub {
 
     /// Figures for the metrics page.
     pub(crate) fn figures(&self) -> Figures {
-        let writer = self.parts.writer.status();
+        let writer = self.parts.log.writer.status();
         let replication = self.replication.borrow().clone();
-        let connected: BTreeSet<HubId> = self.parts.network.peers().iter().map(|peer| peer.hub).collect();
+        let connected: BTreeSet<HubId> = self.parts.sync.network.peers().iter().map(|peer| peer.hub).collect();
         let snapshot = self.parts.membership.snapshot();
         let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.parts.me);
         let standings = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.parts.me).filter_map(|hub| {
             let log = hub.current_log()?.id;
             let time = self.parts.store.head(&log).ok().flatten().map(|head| head.timestamp);
-            Some((hub.domain.clone(), evidence::standing(&self.parts, &log, time)))
+            Some((hub.domain.clone(), evidence::standing(&self.parts.log, &log, time)))
         });
         let mirrored = |hub: &HubEntry| {
             let size = hub.current_log().and_then(|log| self.parts.store.log_size(&log.id).ok());
             size.map_or(0, |size| size.0)
         };
         Figures {
-            leaves: self.parts.store.log_size(&self.parts.log).map_or(0, |size| size.0),
+            leaves: self.parts.store.log_size(&self.parts.log.id).map_or(0, |size| size.0),
             signed_leaves: writer.signed.map_or(0, |head| head.size.0),
             sign_us: self.sign_us.load(Ordering::Relaxed),
             lag: replication.lag,
@@ -528,21 +548,21 @@ impl Hub {
             outbox: self.parts.store.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
             envelopes_missing: replication.envelopes_missing,
             deferred: self.deferred(),
-            received: *self.parts.arrivals.borrow(),
-            not_taken: self.parts.not_taken.by_code(),
-            review: crate::review::waiting(&self.parts).unwrap_or_default(),
+            received: *self.parts.ingest.arrivals.borrow(),
+            not_taken: self.parts.ingest.not_taken.by_code(),
+            review: cresset_hub::review::waiting(&self.parts.review).unwrap_or_default(),
             holds: self.parts.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
             refused: replication.refused,
             disk_trouble: self.disk_trouble(),
             unreadable: self.unreadable(),
             gaps: self.parts.store.gaps().map_or(0, |gaps| gaps.len() as u64),
-            certificate_expires: certificate::expires(&self.parts).0,
+            certificate_expires: certificate::expires(&self.parts.lifecycle).0,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
         }
     }
 
-    fn newest(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, HubError> {
+    fn newest(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, ServiceError> {
         let versions = self.parts.store.object_versions(uuid)?;
         let served = |record: &ObjectRecord| matches!(record.standing, ObjectStanding::Own | ObjectStanding::Admitted);
         versions
@@ -551,7 +571,7 @@ impl Hub {
             // After a restore an own object may be here as the views that others had of it: the fullest one counts.
             .max_by_key(|record| (record.object.version, record.units, record.object.index))
             .ok_or_else(|| {
-                HubError::not_found("the object").hint("`cresset search VALUE` finds objects by what they hold")
+                ServiceError::not_found("the object").hint("`cresset search VALUE` finds objects by what they hold")
             })
     }
 
@@ -584,7 +604,7 @@ impl Hub {
     }
 
     /// Other Member States whose HEADS leaves name a head of this log that includes the leaf.
-    pub(crate) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, HubError> {
+    pub(crate) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
         let log = Confirmations::of(&self.parts.store, &self.parts.membership.snapshot(), log)?;
         let level = match log.level(index) {
             None => "held",
@@ -596,7 +616,7 @@ impl Hub {
         Ok(Anchoring { level: level.to_owned(), confirmed_by, of: log.others })
     }
 
-    fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, HubError> {
+    fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {
         let Some(head) = self.parts.store.head(log)?.filter(|head| head.head.size.0 > index.0) else {
             return Ok(false);
         };
@@ -615,13 +635,13 @@ impl Hub {
         })
     }
 
-    fn find_log(&self, text: &str) -> Result<LogId, HubError> {
+    fn find_log(&self, text: &str) -> Result<LogId, ServiceError> {
         let snapshot = self.parts.membership.snapshot();
         if let Some((_, log)) = snapshot.roster.log_by_origin(text) {
             return Ok(log.id);
         }
-        let hub = snapshot.roster.find(text).map_err(|error| HubError::not_found_text(error.to_string()))?;
-        hub.current_log().map(|log| log.id).ok_or_else(|| HubError::not_found("the hub's log"))
+        let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
+        hub.current_log().map(|log| log.id).ok_or_else(|| ServiceError::not_found("the hub's log"))
     }
 }
 

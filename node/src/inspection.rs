@@ -1,6 +1,7 @@
 //! What a look through the store needs to know of the roster, and its report in wire types; with and without a daemon.
 
 use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::own_envelopes;
 use cresset_protocol::ids::LogId;
 use cresset_protocol::sync::directory::Directory;
 use cresset_provenance::fsck::{Finding, Fsck, FsckReport, Progress, Remedy, Repair};
@@ -9,7 +10,6 @@ use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
 
 use crate::api::disk::{FsckAnswer, FsckFinding, RepairAnswer};
-use crate::own_log::envelopes;
 
 /// Whose keys sign what.
 #[derive(Clone, Copy)]
@@ -47,7 +47,7 @@ impl Scope<'_> {
                 Err(StoreError::UnknownLog { .. }) => 0,
                 size => size?.0,
             };
-            envelopes::note(&store, 0..leaves)?;
+            own_envelopes::note(&store, 0..leaves)?;
         }
         Ok((store, repair))
     }

@@ -20,7 +20,7 @@ impl KeyStores {
         config: &Config,
         open: impl Fn(&KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError>,
     ) -> Result<Self, KeyStoreError> {
-        Ok(Self { current: open(&config.keys)?, former: config.former_keys.as_ref().map(open).transpose()? })
+        Ok(Self { current: open(&config.hub.keys)?, former: config.hub.former_keys.as_ref().map(open).transpose()? })
     }
 
     /// Both as one.

@@ -10,6 +10,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use cresset_hub::sync::evidence::LogStanding;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -17,7 +18,6 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::evidence::LogStanding;
 use crate::hub::{Figures, Hub};
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -169,7 +169,7 @@ mod tests {
     use cresset_protocol::ids::{TreeSize, UnixSeconds};
 
     use super::*;
-    use crate::review::Waiting;
+    use cresset_hub::review::Waiting;
 
     #[test]
     fn figures_become_openmetrics_text() {

@@ -20,9 +20,13 @@ pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
     let by_terminal = || if io::stderr().is_terminal() { LogFormat::Human } else { LogFormat::Json };
     // cryptoki calls each mechanism of a token that it has no name for an error; we ask only for those that it has.
     let directives = match verbose {
-        0 => "warn,cresset_node=info,cresset_network=info,cresset_provenance=info,cresset_token=info,cryptoki=off",
-        1 => "info,cresset_node=debug,cresset_network=debug,cresset_provenance=debug,cresset_token=debug,cryptoki=off",
-        _ => "debug,cresset_node=trace,cresset_network=trace",
+        0 => {
+            "warn,cresset_node=info,cresset_hub=info,cresset_network=info,cresset_provenance=info,cresset_token=info,cryptoki=off"
+        }
+        1 => {
+            "info,cresset_node=debug,cresset_hub=debug,cresset_network=debug,cresset_provenance=debug,cresset_token=debug,cryptoki=off"
+        }
+        _ => "debug,cresset_node=trace,cresset_hub=trace,cresset_network=trace",
     };
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(directives)).with_ansi(false);
     // Only fails if somebody else logs already, which is then as good.
@@ -61,7 +65,7 @@ fn escape(line: &[u8]) -> Vec<u8> {
         Some(content) => (content, b"\n"),
         None => (line, b""),
     };
-    let mut out = crate::output::clean(&String::from_utf8_lossy(content)).into_bytes();
+    let mut out = cresset_hub::text::clean(&String::from_utf8_lossy(content)).into_bytes();
     out.extend_from_slice(end);
     out
 }

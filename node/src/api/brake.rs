@@ -6,12 +6,12 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 
 use super::socket::Caller;
 use super::types::GateWord;
 use super::{Answer, Api, REQUEST_BYTES_MAX, read};
-use crate::hub_error::HubError;
 
 /// `POST /v1/brake`: counts at once, and until it is taken back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +89,7 @@ async fn brake(
     body: Body,
 ) -> Answer<BrakeAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let order = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let order = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.brake(caller, order)?))
 }
 

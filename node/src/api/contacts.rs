@@ -6,11 +6,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, Api, Asked, asked, read};
-use crate::hub_error::HubError;
 
 /// A person or desk, in answers, requests and the file that `cresset contacts state` reads.
 #[derive(Clone, Serialize, Deserialize)]
@@ -100,7 +100,7 @@ async fn list(State(api): State<Arc<Api>>) -> Answer<ContactsAnswer> {
 async fn order(State(api): State<Arc<Api>>, body: Body) -> Answer<ContactsAnswer> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
     // The parser's words may repeat what was sent.
-    let order = serde_json::from_slice(&body).map_err(|_| HubError::usage("that is no order about contacts"))?;
+    let order = serde_json::from_slice(&body).map_err(|_| ServiceError::usage("that is no order about contacts"))?;
     Ok(Json(api.hub.order_contacts(order)?))
 }
 

@@ -6,12 +6,12 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
 use serde::{Deserialize, Serialize};
 
 use super::socket::Caller;
-use super::types::{PublishAnswer, UnitLabel};
 use super::{Answer, Api, REQUEST_BYTES_MAX, read};
-use crate::hub_error::HubError;
 
 /// `GET /v1/contributions`: what waits for an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -111,7 +111,7 @@ async fn publish(
     body: Body,
 ) -> Answer<PublishAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let request = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.publish_contribution(caller, request).await?))
 }
 
@@ -121,6 +121,6 @@ async fn refuse(
     body: Body,
 ) -> Answer<ContributionLine> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let request = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(tokio::task::block_in_place(|| api.hub.refuse_contribution(&api.accounts, caller, request))?))
 }

@@ -6,11 +6,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
 use cresset_provenance::fsck::{Fault, Part};
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, Api, Asked, REQUEST_BYTES_MAX, asked, read};
-use crate::hub_error::HubError;
 
 /// `GET /v1/fsck` tells how far a look through the store is; `POST` begins one, unless one is under way.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -144,7 +144,7 @@ pub(crate) struct BackupAnswer {
 
 async fn backup(State(api): State<Arc<Api>>, body: Body) -> Answer<BackupAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let request = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.back_up(request).await?))
 }
 
@@ -194,7 +194,7 @@ pub(crate) struct ProofAnswer {
 
 async fn tiles(State(api): State<Arc<Api>>, body: Body) -> Answer<TilesAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let request = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.export_tiles(request).await?))
 }
 

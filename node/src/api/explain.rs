@@ -7,13 +7,14 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::{Lane, PublishQuery};
+use cresset_hub::publish::response::UnitLabel;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::types::{Lane, PublishQuery, UnitLabel};
 use super::{Answer, Api, Asked, Refusal, asked, read};
-use crate::hub_error::HubError;
 
 /// `GET /v1/explain?hub=&object=` about something published; `POST` with `publish`'s parameters and a document as body. `/v1/why-not`
 /// takes the same.
@@ -133,7 +134,7 @@ async fn explain_document(
     body: Body,
 ) -> Answer<ExplainAnswer> {
     let query = asked(query)?;
-    let _permit = api.uploads.try_acquire().map_err(|_| HubError::busy())?;
+    let _permit = api.uploads.try_acquire().map_err(|_| ServiceError::busy())?;
     Ok(Json(api.hub.explain(query, Some(document(body).await?)).await?))
 }
 
@@ -147,7 +148,7 @@ async fn why_not_document(
     body: Body,
 ) -> Answer<ExplainAnswer> {
     let query = asked(query)?;
-    let _permit = api.uploads.try_acquire().map_err(|_| HubError::busy())?;
+    let _permit = api.uploads.try_acquire().map_err(|_| ServiceError::busy())?;
     Ok(Json(api.hub.why_not(query, Some(document(body).await?)).await?))
 }
 

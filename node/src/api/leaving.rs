@@ -6,12 +6,12 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 
 use super::socket::Caller;
 use super::types::GateWord;
 use super::{Answer, Api, read};
-use crate::hub_error::HubError;
 
 /// An order with a ground for every hold that there may be.
 const ORDER_BYTES_MAX: usize = 16 << 20;
@@ -105,6 +105,6 @@ async fn leave(
     body: Body,
 ) -> Answer<LeavingAnswer> {
     let body = read(body, ORDER_BYTES_MAX).await?;
-    let request = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.leave(caller, request).await?))
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_hub::publish::response::PublishAnswer;
 use serde::{Deserialize, Serialize};
 
-use super::types::PublishAnswer;
 use super::{Answer, Api};
 use crate::national::link::Direction;
 

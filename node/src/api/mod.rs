@@ -16,7 +16,6 @@ pub(crate) mod misp;
 pub(crate) mod national;
 pub(crate) mod plans;
 pub(crate) mod policy;
-pub(crate) mod quality;
 pub(crate) mod renewal;
 pub(crate) mod review;
 pub(crate) mod search;
@@ -32,6 +31,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
 use cresset_protocol::limits::{OBJECT_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX};
@@ -40,13 +42,12 @@ use tokio::sync::Semaphore;
 use self::socket::Caller;
 use self::types::{
     ErrorAnswer, EvidenceAnswer, ExportAnswer, ExportRequest, GateAnswer, GateRequest, GenerationAnswer,
-    GenerationRequest, LogAnswer, LogQuery, ObjectAnswer, ObjectQuery, PeersAnswer, PublishAnswer, PublishQuery,
-    RosterAnswer, StatusAnswer,
+    GenerationRequest, LogAnswer, LogQuery, ObjectAnswer, ObjectQuery, PeersAnswer, RosterAnswer, StatusAnswer,
 };
 use crate::hub::Hub;
-use crate::hub_error::HubError;
 use crate::national::accounts::Accounts;
 use crate::national::link::Links;
+use cresset_hub::error::ErrorKind;
 
 /// Documents taken in at a time: each may be as large as the object limit, and all of it is in memory.
 const UPLOADS_CONCURRENT_MAX: usize = 4;
@@ -94,7 +95,7 @@ pub(crate) fn router(hub: Arc<Hub>, accounts: Arc<Accounts>, links: Arc<Links>) 
         .merge(renewal::routes())
         .merge(review::routes())
         .merge(search::routes())
-        .fallback(|| async { Refusal(HubError::not_found("that route")) })
+        .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
         .method_not_allowed_fallback(|| async { refuse("refused", 405, "that route does not take this method") })
         .with_state(Arc::new(api))
 }
@@ -106,7 +107,7 @@ async fn publish(
     body: Body,
 ) -> Answer<PublishAnswer> {
     let query = asked(query)?;
-    let _permit = api.uploads.try_acquire().map_err(|_| HubError::busy())?;
+    let _permit = api.uploads.try_acquire().map_err(|_| ServiceError::busy())?;
     let document_bytes_max = usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX);
     let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };
     let policy_bytes_max = if query.policy_bytes.is_some() { SOURCE_BYTES_MAX } else { 0 };
@@ -140,31 +141,32 @@ async fn evidence(State(api): State<Arc<Api>>) -> Answer<EvidenceAnswer> {
 
 async fn export(State(api): State<Arc<Api>>, body: Body) -> Answer<ExportAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let request: ExportRequest = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request: ExportRequest =
+        serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.export(request).await?))
 }
 
 async fn gate(State(api): State<Arc<Api>>, ConnectInfo(caller): ConnectInfo<Caller>, body: Body) -> Answer<GateAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let request: GateRequest = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request: GateRequest = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.open_gate(caller, request)?))
 }
 
 async fn generation(State(api): State<Arc<Api>>, body: Body) -> Answer<GenerationAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
     let request: GenerationRequest =
-        serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+        serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.next_generation(request).await?))
 }
 
 async fn roster(State(api): State<Arc<Api>>, body: Body) -> Answer<RosterAnswer> {
-    let _permit = api.uploads.try_acquire().map_err(|_| HubError::busy())?;
+    let _permit = api.uploads.try_acquire().map_err(|_| ServiceError::busy())?;
     let bytes = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
     Ok(Json(api.hub.adopt_roster(bytes).await?))
 }
 
 fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {
-    query.map(|Query(query)| query).map_err(|rejection| Refusal(HubError::usage(rejection.body_text())))
+    query.map(|Query(query)| query).map_err(|rejection| Refusal::from(ServiceError::usage(rejection.body_text())))
 }
 
 /// Reads a body, no further than its limit.
@@ -173,28 +175,41 @@ async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
 }
 
-/// A refusal as HTTP says it.
-struct Refusal(HubError);
-
-fn refuse(code: &'static str, status: u16, message: impl Into<String>) -> Refusal {
-    Refusal(HubError { code, status, message: message.into(), hint: None })
+/// An error as HTTP reports it.
+#[derive(Debug, PartialEq, Eq)]
+struct Refusal {
+    code: &'static str,
+    status: u16,
+    message: String,
+    hint: Option<String>,
 }
 
-impl From<HubError> for Refusal {
-    fn from(error: HubError) -> Self {
-        Self(error)
+fn refuse(code: &'static str, status: u16, message: impl Into<String>) -> Refusal {
+    Refusal { code, status, message: message.into(), hint: None }
+}
+
+impl From<ServiceError> for Refusal {
+    fn from(error: ServiceError) -> Self {
+        let (code, status) = match error.kind {
+            ErrorKind::Invalid => ("refused", 400),
+            ErrorKind::NotFound => ("not-found", 404),
+            ErrorKind::Integrity => ("integrity", 422),
+            ErrorKind::Internal => ("failure", 500),
+            ErrorKind::Busy => ("busy", 503),
+            ErrorKind::DiskFull => ("disk-full", 507),
+        };
+        Self { code, status, message: error.message, hint: error.hint }
     }
 }
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let Self(error) = self;
-        let status = StatusCode::from_u16(error.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if status.is_server_error() {
-            // Whoever asked may be a script: the operator has to find it here.
-            tracing::error!(code = error.code, error = error.message, "a request failed");
+            // The caller may be a script, so the operator has to find it in the log.
+            tracing::error!(code = self.code, error = self.message, "a request failed");
         }
-        let answer = ErrorAnswer { code: error.code.to_owned(), error: error.message, hint: error.hint };
+        let answer = ErrorAnswer { code: self.code.to_owned(), error: self.message, hint: self.hint };
         (status, Json(answer)).into_response()
     }
 }
@@ -205,14 +220,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_is_read_to_its_limit_and_no_further() {
-        assert_eq!(read(Body::from(vec![7; 10]), 10).await.map_err(|refusal| refusal.0), Ok(vec![7; 10]));
-        let refused = read(Body::from(vec![7; 11]), 10).await.map_err(|refusal| refusal.0.status);
+        assert_eq!(read(Body::from(vec![7; 10]), 10).await, Ok(vec![7; 10]));
+        let refused = read(Body::from(vec![7; 11]), 10).await.map_err(|refusal| refusal.status);
         assert_eq!(refused, Err(413));
     }
 
     #[tokio::test]
     async fn a_refusal_carries_code_and_hint() {
-        let response = Refusal(HubError::busy()).into_response();
+        let response = Refusal::from(ServiceError::busy()).into_response();
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         let body = axum::body::to_bytes(response.into_body(), 1 << 16).await.unwrap();
         let answer: ErrorAnswer = serde_json::from_slice(&body).unwrap();

@@ -7,12 +7,12 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::socket::Caller;
 use super::{Answer, Api, REQUEST_BYTES_MAX, read};
-use crate::hub_error::HubError;
 
 /// What an account stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
@@ -209,6 +209,6 @@ async fn order(
     body: Body,
 ) -> Answer<AccountsAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let order = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let order = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.order_account(&api.accounts, caller, order)?))
 }

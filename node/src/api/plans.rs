@@ -6,14 +6,15 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::response::PublishedObject;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::socket::Caller;
-use super::types::{GateWord, PublishedObject};
+use super::types::GateWord;
 use super::{Answer, Api, Asked, asked, read};
-use crate::hub_error::HubError;
 
 /// `POST /v1/plans?plan_bytes=` with a plan file as body, and the document behind it if there is one, says what it would release and
 /// how it stands; `POST /v1/plans/approve?plan_bytes=&reason=` approves the two.
@@ -57,7 +58,7 @@ pub(super) fn routes() -> Router<Arc<Api>> {
 
 async fn look(State(api): State<Arc<Api>>, query: Asked<PlanQuery>, body: Body) -> Answer<PlanAnswer> {
     let query = asked(query)?;
-    let _permit = api.uploads.try_acquire().map_err(|_| HubError::busy())?;
+    let _permit = api.uploads.try_acquire().map_err(|_| ServiceError::busy())?;
     let body = read(body, bytes_max(&query)).await?;
     Ok(Json(tokio::task::block_in_place(|| api.hub.plan(&query, &body))?))
 }
@@ -69,7 +70,7 @@ async fn approve(
     body: Body,
 ) -> Answer<PlanAnswer> {
     let query = asked(query)?;
-    let _permit = api.uploads.try_acquire().map_err(|_| HubError::busy())?;
+    let _permit = api.uploads.try_acquire().map_err(|_| ServiceError::busy())?;
     let body = read(body, bytes_max(&query)).await?;
     Ok(Json(tokio::task::block_in_place(|| api.hub.approve_plan(caller, query, &body))?))
 }

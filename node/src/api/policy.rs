@@ -6,13 +6,13 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::socket::Caller;
 use super::types::GateWord;
 use super::{Answer, Api, REQUEST_BYTES_MAX, read};
-use crate::hub_error::HubError;
 
 /// `GET /v1/policy`: what is in force.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -126,7 +126,7 @@ async fn adopt(
 ) -> Answer<PolicyAnswer> {
     // JSON writes some characters longer than they are.
     let body = read(body, 2 * BUNDLE_BYTES_MAX).await?;
-    let request = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.adopt_policy(caller, request).await?))
 }
 
@@ -136,6 +136,6 @@ async fn roll_back(
     body: Body,
 ) -> Answer<PolicyAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let request = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.roll_back_policy(caller, request).await?))
 }

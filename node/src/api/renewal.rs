@@ -6,11 +6,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, Api, REQUEST_BYTES_MAX, read};
-use crate::hub_error::HubError;
 
 /// Keys of a hub that change through the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
@@ -86,6 +86,6 @@ async fn revocation_list(State(api): State<Arc<Api>>, body: Body) -> Answer<Revo
 
 async fn renewal(State(api): State<Arc<Api>>, body: Body) -> Answer<RenewalAnswer> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let order = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let order = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.renew(order).await?))
 }

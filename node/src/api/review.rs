@@ -6,12 +6,13 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
+use cresset_hub::review::HeldSource;
 use serde::{Deserialize, Serialize};
 
 use super::socket::Caller;
-use super::types::{PublishAnswer, UnitLabel};
 use super::{Answer, Api, REQUEST_BYTES_MAX, read};
-use crate::hub_error::HubError;
 
 /// `GET /v1/review`: everything that waits for a person.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -139,36 +140,6 @@ pub(crate) struct HeldAnswer {
     pub(crate) sources: Vec<HeldSource>,
 }
 
-/// What one organisation could clear up.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct HeldSource {
-    /// Its name; empty where documents do not say.
-    pub(crate) source: String,
-    /// Objects.
-    pub(crate) objects: u64,
-    /// Units.
-    pub(crate) units: u64,
-    /// POSIX seconds since when the oldest waits.
-    pub(crate) oldest: u64,
-    /// By rule.
-    pub(crate) rules: Vec<HeldByRule>,
-    /// A request that can be sent to it as it is.
-    pub(crate) request: String,
-}
-
-/// What one rule holds of it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct HeldByRule {
-    /// Its id.
-    pub(crate) rule: String,
-    /// Its words.
-    pub(crate) words: String,
-    /// Objects.
-    pub(crate) objects: u64,
-    /// Units.
-    pub(crate) units: u64,
-}
-
 pub(super) fn routes() -> Router<Arc<Api>> {
     Router::new()
         .route("/v1/review", get(list).post(order))
@@ -191,7 +162,7 @@ async fn order(
     body: Body,
 ) -> Answer<CaseSummary> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let order = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let order = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(tokio::task::block_in_place(|| api.hub.decide_case(caller, order))?))
 }
 
@@ -201,7 +172,7 @@ async fn answer(
     body: Body,
 ) -> Answer<AnsweredCase> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
-    let request = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(api.hub.answer_case(caller, request).await?))
 }
 

@@ -6,11 +6,12 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::response::UnitLabel;
 use serde::{Deserialize, Serialize};
 
-use super::types::{Anchoring, ObjectSummary, UnitLabel};
+use super::types::{Anchoring, ObjectSummary};
 use super::{Answer, Api, Asked, asked, read};
-use crate::hub_error::HubError;
 
 /// A thousand long URLs.
 const ORDER_BYTES_MAX: usize = 4 << 20;
@@ -105,7 +106,7 @@ async fn one(State(api): State<Arc<Api>>, query: Asked<SearchQuery>) -> Answer<S
 
 async fn many(State(api): State<Arc<Api>>, body: Body) -> Answer<SearchResponse> {
     let body = read(body, ORDER_BYTES_MAX).await?;
-    let order = serde_json::from_slice(&body).map_err(|error| HubError::usage(error.to_string()))?;
+    let order = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     search(&api, order)
 }
 

@@ -1,18 +1,17 @@
 //! The control socket: who may reach it, and whether somebody else already answers there.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixStream as BlockingStream;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use axum::extract::connect_info::Connected;
 use axum::serve::IncomingStream;
+use cresset_hub::error::ServiceError;
 use thiserror::Error;
 use tokio::net::UnixListener;
 
 use super::accounts::is_person;
-use crate::hub_error::HubError;
 
 const SOCKET_MODE: u32 = 0o660;
 const DIRECTORY_MODE: u32 = 0o750;
@@ -38,9 +37,9 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// The user, for what is recorded with a name or takes two people.
-    pub(crate) fn person(self) -> Result<u32, HubError> {
+    pub(crate) fn person(self) -> Result<u32, ServiceError> {
         self.uid.ok_or_else(|| {
-            HubError::usage("the system does not say who asks")
+            ServiceError::usage("the system does not say who asks")
                 .hint("ask as a user of this machine, not as one of the subordinate ids in /etc/subuid")
         })
     }

@@ -1,12 +1,14 @@
 //! `cresset account`: who may call the national side.
 
+use cresset_hub::text::{clean, time};
+
 use super::{CommandError, Outcome, block_on, files};
 use crate::api::national::{AccountKind, AccountLine, AccountOrder, AccountOrganisation, AccountsAnswer};
 use crate::cli::{AccountAddArguments, AccountCommand, AccountKeyArguments};
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
+use crate::output::Output;
 use crate::output::table::Table;
-use crate::output::{Output, clean, time};
 
 /// A certificate with its chain.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;

@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::state::software_keys::SoftwareKeys;
 use cresset_provenance::backup::{Staged, latest};
 use cresset_provenance::{Store, StoreOptions};
 
@@ -10,12 +13,9 @@ use crate::api::disk::{BackupAnswer, BackupRequest};
 use crate::backup::{answer, back_up, restore_warnings};
 use crate::cli::{BackupArguments, RestoreArguments};
 use crate::client::{Client, ClientError, Query};
-use crate::clock::system_clock;
 use crate::config::Config;
 use crate::exit_code::ExitCode;
-use crate::home::{Home, HomeError};
 use crate::output::{Output, disk};
-use crate::software_keys::SoftwareKeys;
 
 /// Through the daemon if it runs, else from the files themselves.
 pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> Outcome {
@@ -25,8 +25,8 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
     let client = Client::new(&config.api.socket);
     let made: BackupAnswer = match block_on(client.post("/v1/backup", Query::default(), body)) {
         Err(CommandError::Client(ClientError::Unreachable { .. })) => {
-            let store = Store::open(&config.database_dir(), &StoreOptions::default())?;
-            back_up(&store, &SoftwareKeys::new(config), &directory, system_clock()())?
+            let store = Store::open(&config.hub.database_dir(), &StoreOptions::default())?;
+            back_up(&store, &SoftwareKeys::new(&config.hub), &directory, system_clock()())?
         }
         made => made?,
     };
@@ -41,14 +41,14 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         Some(name) => name.clone(),
         None => latest(&directory)?.0,
     };
-    let home = Home::new(config);
+    let home = DataDir::new(&config.hub);
     let consortium = match (home.consortium(), &arguments.consortium) {
-        (Err(HomeError::Missing { .. }), Some(told)) => init::consortium(told)?,
-        (Err(HomeError::Missing { .. }), None) => return Err(CommandError::ConsortiumUnknown),
+        (Err(DataDirError::Missing { .. }), Some(told)) => init::consortium(told)?,
+        (Err(DataDirError::Missing { .. }), None) => return Err(CommandError::ConsortiumUnknown),
         (known, _) => known?,
     };
     let mut warnings = Vec::new();
-    let staged = Staged::new(&directory, Some(&name), &config.data_dir, &consortium)?;
+    let staged = Staged::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
     if let Some(keys) = SoftwareKeys::of_backup(|name| staged.folder(name)).snapshot(staged.manifest().created)? {
         if !home.software_keys().has_place_for(&keys) {
             warnings.push("the backup has wrapped keys for which the configuration names no `software_keys`; they are not restored".into());
@@ -56,10 +56,10 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         home.software_keys().restore(&keys)?;
     }
     let restored = staged.commit()?;
-    warnings.extend(restore_warnings(&restored, &config.data_dir));
+    warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
     // The roster in the backup could be another one's than its manifest says.
     home.set_consortium(&consortium)?;
-    let fenced = config.fence_dir().read_dir().is_ok_and(|mut files| files.next().is_some());
+    let fenced = config.hub.fence_dir().read_dir().is_ok_and(|mut files| files.next().is_some());
     let answer = BackupAnswer { warnings, ..answer(&directory, &name, &restored.manifest, 0) };
     output.print(&answer, |answer| disk::restored(answer, fenced));
     Ok(ExitCode::Ok)

@@ -1,13 +1,15 @@
 //! `cresset peer`, `cresset release` and `cresset orders`.
 
+use cresset_hub::text::{clean, time};
+
 use super::{CommandError, Outcome, block_on};
 use crate::api::brake::{BrakeAnswer, BrakeOrder, OrdersAnswer};
 use crate::api::types::GateWord;
 use crate::cli::{PeerCommand, ReleaseCommand};
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
+use crate::output::Output;
 use crate::output::table::Table;
-use crate::output::{Output, clean, time};
 
 pub(crate) fn peer(client: &Client, command: &PeerCommand, output: Output) -> Outcome {
     let order = match command {

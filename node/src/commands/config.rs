@@ -32,28 +32,28 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
 }
 
 fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String)> {
-    let listen: Vec<String> = config.network.listen.iter().map(ToString::to_string).collect();
+    let listen: Vec<String> = config.hub.network.listen.iter().map(ToString::to_string).collect();
     let listen = if listen.is_empty() { "nowhere: this hub only dials".to_owned() } else { listen.join(", ") };
     vec![
-        ("data_dir", config.data_dir.display().to_string()),
-        ("keys", place(&config.keys)),
-        ("former_keys", config.former_keys.as_ref().map_or("none".to_owned(), place)),
+        ("data_dir", config.hub.data_dir.display().to_string()),
+        ("keys", place(&config.hub.keys)),
+        ("former_keys", config.hub.former_keys.as_ref().map_or("none".to_owned(), place)),
         ("network.listen", listen),
-        ("network.networks", config.network.networks.join(", ")),
+        ("network.networks", config.hub.network.networks.join(", ")),
         ("api.socket", config.api.socket.display().to_string()),
         ("metrics.listen", config.metrics.listen.to_string()),
-        ("log.sign_wait_s", config.log.sign_wait_s.to_string()),
-        ("log.gate_wait_s", config.log.gate_wait_s.to_string()),
-        ("log.fence_dir", config.fence_dir().display().to_string()),
+        ("log.sign_wait_s", config.hub.log.sign_wait_s.to_string()),
+        ("log.gate_wait_s", config.hub.log.gate_wait_s.to_string()),
+        ("log.fence_dir", config.hub.fence_dir().display().to_string()),
         ("national.listen", config.national.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
         ("national.default_pap", or_none(&config.national.default_pap.entries())),
-        ("storage.relay_retention_days", config.storage.relay_retention_days.to_string()),
-        ("storage.relay_bytes", bytes(config.storage.relay_bytes)),
-        ("policy.internal_networks", or_none(&config.policy.internal_networks)),
-        ("policy.internal_domains", or_none(&config.policy.internal_domains)),
+        ("storage.relay_retention_days", config.hub.storage.relay_retention_days.to_string()),
+        ("storage.relay_bytes", bytes(config.hub.storage.relay_bytes)),
+        ("policy.internal_networks", or_none(&config.hub.policy.internal_networks)),
+        ("policy.internal_domains", or_none(&config.hub.policy.internal_domains)),
         ("policy.networks_file", format!("{} networks known", detectors.networks.len())),
-        ("policy.telemetry_sources", or_none(&config.policy.telemetry_sources)),
-        ("policy.notification_sources", or_none(&config.policy.notification_sources)),
+        ("policy.telemetry_sources", or_none(&config.hub.policy.telemetry_sources)),
+        ("policy.notification_sources", or_none(&config.hub.policy.notification_sources)),
     ]
 }
 

@@ -1,5 +1,6 @@
 //! `cresset roster consent`.
 
+use cresset_hub::text::time;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
@@ -8,7 +9,7 @@ use crate::api::consent::ConsentAnswer;
 use crate::cli::RosterConsentArguments;
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
-use crate::output::{Output, time};
+use crate::output::Output;
 
 pub(crate) fn run(client: &Client, arguments: &RosterConsentArguments, output: Output) -> Outcome {
     let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;

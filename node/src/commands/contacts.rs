@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use cresset_hub::text::{clean, time};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use data_encoding::HEXLOWER;
 use serde::Deserialize;
@@ -11,8 +12,8 @@ use crate::api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnsw
 use crate::cli::{ContactsArguments, ContactsCommand, ContactsCopyArguments};
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
+use crate::output::Output;
 use crate::output::table::Table;
-use crate::output::{Output, clean, time};
 
 /// The file that an operator writes.
 #[derive(Deserialize)]

@@ -1,10 +1,11 @@
 //! `cresset contribution`: what accounts of the national side hand in.
 
+use cresset_hub::publish::response::PublishAnswer;
+
 use super::{CommandError, Outcome, block_on, files};
 use crate::api::contributions::{
     ContributionAnswer, ContributionLine, ContributionsAnswer, PublishContribution, RefuseContribution,
 };
-use crate::api::types::PublishAnswer;
 use crate::cli::ContributionCommand;
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;

@@ -4,10 +4,10 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::misp::intake::{self, IntakeError};
 
 use super::{CommandError, files};
-use crate::publish::intake::DOCUMENT_BYTES_MAX;
 
 /// Files of one command. The largest public MISP feeds have a few thousand.
 const FILES_MAX: usize = 200_000;

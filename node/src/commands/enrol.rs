@@ -3,6 +3,11 @@
 use std::sync::Arc;
 
 use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::enrol::request::{Order, country, designation};
+use cresset_hub::lifecycle::enrol::{EnrolError, finish as welcome, recovery, request as requests};
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use cresset_hub::text::time;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::log::checkpoint::Origin;
@@ -15,15 +20,11 @@ use serde::Serialize;
 
 use super::{CommandError, Outcome, files};
 use crate::cli::{EnrolFinishArguments, EnrolRequestArguments};
-use crate::clock::system_clock;
 use crate::config::Config;
-use crate::enrol::request::{Order, country, designation};
-use crate::enrol::{EnrolError, finish as welcome, recovery, request as requests};
 use crate::exit_code::ExitCode;
-use crate::home::{Home, HomeError, wrapping_key};
 use crate::key_stores;
+use crate::output::Output;
 use crate::output::table::Table;
-use crate::output::{Output, time};
 
 /// A designation act is a document, not an archive.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
@@ -52,7 +53,7 @@ struct Finished {
 
 pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> Outcome {
     let now = system_clock()();
-    let home = Home::new(config);
+    let home = DataDir::new(&config.hub);
     let consortium = known_consortium(&home)?;
     // Everything that can be wrong with the arguments comes before any key is made.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
@@ -100,7 +101,7 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
 
 pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> Outcome {
     let now = system_clock()();
-    let home = Home::new(config);
+    let home = DataDir::new(&config.hub);
     known_consortium(&home)?;
     let bundle = files::read(&arguments.welcome, WELCOME_BYTES_MAX)?;
     let keys: Arc<dyn KeyStore> = key_stores::open(config)?;
@@ -116,9 +117,9 @@ pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: 
     Ok(ExitCode::Ok)
 }
 
-fn known_consortium(home: &Home) -> Result<ConsortiumId, CommandError> {
+fn known_consortium(home: &DataDir) -> Result<ConsortiumId, CommandError> {
     home.consortium().map_err(|error| match error {
-        HomeError::Missing { .. } => CommandError::NotInitialised,
+        DataDirError::Missing { .. } => CommandError::NotInitialised,
         error => error.into(),
     })
 }
@@ -132,7 +133,7 @@ fn current_roster(
 }
 
 /// An enrolled hub that asks for a new certificate keeps its recovery key, whose file is offline by now.
-fn enrolled_recovery_key(home: &Home, now: UnixSeconds) -> Option<EncryptionPublicKey> {
+fn enrolled_recovery_key(home: &DataDir, now: UnixSeconds) -> Option<EncryptionPublicKey> {
     let me = home.manifest().ok()?.value().hub;
     let roster = home.chain(now, &Verifier).ok()?.effective();
     roster.hub(&me).map(|hub| hub.recovery_key.clone())

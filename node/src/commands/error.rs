@@ -4,6 +4,9 @@ use std::error::Error as _;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use cresset_hub::lifecycle::enrol::EnrolError;
+use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::text::clean;
 use cresset_interop::ParseError;
 use cresset_policy::{EngineError, SourceError};
 use cresset_protocol::membership::spoken::SpokenError;
@@ -17,14 +20,12 @@ use crate::api::socket::SocketError;
 use crate::case_file::CaseFileError;
 use crate::client::ClientError;
 use crate::config::ConfigError;
-use crate::enrol::EnrolError;
 use crate::exit_code::ExitCode;
-use crate::home::HomeError;
 use crate::national::NationalError;
 use crate::national::accounts::AccountsError;
 use crate::national::local_tags::LocalTagsError;
-use crate::output::clean;
 use crate::startup::StartError;
+use cresset_hub::startup::StartError as HubStartError;
 
 /// A command failed.
 #[derive(Debug, Error)]
@@ -37,7 +38,7 @@ pub(crate) enum CommandError {
     Client(#[from] ClientError),
     /// The hub's files.
     #[error(transparent)]
-    Home(#[from] HomeError),
+    DataDir(#[from] DataDirError),
     /// The database.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -183,10 +184,12 @@ impl CommandError {
                 ExitCode::Usage
             }
             Self::Client(error) => error.exit_code(),
-            Self::Enrol(error) => error.exit_code(),
+            Self::Enrol(error) => enrol_exit_code(error),
             Self::KeyStore(error)
-            | Self::Home(HomeError::KeyStore(error))
-            | Self::Start(StartError::KeyStore(error) | StartError::Home(HomeError::KeyStore(error))) => {
+            | Self::DataDir(DataDirError::KeyStore(error))
+            | Self::Start(StartError::Hub(
+                HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
+            )) => {
                 // Whoever starts the hub again by itself would submit the same PIN again.
                 if error.forbids_login() { ExitCode::PinRefused } else { ExitCode::Token }
             }
@@ -196,7 +199,7 @@ impl CommandError {
                 ExitCode::NotFound
             }
             Self::NoPolicy(_) => ExitCode::NotFound,
-            Self::Home(HomeError::Chain(_) | HomeError::Damaged { .. }) => ExitCode::Integrity,
+            Self::DataDir(DataDirError::Chain(_) | DataDirError::Damaged { .. }) => ExitCode::Integrity,
             Self::Socket(SocketError::Taken(_)) | Self::DaemonRuns | Self::Store(StoreError::Locked { .. }) => {
                 ExitCode::Busy
             }
@@ -224,7 +227,7 @@ impl CommandError {
                 "look at the token's counter of failed tries and check the PIN before you start the hub again"
             }
             Self::KeyStore(_) => "`cresset doctor` looks at the token step by step",
-            Self::Home(HomeError::OtherConsortium(_)) => "one data directory is one hub; use another data_dir",
+            Self::DataDir(DataDirError::OtherConsortium(_)) => "one data directory is one hub; use another data_dir",
             Self::Contacts { .. } => "the guide docs/guides/operator.md has an example",
             Self::Unsigned => "try again in a few seconds; `cresset status` says why signing waits",
             Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
@@ -268,4 +271,19 @@ fn lines(text: &mut String, prefix: &str, message: &str) {
     let cleaned: Vec<String> = message.trim_end().lines().map(clean).collect();
     text.push_str(&cleaned.join("\n"));
     text.push('\n');
+}
+
+/// The exit code.
+fn enrol_exit_code(error: &EnrolError) -> ExitCode {
+    match error {
+        EnrolError::Argument { .. } | EnrolError::Origin(_) => ExitCode::Usage,
+        EnrolError::KeyStore(_) | EnrolError::OtherLogKeys(_) | EnrolError::DataDir(DataDirError::KeyStore(_)) => {
+            ExitCode::Token
+        }
+        EnrolError::OtherDomain { .. }
+        | EnrolError::Recovery(_)
+        | EnrolError::DataDir(_)
+        | EnrolError::Randomness(_) => ExitCode::Failure,
+        _ => ExitCode::Integrity,
+    }
 }

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use cresset_crypto::Verifier;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, wrapping_key};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::sync::directory::Directory;
 use cresset_provenance::erasure::DataKeys;
@@ -15,10 +17,8 @@ use super::{CommandError, Outcome, block_on};
 use crate::api::disk::{FsckAnswer, FsckState};
 use crate::cli::FsckArguments;
 use crate::client::{Client, ClientError, Query};
-use crate::clock::system_clock;
 use crate::config::Config;
 use crate::exit_code::ExitCode;
-use crate::home::{Home, wrapping_key};
 use crate::inspection::{Scope, answer, repair_answer};
 use crate::key_stores;
 use crate::output::{Output, disk};
@@ -58,13 +58,13 @@ fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> R
 }
 
 fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckAnswer, CommandError> {
-    let home = Home::new(config);
+    let home = DataDir::new(&config.hub);
     let chain = home.chain(system_clock()(), &Verifier)?;
     let roster = chain.effective();
     let directory = Directory::from_roster(roster.consortium(), roster.body());
     let scope = Scope { directory: &directory, own: LogManifest::log_id(&home.manifest()?) };
     let progress = |progress: Progress<'_>| show(bar, progress.part, progress.done, progress.total);
-    let path = config.database_dir();
+    let path = config.hub.database_dir();
     let (keys, not_decrypted) = key_access(config)?;
     let found = if arguments.repair {
         let (store, mut repair) = scope.repair(&path, keys, &progress)?;
@@ -84,7 +84,7 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
 
 /// The data keys, or why they stay locked: the store of a hub that has lost its token can be checked, too.
 fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), CommandError> {
-    let dir = config.erase_dir();
+    let dir = config.hub.erase_dir();
     let open = || DataKeys::open_existing(&dir, &*key_stores::open(config)?, &wrapping_key()?);
     match open() {
         Ok(Some(keys)) => Ok((KeyAccess::Open(Box::new(keys)), None)),

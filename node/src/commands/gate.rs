@@ -1,11 +1,13 @@
 //! `cresset gate open`.
 
+use cresset_hub::text::{clean, time};
+
 use super::{CommandError, Outcome, block_on};
 use crate::api::types::{GateAnswer, GateRequest};
 use crate::cli::GateOpenArguments;
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
-use crate::output::{Output, clean, time};
+use crate::output::Output;
 
 pub(crate) fn open(client: &Client, arguments: &GateOpenArguments, output: Output) -> Outcome {
     let request = GateRequest { reason: arguments.reason.clone() };

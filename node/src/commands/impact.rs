@@ -1,5 +1,6 @@
 //! `cresset impact`.
 
+use cresset_hub::text::time;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -9,8 +10,8 @@ use crate::api::impact::ImpactAnswer;
 use crate::cli::ImpactArguments;
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
+use crate::output::Output;
 use crate::output::table::Table;
-use crate::output::{Output, time};
 
 /// Releases that text shows; `--json` has all.
 const RELEASES_SHOWN: usize = 20;

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
+use cresset_hub::state::data_dir::DataDir;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use serde::Serialize;
@@ -13,7 +14,6 @@ use super::{CommandError, Outcome, files};
 use crate::cli::InitArguments;
 use crate::config::{Config, EXAMPLE};
 use crate::exit_code::ExitCode;
-use crate::home::Home;
 use crate::output::Output;
 
 const CONSORTIUM_FILE_BYTES_MAX: usize = 256;
@@ -30,10 +30,10 @@ pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Out
     let consortium = consortium(&arguments.consortium)?;
     let config_written = write_example(path)?;
     let config = Config::load(path)?;
-    let data_dir = &config.data_dir;
+    let data_dir = &config.hub.data_dir;
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir);
     made.map_err(|source| CommandError::file(data_dir, source))?;
-    let home = Home::new(&config);
+    let home = DataDir::new(&config.hub);
     home.create()?;
     home.set_consortium(&consortium)?;
     let answer = Initialised {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cresset_hub::text::clean;
 use data_encoding::HEXLOWER;
 
 use super::{CommandError, Outcome, block_on, files};
@@ -9,8 +10,8 @@ use crate::api::leaving::{Hold, LeavingAnswer, LeavingRequest};
 use crate::cli::LeaveArguments;
 use crate::client::{Client, ClientError, Query};
 use crate::exit_code::ExitCode;
+use crate::output::Output;
 use crate::output::table::Table;
-use crate::output::{Output, clean};
 
 /// How often the daemon is asked how far it is.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::text::{clean, span, time};
+
 use super::publish::exit_code;
 use super::{Outcome, block_on};
 use crate::api::misp::{MispEvent, MispRun, MispServer, MispServers, MispStatus, MispTest};
-use crate::api::types::PublishAnswer;
 use crate::cli::{MispArguments, MispCommand, MispWithdrawArguments};
 use crate::client::{Client, Query, percent_encode};
 use crate::exit_code::ExitCode;
 use crate::output::table::Table;
-use crate::output::{Output, clean, publish, span, time};
+use crate::output::{Output, publish};
 
 pub(crate) fn run(client: &Client, command: &MispCommand, output: Output) -> Outcome {
     let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 
+use cresset_hub::publish::response::{HoldAnswer, PublishAnswer};
 use cresset_policy::Source;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
@@ -10,8 +11,7 @@ use serde::Serialize;
 
 use super::documents::Documents;
 use super::{CommandError, Outcome, block_on, files, policy};
-use crate::api::holds::{HoldAnswer, HoldsAnswer, UndoRequest};
-use crate::api::types::PublishAnswer;
+use crate::api::holds::{HoldsAnswer, UndoRequest};
 use crate::cli::{LaneArgument, PublishArguments, PublishCommand, UndoArguments};
 use crate::client::{Client, ClientError, Query};
 use crate::exit_code::ExitCode;
@@ -201,7 +201,7 @@ pub(super) fn exit_code(answer: &PublishAnswer) -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::types::{HubRelease, LeafPosition, PublishedObject, UnitLabel};
+    use cresset_hub::publish::response::{HubRelease, LeafPosition, PublishedObject, UnitLabel};
 
     fn answer(released: usize, state: &str) -> PublishAnswer {
         let unit = |position| UnitLabel { position, label: "attribute url".into(), tlp: "GREEN".into() };

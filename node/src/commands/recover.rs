@@ -4,6 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_hub::lifecycle::current_log;
+use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
+use cresset_hub::lifecycle::recover::{self, Openings, Recovered};
+use cresset_hub::lifecycle::renewal::connection_keys::authentication_keys;
+use cresset_hub::lifecycle::renewal::request::certificate;
+use cresset_hub::lifecycle::renewal::supplement::Supplement;
+use cresset_hub::log::status::Envelopes;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::KeyStore;
@@ -13,28 +22,20 @@ use serde::Serialize;
 use super::{CommandError, Outcome, files};
 use crate::api::socket;
 use crate::cli::RecoverArguments;
-use crate::clock::system_clock;
 use crate::config::Config;
-use crate::enrol::{EnrolError, finish, recovery};
 use crate::exit_code::ExitCode;
-use crate::home::{Home, HomeError, wrapping_key};
 use crate::key_stores;
 use crate::output::Output;
 use crate::output::table::Table;
-use crate::own_log::current;
-use crate::own_log::envelopes::Envelopes;
-use crate::own_log::recover::{self, Openings, Recovered};
-use crate::renewal::connection_keys::authentication_keys;
-use crate::renewal::request::certificate;
-use crate::renewal::supplement::Supplement;
-use crate::startup::{self, Node, StartError};
+use crate::startup::{Node, StartError};
+use cresset_hub::startup::find_log;
 
 const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 /// Work under way at the end gets this long.
 const THREADS_DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output) -> Outcome {
-    let home = Home::new(config);
+    let home = DataDir::new(&config.hub);
     let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
     let mut snapshots = Vec::from_iter(file.software_keys.take());
     for path in &arguments.supplement {
@@ -99,10 +100,10 @@ fn restore_files(
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
 ) -> Result<(), CommandError> {
-    let home = Home::new(config);
+    let home = DataDir::new(&config.hub);
     let manifest = file.manifest.as_ref().ok_or_else(|| CommandError::RecoveryFile(arguments.recovery_key.clone()))?;
     home.set_consortium(&manifest.value().consortium)?;
-    if matches!(home.manifest(), Err(HomeError::Missing { .. })) {
+    if matches!(home.manifest(), Err(DataDirError::Missing { .. })) {
         home.set_manifest(manifest)?;
     }
     // An empty database beside this mark is a lost one. Before anything else: a daemon that finds the other files and no mark
@@ -114,7 +115,7 @@ fn restore_files(
             home.add_encryption_key(keys, &wrapping_key()?, *period, pair)?;
         }
     }
-    let is_needed = matches!(home.certificates(), Err(HomeError::Missing { .. }));
+    let is_needed = matches!(home.certificates(), Err(DataDirError::Missing { .. }));
     let Some(welcome) = &arguments.welcome else {
         return if is_needed { Err(CommandError::WelcomeMissing) } else { Ok(()) };
     };
@@ -139,16 +140,16 @@ async fn recover(
     restore_files(config, &*keys, file, arguments)?;
     loop {
         eprintln!("asking other hubs which log this hub writes now");
-        startup::find_log(config, keys.clone()).await?;
+        find_log(&config.hub, keys.clone()).await.map_err(StartError::Hub)?;
         let node = Node::start(config, keys.clone()).await?;
         let recovered = tokio::select! {
-            recovered = recover::run(&node.parts, &file.pair, |words| eprintln!("{words}")) => Some(recovered),
+            recovered = recover::run(&node.parts.lifecycle, &file.pair, |words| eprintln!("{words}")) => Some(recovered),
             // Whoever was asked first did not know the newest roster.
-            () = current::superseded(&node.parts) => None,
+            () = current_log::superseded(&node.parts.lifecycle) => None,
         };
         node.stop().await;
         if let Some(recovered) = recovered {
-            return Ok(recovered.map_err(StartError::from)?);
+            return Ok(recovered.map_err(|error| StartError::Hub(error.into()))?);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use cresset_hub::text::time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
@@ -10,8 +11,8 @@ use crate::api::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer
 use crate::cli::RenewArguments;
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
+use crate::output::Output;
 use crate::output::table::Table;
-use crate::output::{Output, time};
 
 pub(crate) fn run(client: &Client, arguments: &RenewArguments, output: Output) -> Outcome {
     let keys = if arguments.certificate_only { Vec::new() } else { arguments.keys.clone() };

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cresset_hub::lifecycle::{repair, succession};
 use cresset_token::KeyStore;
 use futures::future::OptionFuture;
 use tokio::net::TcpListener;
@@ -13,19 +14,17 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::{CommandError, Outcome, signer};
-use crate::api::socket::Caller;
-use crate::api::{self, socket};
+use crate::api;
+use crate::api::socket::{self, Caller};
 use crate::config::Config;
 use crate::exit_code::ExitCode;
 use crate::key_stores::KeyStores;
-use crate::mend;
 use crate::metrics;
 use crate::national::accounts::Accounts;
 use crate::national::link::Links;
 use crate::national::local_tags::LocalTags;
 use crate::national::tokens::Tokens;
 use crate::national::{self, Listener, NationalError, Side};
-use crate::own_log::succession;
 use crate::startup::Node;
 
 /// Answers under way at the end get this long; systemd kills after 30 s.
@@ -134,8 +133,8 @@ async fn live(
     });
     let end = tokio::select! {
         () = asked => Some(End::Asked),
-        () = succession::listed(&node.parts) => Some(End::NextGeneration),
-        () = mend::disk_is_back(&node.parts, reopen_pause) => Some(End::DiskIsBack),
+        () = succession::listed(&node.parts.lifecycle) => Some(End::NextGeneration),
+        () = repair::disk_is_back(&node.parts.lifecycle, reopen_pause) => Some(End::DiskIsBack),
         _ = servers.join_next() => None,
     };
     drop(stop);
@@ -154,7 +153,7 @@ async fn live(
 fn national_side(config: &Config, node: &Node) -> Result<Option<(Listener, Option<Tokens>)>, NationalError> {
     let own = node.parts.membership.snapshot().roster.hub(&node.parts.me).map(|own| own.domain.clone());
     let domain = own.unwrap_or_else(|| "localhost".to_owned());
-    let listener = Listener::open(&config.national, &config.national_dir(), &domain, node.parts.now())?;
+    let listener = Listener::open(&config.national, &config.national_dir(), &domain, node.parts.log.now())?;
     let tokens = config.national.oidc.as_ref().map(Tokens::open).transpose()?;
     Ok(listener.map(|listener| (listener, tokens)))
 }

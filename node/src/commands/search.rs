@@ -1,5 +1,6 @@
 //! `cresset search`: one value, or a list of them.
 
+use cresset_hub::catalog::unreadable;
 use cresset_provenance::unreadable::Unreadable;
 
 use super::{CommandError, Outcome, block_on, files};
@@ -9,7 +10,6 @@ use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
 use crate::hub::VALUES_MAX;
 use crate::output::{Output, search};
-use crate::unreadable;
 
 /// Largest list.
 const LIST_BYTES_MAX: usize = 16 << 20;

@@ -5,19 +5,20 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cresset_crypto::Verifier;
+use cresset_hub::catalog::unreadable;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::text::{span, time};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::unreadable::Unreadable;
 
 use super::Finding;
 use crate::api::types::{PeersAnswer, StatusAnswer};
 use crate::client::{Client, ClientError, Query};
-use crate::clock::system_clock;
 use crate::commands::{CommandError, block_on};
 use crate::config::Config;
-use crate::home::Home;
 use crate::hub::STORE_WORKS;
-use crate::output::{bytes, span, time};
-use crate::unreadable;
+use crate::output::bytes;
 
 const DISK_WARN_BYTES: u64 = 10 << 30;
 const DISK_FAIL_BYTES: u64 = 1 << 30;
@@ -63,9 +64,9 @@ pub(super) fn data_keys(config: &Config, status: Option<&StatusAnswer>) -> Optio
         objects: status.unreadable_objects,
         documents: status.unreadable_documents,
     };
-    let kek = config.erase_dir().join("kek");
+    let kek = config.hub.erase_dir().join("kek");
     // Errors are no finding: this user may not be allowed into the data directory.
-    let is_lost = config.database_dir().join("CURRENT").exists() && matches!(kek.try_exists(), Ok(false));
+    let is_lost = config.hub.database_dir().join("CURRENT").exists() && matches!(kek.try_exists(), Ok(false));
     match status.map(of_status).and_then(unreadable::summary) {
         Some(summary) => Some(Finding::fail(CHECK, summary, unreadable::REMEDY)),
         None if is_lost => Some(Finding::fail(
@@ -84,7 +85,7 @@ pub(super) fn contributions(status: &StatusAnswer) -> Option<Finding> {
 }
 
 /// A clock can only be compared with signed times: the roster's, and heads of other hubs when the daemon runs.
-pub(super) fn clock(home: &Home, client: &Client, running: bool) -> Finding {
+pub(super) fn clock(home: &DataDir, client: &Client, running: bool) -> Finding {
     const SET: &str = "set the clock of this machine, and have it kept by NTP";
     let now = system_clock()();
     let issued = home.chain(now, &Verifier).ok().map(|chain| chain.current().body().issued.0);
@@ -107,7 +108,7 @@ pub(super) fn clock(home: &Home, client: &Client, running: bool) -> Finding {
 }
 
 pub(super) fn disk(config: &Config) -> Finding {
-    let place = existing(&config.data_dir);
+    let place = existing(&config.hub.data_dir);
     match rustix::fs::statvfs(&place) {
         Err(error) => Finding::fail("disk", format!("{}: {error}", place.display()), "is data_dir right?"),
         Ok(disk) => {
@@ -128,8 +129,8 @@ pub(super) fn disk(config: &Config) -> Finding {
 
 pub(super) fn fence(config: &Config) -> Finding {
     let device = |path: &Path| std::fs::metadata(existing(path)).map(|found| found.dev()).ok();
-    let fence = config.fence_dir();
-    if device(&fence).is_some() && device(&fence) != device(&config.database_dir()) {
+    let fence = config.hub.fence_dir();
+    if device(&fence).is_some() && device(&fence) != device(&config.hub.database_dir()) {
         return Finding::ok("fence", format!("{}, on another file system than the database", fence.display()));
     }
     Finding::warn(
@@ -141,7 +142,7 @@ pub(super) fn fence(config: &Config) -> Finding {
 
 pub(super) fn ports(config: &Config, running: bool) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
-        config.network.listen.iter().map(|address| port("port", *address, running)).collect();
+        config.hub.network.listen.iter().map(|address| port("port", *address, running)).collect();
     if findings.is_empty() {
         findings.push(Finding::ok("port", "none: this hub only dials"));
     }

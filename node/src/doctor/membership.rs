@@ -1,6 +1,11 @@
 //! Consortium, roster and certificate, as they lie on disk.
 
 use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::renewal::certificate::{Life, WARN_SECONDS};
+use cresset_hub::membership::{revocation, suspensions_on_disk};
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::text::{clean, span, time};
 use cresset_network::resolve::select;
 use cresset_network::transport::spki_digest;
 use cresset_protocol::ids::UnixSeconds;
@@ -10,18 +15,12 @@ use cresset_protocol::membership::snapshot::{Validity, VerifiedRoster};
 use rustls::pki_types::CertificateDer;
 
 use super::Finding;
-use crate::clock::system_clock;
-use crate::home::{Home, HomeError};
-use crate::membership::suspensions_on_disk;
-use crate::output::{clean, span, time};
-use crate::renewal::certificate::{Life, WARN_SECONDS};
-use crate::renewal::revocation;
 
 const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the welcome of the officers";
 /// A roster is renewed in good time.
 const SOON_SECONDS: u64 = 30 * 86_400;
 
-pub(super) fn check(home: &Home, networks: &[String]) -> Vec<Finding> {
+pub(super) fn check(home: &DataDir, networks: &[String]) -> Vec<Finding> {
     let consortium = match home.consortium() {
         Ok(consortium) => consortium,
         Err(_) => return vec![Finding::fail("consortium", "none noted", "`cresset init --consortium ID`")],
@@ -39,7 +38,7 @@ pub(super) fn check(home: &Home, networks: &[String]) -> Vec<Finding> {
             chain
         }
         Ok(chain) => chain,
-        Err(HomeError::Missing { .. }) => {
+        Err(DataDirError::Missing { .. }) => {
             findings.push(Finding::fail("roster", "not enrolled yet", ENROL));
             return findings;
         }
@@ -76,7 +75,7 @@ fn validity(roster: &VerifiedRoster, now: u64) -> Finding {
     }
 }
 
-fn standing(home: &Home, roster: &VerifiedRoster) -> Finding {
+fn standing(home: &DataDir, roster: &VerifiedRoster) -> Finding {
     let me = match home.manifest() {
         Ok(manifest) => manifest.value().hub,
         Err(error) => return Finding::fail("membership", error.to_string(), ENROL),
@@ -94,7 +93,7 @@ fn standing(home: &Home, roster: &VerifiedRoster) -> Finding {
 }
 
 /// Hubs without an endpoint on the networks that this one is on.
-fn reach(home: &Home, roster: &VerifiedRoster, networks: &[String]) -> Option<Finding> {
+fn reach(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option<Finding> {
     let me = home.manifest().ok()?.value().hub;
     let is_out_of_reach = |hub: &&HubEntry| hub.id != me && select(&hub.endpoints, networks).is_empty();
     let hubs: Vec<&str> = roster.active_hubs().filter(is_out_of_reach).map(|hub| hub.domain.as_str()).collect();
@@ -106,7 +105,7 @@ fn reach(home: &Home, roster: &VerifiedRoster, networks: &[String]) -> Option<Fi
 }
 
 /// Only one that is out of date is worth a word: without any, the roster decides all the same.
-fn revocation_list(home: &Home, now: UnixSeconds) -> Option<Finding> {
+fn revocation_list(home: &DataDir, now: UnixSeconds) -> Option<Finding> {
     const FETCH: &str = "`cresset crl import FILE` with the officers' newest; nothing stops for want of it";
     let due = revocation::next_update(home, now)?;
     let words = format!("the next one is due {}", time(due.0));
@@ -114,7 +113,7 @@ fn revocation_list(home: &Home, now: UnixSeconds) -> Option<Finding> {
 }
 
 /// Whether one officer keeps this hub out.
-fn suspended(home: &Home, chain: &RosterChain, now: UnixSeconds) -> Option<Finding> {
+fn suspended(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Finding> {
     let me = home.manifest().ok()?.value().hub;
     match suspensions_on_disk(home, chain) {
         Ok(suspensions) => suspensions.counting(chain.effective().active_hubs().count(), now).get(&me).map(|body| {
@@ -127,7 +126,7 @@ fn suspended(home: &Home, chain: &RosterChain, now: UnixSeconds) -> Option<Findi
 }
 
 /// What operators stopped, since it stays so until somebody thinks of it.
-fn stopped(home: &Home) -> Option<Finding> {
+fn stopped(home: &DataDir) -> Option<Finding> {
     let brake = match home.brake() {
         Ok(brake) => brake,
         Err(error) => return Some(Finding::fail("brake", error.to_string(), "docs/guides/data-directory.md")),
@@ -140,7 +139,7 @@ fn stopped(home: &Home) -> Option<Finding> {
     (!words.is_empty()).then(|| Finding::warn("brake", words.join("; "), REMEDY))
 }
 
-fn certificate(home: &Home, roster: &VerifiedRoster, now: u64) -> Finding {
+fn certificate(home: &DataDir, roster: &VerifiedRoster, now: u64) -> Finding {
     const RENEW: &str = "`cresset renew --certificate-only`, and `cresset enrol finish` with what the officers issue";
     let certificates = match home.certificates() {
         Ok(certificates) => certificates,

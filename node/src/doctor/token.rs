@@ -3,29 +3,29 @@
 use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::renewal::connection_keys::{Held, authentication_keys, tls_keys};
+use cresset_hub::log::log_keys::{held, names};
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::csr::HubKeyNames;
 use cresset_token::{Check, Examination, KeyName, KeyStore, KeyStoreConfig, KeyStoreError, Pkcs11Config, Verdict};
 
 use super::Finding;
-use crate::clock::system_clock;
 use crate::config::Config;
-use crate::home::{Home, HomeError, wrapping_key};
 use crate::key_stores::KeyStores;
-use crate::own_log::log_keys::{held, names};
-use crate::renewal::connection_keys::{Held, authentication_keys, tls_keys};
 
 /// A flush signs twice; beyond this the lanes feel it.
 const SIGN_SLOW: Duration = Duration::from_millis(500);
 const PROBE: &[u8] = b"cresset doctor: not a message of any protocol";
 
-pub(super) fn check(config: &Config, home: &Home) -> Vec<Finding> {
-    let where_ = match &config.keys {
+pub(super) fn check(config: &Config, home: &DataDir) -> Vec<Finding> {
+    let where_ = match &config.hub.keys {
         KeyStoreConfig::File(file) => format!("key files in {}", file.directory.display()),
         KeyStoreConfig::Pkcs11(token) => format!("token with {}", token.token),
     };
-    let mut findings = match &config.keys {
+    let mut findings = match &config.hub.keys {
         KeyStoreConfig::File(_) => Vec::new(),
         KeyStoreConfig::Pkcs11(token) => complaints(token),
     };
@@ -57,7 +57,7 @@ pub(super) fn check(config: &Config, home: &Home) -> Vec<Finding> {
 }
 
 /// What the hub still needs the former token for.
-fn former_token(home: &Home, current: &dyn KeyStore, former: &dyn KeyStore) -> Finding {
+fn former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Finding {
     const CHECK: &str = "former token";
     match needed(home, current, former) {
         Ok(needed) if needed.is_empty() => {
@@ -73,7 +73,7 @@ fn former_token(home: &Home, current: &dyn KeyStore, former: &dyn KeyStore) -> F
 }
 
 /// Old keys are destroyed when their time is over, so whatever is there is needed.
-fn needed(home: &Home, current: &dyn KeyStore, former: &dyn KeyStore) -> Result<Vec<&'static str>, KeyStoreError> {
+fn needed(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Result<Vec<&'static str>, KeyStoreError> {
     let mut needed = Vec::new();
     if !tls_keys(former)?.is_empty() {
         needed.push("the TLS key");
@@ -106,7 +106,7 @@ fn complaints(token: &Pkcs11Config) -> Vec<Finding> {
 }
 
 fn login(config: &Config, where_: &str, custody: PqCustody) -> Finding {
-    match (&config.keys, custody) {
+    match (&config.hub.keys, custody) {
         (KeyStoreConfig::File(_), _) => {
             Finding::warn("token", where_, "key files are for tests; a hub's keys belong on a token")
         }
@@ -119,7 +119,7 @@ fn login(config: &Config, where_: &str, custody: PqCustody) -> Finding {
     }
 }
 
-fn missing(keys: &dyn KeyStore, names: &HubKeyNames, home: &Home) -> Vec<String> {
+fn missing(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -> Vec<String> {
     // A secret of a key's length: some tokens wrap nothing else.
     let wrap = keys.wrap(&names.wrapping, PROBE, &[0; 32]).map(|_| ());
     let found = [
@@ -142,7 +142,7 @@ fn any<K>(held: Result<Vec<Held<K>>, KeyStoreError>, standard: &KeyName) -> Resu
 }
 
 /// The pair that signs the log now: the newest period of the roster that has begun, before enrolment the first.
-fn log_keys(keys: &dyn KeyStore, home: &Home) -> Result<(), KeyStoreError> {
+fn log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreError> {
     let now = system_clock()();
     let manifest = home.manifest().ok();
     let roster = home.chain(now, &Verifier).ok().map(|chain| chain.effective());
@@ -175,13 +175,13 @@ fn signing(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     }
 }
 
-fn encryption(home: &Home, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
+fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     match home.encryption_keys(keys, &names.wrapping) {
         Ok(held) if held.is_empty() => {
             Finding::fail("encryption keys", "none yet", "`cresset enrol request` makes the first one")
         }
         Ok(held) => Finding::ok("encryption keys", format!("{} unwrapped", held.len())),
-        Err(HomeError::KeyStore(error)) => Finding::fail(
+        Err(DataDirError::KeyStore(error)) => Finding::fail(
             "encryption keys",
             error.to_string(),
             "they were wrapped by another token; without that one envelopes to this hub stay closed",

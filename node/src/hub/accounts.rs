@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_hub::access::AccountId;
+use cresset_hub::error::ServiceError;
+use cresset_hub::membership::Snapshot;
 use cresset_network::transport::spki_digest;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
@@ -13,9 +16,7 @@ use rustls::pki_types::pem::PemObject;
 use super::Hub;
 use crate::api::national::{AccountKind, AccountLine, AccountOrder, AccountOrganisation, AccountsAnswer};
 use crate::api::socket::Caller;
-use crate::hub_error::HubError;
-use crate::membership::Snapshot;
-use crate::national::account::{Account, AccountId, AccountKey, KeyScope, Organisation};
+use crate::national::account::{Account, AccountKey, KeyScope, Organisation};
 use crate::national::accounts::{Accounts, AccountsError, Book};
 use crate::national::api_key::ApiKey;
 
@@ -39,9 +40,9 @@ impl Hub {
         accounts: &Accounts,
         caller: Caller,
         order: AccountOrder,
-    ) -> Result<AccountsAnswer, HubError> {
+    ) -> Result<AccountsAnswer, ServiceError> {
         let uid = caller.person()?;
-        let now = self.parts.now();
+        let now = self.parts.log.now();
         let (words, account, key) = match order {
             AccountOrder::Add {
                 name,
@@ -59,24 +60,25 @@ impl Hub {
                 days,
             } => {
                 if administers && kind != AccountKind::Constituent {
-                    return Err(HubError::usage(
+                    return Err(ServiceError::usage(
                         "accounts of the hub's own organisation are for its operators to manage",
                     ));
                 }
                 if kind == AccountKind::Auditor
                     && (publishes || contributes || cleared || need_to_know || !groups.is_empty())
                 {
-                    return Err(HubError::usage(
+                    return Err(ServiceError::usage(
                         "an auditor reads the access log and no content: give the account no other rights",
                     ));
                 }
                 if publishes && kind == AccountKind::Constituent {
-                    return Err(HubError::usage("only accounts of the hub's own organisation can publish")
+                    return Err(ServiceError::usage("only accounts of the hub's own organisation can publish")
                         .hint("with --contributes it hands in events that you publish: `cresset contribution list`"));
                 }
                 let (key, entry) = new_key(now, days, scope(read_only))?;
                 let account = Account {
-                    id: AccountId::generate().map_err(|_| HubError::internal("this machine gives no randomness"))?,
+                    id: AccountId::generate()
+                        .map_err(|_| ServiceError::internal("this machine gives no randomness"))?,
                     name,
                     organisation: organisation_of(organisation, kind, &accounts.book())?,
                     kind: client_kind(kind),
@@ -114,12 +116,12 @@ impl Hub {
         Ok(AccountsAnswer { accounts, key: key.map(|key| key.reveal().to_owned()) })
     }
 
-    pub(super) fn group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>, HubError> {
+    pub(super) fn group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>, ServiceError> {
         let snapshot = self.parts.membership.snapshot();
         let find = |name: &String| {
             let group = snapshot.groups.values().find(|group| group.name == *name || group.id.to_string() == *name);
             group.map(|group| group.id).ok_or_else(|| {
-                HubError::usage(format!("this hub is in no sharing group `{name}`"))
+                ServiceError::usage(format!("this hub is in no sharing group `{name}`"))
                     .hint("`cresset status` lists its groups")
             })
         };
@@ -139,29 +141,29 @@ pub(super) fn replace_keys(account: &mut Account, key: AccountKey, now: UnixSeco
     account.keys.push(key);
 }
 
-pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey), HubError> {
+pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey), ServiceError> {
     if !(1..=KEY_DAYS_MAX).contains(&days) {
-        return Err(HubError::usage(format!("a key lives 1 to {KEY_DAYS_MAX} days")));
+        return Err(ServiceError::usage(format!("a key lives 1 to {KEY_DAYS_MAX} days")));
     }
-    let key = ApiKey::generate().map_err(|_| HubError::internal("this machine gives no randomness"))?;
+    let key = ApiKey::generate().map_err(|_| ServiceError::internal("this machine gives no randomness"))?;
     let expires = UnixSeconds(now.0.saturating_add(days * DAY_S));
     let entry = AccountKey { digest: key.digest(), created: now, expires, scope };
     Ok((key, entry))
 }
 
-pub(super) fn account_id(text: &str) -> Result<AccountId, HubError> {
-    let unknown = || HubError::not_found("that account").hint("`cresset account list` shows their ids");
+pub(super) fn account_id(text: &str) -> Result<AccountId, ServiceError> {
+    let unknown = || ServiceError::not_found("that account").hint("`cresset account list` shows their ids");
     AccountId::parse(text).ok_or_else(unknown)
 }
 
-fn organisation_of(order: AccountOrganisation, kind: AccountKind, known: &Book) -> Result<Organisation, HubError> {
+fn organisation_of(order: AccountOrganisation, kind: AccountKind, known: &Book) -> Result<Organisation, ServiceError> {
     let is_served = |kind: AccountKind| kind == AccountKind::Constituent;
     let is_colleague = |account: &&Arc<Account>| {
         account.organisation.name == order.name && is_served(account_kind(account.kind)) == is_served(kind)
     };
     let uuid = match &order.uuid {
         Some(text) => {
-            ObjectUuid::parse_hyphenated(text).map_err(|_| HubError::usage(format!("`{text}` is no UUID")))?
+            ObjectUuid::parse_hyphenated(text).map_err(|_| ServiceError::usage(format!("`{text}` is no UUID")))?
         }
         // Colleagues share their drafts: one name is one organisation.
         None => match known.all().find(is_colleague) {
@@ -171,14 +173,14 @@ fn organisation_of(order: AccountOrganisation, kind: AccountKind, known: &Book) 
     };
     let sector = |name: &String| {
         let known = || Sector::NAMES.join(", ");
-        Sector::from_name(name).ok_or_else(|| HubError::usage(format!("`{name}` is no sector: {}", known())))
+        Sector::from_name(name).ok_or_else(|| ServiceError::usage(format!("`{name}` is no sector: {}", known())))
     };
     let sector = order.sector.as_ref().map(sector).transpose()?;
     Ok(Organisation { uuid, name: order.name, sector, public_body: order.public_body })
 }
 
-fn certificate_key(pem: &str) -> Result<SpkiDigest, HubError> {
-    let unusable = || HubError::usage("the client certificate is no certificate in PEM");
+fn certificate_key(pem: &str) -> Result<SpkiDigest, ServiceError> {
+    let unusable = || ServiceError::usage("the client certificate is no certificate in PEM");
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| unusable())?;
     spki_digest(&certificate).map_err(|_| unusable())
 }
@@ -227,11 +229,11 @@ pub(super) fn line(account: &Account, snapshot: &Snapshot) -> AccountLine {
     }
 }
 
-impl From<AccountsError> for HubError {
+impl From<AccountsError> for ServiceError {
     fn from(error: AccountsError) -> Self {
         match error {
             AccountsError::Unknown => account_id("").err().unwrap_or_else(|| Self::not_found("that account")),
-            AccountsError::Home(error) => Self::internal(error.to_string()),
+            AccountsError::DataDir(error) => Self::internal(error.to_string()),
             other => Self::usage(other.to_string()),
         }
     }

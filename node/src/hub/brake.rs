@@ -2,6 +2,9 @@
 
 use std::collections::VecDeque;
 
+use cresset_hub::error::ServiceError;
+use cresset_hub::membership::{Block, Snapshot};
+use cresset_hub::state::orders::{Order, Restrictions};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
@@ -10,18 +13,15 @@ use super::{Hub, standing_name};
 use crate::api::brake::{BlockedHub, BrakeAnswer, BrakeOrder, OrderRecord, OrdersAnswer};
 use crate::api::socket::Caller;
 use crate::api::types::{GateAnswer, GateWord};
-use crate::hub_error::HubError;
-use crate::membership::brake::{Brake, Order};
-use crate::membership::{Bar, Snapshot};
 
 /// Orders of one answer.
 const ORDERS_MAX: usize = 10_000;
 
 impl Hub {
     /// Blocks a hub or stops releases, or takes that back.
-    pub(crate) fn brake(&self, caller: Caller, order: BrakeOrder) -> Result<BrakeAnswer, HubError> {
+    pub(crate) fn brake(&self, caller: Caller, order: BrakeOrder) -> Result<BrakeAnswer, ServiceError> {
         let uid = caller.person()?;
-        let at = self.parts.now();
+        let at = self.parts.log.now();
         let (words, reason) = match order {
             BrakeOrder::Block { hub, reason } => {
                 let (hub, order) = (self.other_hub(&hub)?, Order { uid, at, reason: reason_of(reason)? });
@@ -31,7 +31,7 @@ impl Hub {
             BrakeOrder::Unblock { hub, reason } => {
                 let (hub, reason) = (self.other_hub(&hub)?, reason_of(reason)?);
                 if !self.change_brake(|brake| brake.unblock(&hub.id))? {
-                    return Err(HubError::usage(format!("{} is not blocked here", name(&hub)))
+                    return Err(ServiceError::usage(format!("{} is not blocked here", name(&hub)))
                         .hint("`cresset peers` says how every hub stands"));
                 }
                 (format!("unblock {}", name(&hub)), reason)
@@ -44,7 +44,7 @@ impl Hub {
             BrakeOrder::Start { reason } => {
                 let reason = reason_of(reason)?;
                 if self.change_brake(|brake| brake.releases.take())?.is_none() {
-                    return Err(HubError::usage("releases are not stopped"));
+                    return Err(ServiceError::usage("releases are not stopped"));
                 }
                 ("start releases".to_owned(), reason)
             }
@@ -53,13 +53,13 @@ impl Hub {
         Ok(self.stopped())
     }
 
-    fn change_brake<T>(&self, change: impl FnOnce(&mut Brake) -> T) -> Result<T, HubError> {
-        let changed = self.parts.membership.order(self.parts.now(), change);
-        changed.map_err(|error| HubError::internal(error.to_string()))
+    fn change_brake<T>(&self, change: impl FnOnce(&mut Restrictions) -> T) -> Result<T, ServiceError> {
+        let changed = self.parts.membership.order(self.parts.log.now(), change);
+        changed.map_err(|error| ServiceError::internal(error.to_string()))
     }
 
     /// What people ordered here, oldest first.
-    pub(crate) fn orders(&self) -> Result<OrdersAnswer, HubError> {
+    pub(crate) fn orders(&self) -> Result<OrdersAnswer, ServiceError> {
         let (mut orders, mut next) = (VecDeque::new(), 0);
         loop {
             let entries = self.parts.store.accesses(next, ORDERS_MAX)?;
@@ -84,7 +84,7 @@ impl Hub {
     fn stopped(&self) -> BrakeAnswer {
         let snapshot = self.parts.membership.snapshot();
         let blocked = snapshot.barred.iter().filter_map(|(hub, bar)| match bar {
-            Bar::Blocked(order) => {
+            Block::Blocked(order) => {
                 let hub = snapshot.roster.hub(hub)?;
                 Some(BlockedHub { country: hub.country.to_string(), domain: hub.domain.clone(), by: word(order) })
             }
@@ -93,12 +93,12 @@ impl Hub {
         BrakeAnswer { blocked: blocked.collect(), stopped: snapshot.stopped.as_ref().map(word) }
     }
 
-    fn other_hub(&self, text: &str) -> Result<HubEntry, HubError> {
+    fn other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {
         let snapshot = self.parts.membership.snapshot();
-        let hub = snapshot.roster.find(text).map_err(|error| HubError::not_found_text(error.to_string()))?;
+        let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
         if hub.id == self.parts.me {
             return Err(
-                HubError::usage("that is this hub itself").hint("`cresset release stop` stops what it gives out")
+                ServiceError::usage("that is this hub itself").hint("`cresset release stop` stops what it gives out")
             );
         }
         Ok(hub.clone())
@@ -116,7 +116,7 @@ fn order(entry: &[u8]) -> Option<OrderRecord> {
 /// How a hub stands with this one, in one word.
 pub(super) fn standing(snapshot: &Snapshot, hub: &HubEntry) -> &'static str {
     match snapshot.barred.get(&hub.id) {
-        Some(Bar::Blocked(_)) if hub.status == HubStatus::Active => "blocked",
+        Some(Block::Blocked(_)) if hub.status == HubStatus::Active => "blocked",
         _ => standing_name(snapshot.status(hub)),
     }
 }
@@ -131,7 +131,7 @@ pub(super) fn warnings(snapshot: &Snapshot, me: &HubId) -> Vec<String> {
         let Some(hub) = snapshot.roster.hub(id).filter(|hub| hub.status == HubStatus::Active) else { continue };
         warnings.push(match bar {
             _ if id == me => format!("this hub is {bar}"),
-            Bar::Blocked(_) => format!("{} is {bar}; `cresset peer unblock {}` ends it", name(hub), hub.country),
+            Block::Blocked(_) => format!("{} is {bar}; `cresset peer unblock {}` ends it", name(hub), hub.country),
             _ => format!("{} is {bar}", name(hub)),
         });
     }
@@ -149,10 +149,10 @@ pub(super) fn word(order: &Order) -> GateWord {
     GateWord { uid: order.uid, reason: order.reason.clone(), at: order.at.0 }
 }
 
-pub(super) fn reason_of(text: String) -> Result<String, HubError> {
+pub(super) fn reason_of(text: String) -> Result<String, ServiceError> {
     let reason = text.trim();
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
-        return Err(HubError::usage(format!("a reason of 1 to {REASON_BYTES_MAX} bytes is recorded with it")));
+        return Err(ServiceError::usage(format!("a reason of 1 to {REASON_BYTES_MAX} bytes is recorded with it")));
     }
     Ok(reason.to_owned())
 }

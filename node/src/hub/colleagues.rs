@@ -6,14 +6,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_hub::access::AccountId;
+use cresset_hub::error::ServiceError;
+use cresset_hub::membership::Snapshot;
 use cresset_policy::ClientKind;
 
 use super::Hub;
 use super::accounts::{account_id, line, new_key, replace_keys, scope};
 use crate::api::national::{AccountLine, AccountsAnswer, ColleagueOrder, KeyOrder};
-use crate::hub_error::HubError;
-use crate::membership::Snapshot;
-use crate::national::account::{Account, AccountId};
+use crate::national::account::Account;
 use crate::national::accounts::Accounts;
 
 /// Accounts of one organisation; operators may add more.
@@ -49,17 +50,17 @@ impl Hub {
         accounts: &Accounts,
         administrator: &Account,
         order: ColleagueOrder,
-    ) -> Result<AccountsAnswer, HubError> {
-        let now = self.parts.now();
+    ) -> Result<AccountsAnswer, ServiceError> {
+        let now = self.parts.log.now();
         if accounts.book().all().filter(|account| are_colleagues(administrator, account)).count() >= COLLEAGUES_MAX {
-            return Err(HubError::usage(format!(
+            return Err(ServiceError::usage(format!(
                 "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
             )));
         }
         let groups = self.group_ids(&order.groups).unwrap_or_default();
         let (key, entry) = new_key(now, order.days, scope(order.read_only))?;
         let account = Account {
-            id: AccountId::generate().map_err(|_| HubError::internal("this machine gives no randomness"))?,
+            id: AccountId::generate().map_err(|_| ServiceError::internal("this machine gives no randomness"))?,
             name: order.name,
             organisation: administrator.organisation.clone(),
             kind: administrator.kind,
@@ -79,7 +80,7 @@ impl Hub {
         if account.groups.len() != order.groups.iter().collect::<BTreeSet<_>>().len()
             || !account.is_within(administrator)
         {
-            return Err(HubError::usage("an account cannot get more rights than yours: ask the hub's operators"));
+            return Err(ServiceError::usage("an account cannot get more rights than yours: ask the hub's operators"));
         }
         accounts.add(account.clone())?;
         Ok(self.ordered(administrator, &account, "added", Some(key.reveal().to_owned())))
@@ -92,18 +93,18 @@ impl Hub {
         administrator: &Account,
         id: &str,
         order: &KeyOrder,
-    ) -> Result<AccountsAnswer, HubError> {
+    ) -> Result<AccountsAnswer, ServiceError> {
         let colleague = colleague(accounts, administrator, id)?;
         if !colleague.is_within(administrator) || !colleague.is_enabled() {
-            return Err(HubError::usage(
+            return Err(ServiceError::usage(
                 "this account has more rights than yours, or is disabled: the hub's operators can give it a key",
             ));
         }
         // Otherwise a key that was lost with a day to live would order one for two years, and end the owner's.
         if colleague.administers {
-            return Err(HubError::usage("this account looks after others: the hub's operators give it its keys"));
+            return Err(ServiceError::usage("this account looks after others: the hub's operators give it its keys"));
         }
-        let now = self.parts.now();
+        let now = self.parts.log.now();
         let (key, entry) = new_key(now, order.days, scope(order.read_only))?;
         let changed = accounts.change(&colleague.id, |account| replace_keys(account, entry, now, order.at_once))?;
         Ok(self.ordered(administrator, &changed, "given a new key", Some(key.reveal().to_owned())))
@@ -115,8 +116,8 @@ impl Hub {
         accounts: &Accounts,
         administrator: &Account,
         id: &str,
-    ) -> Result<AccountsAnswer, HubError> {
-        let (colleague, now) = (colleague(accounts, administrator, id)?, self.parts.now());
+    ) -> Result<AccountsAnswer, ServiceError> {
+        let (colleague, now) = (colleague(accounts, administrator, id)?, self.parts.log.now());
         let disable = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
         let changed = accounts.change(&colleague.id, disable)?;
         Ok(self.ordered(administrator, &changed, "disabled", None))
@@ -140,7 +141,7 @@ fn are_colleagues(administrator: &Account, account: &Account) -> bool {
 }
 
 /// An account of another organisation is not there.
-fn colleague(accounts: &Accounts, administrator: &Account, id: &str) -> Result<Arc<Account>, HubError> {
+fn colleague(accounts: &Accounts, administrator: &Account, id: &str) -> Result<Arc<Account>, ServiceError> {
     let known = accounts.book().get(&account_id(id)?).filter(|account| are_colleagues(administrator, account)).cloned();
-    known.ok_or_else(|| HubError::not_found("that account"))
+    known.ok_or_else(|| ServiceError::not_found("that account"))
 }

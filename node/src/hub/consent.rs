@@ -1,14 +1,16 @@
 //! This hub's agreement to a roster version that no quorum is left to sign.
 
 use cresset_crypto::Verifier;
-use cresset_protocol::codec;
-use cresset_protocol::domain;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::records::LeafMaker;
+use cresset_hub::log::two_person::{Consent as Said, OperatorApproval};
 use cresset_protocol::ids::{Binding, LeafIndex, RosterDigest, RosterVersion};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{PublicShare, RosterShare};
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::rescue::Consent;
 use cresset_protocol::suite::Suite;
+use cresset_protocol::{codec, domain};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendAnswer, NewLeaf};
@@ -20,10 +22,7 @@ use crate::api::consent::{ConsentAnswer, ConsentQuery, LoggedConsent};
 use crate::api::disk::ProofQuery;
 use crate::api::socket::Caller;
 use crate::api::types::GateWord;
-use crate::hub_error::HubError;
-use crate::own_log::operators::{Consent as Said, Word};
 use crate::parts::Parts;
-use crate::records::LeafMaker;
 
 impl Hub {
     /// Logs that this hub lets a version follow, once two operators have said so, and gives the proof for the officers. May be repeated.
@@ -32,28 +31,29 @@ impl Hub {
         caller: Caller,
         query: ConsentQuery,
         body: Vec<u8>,
-    ) -> Result<ConsentAnswer, HubError> {
+    ) -> Result<ConsentAnswer, ServiceError> {
         let uid = caller.person()?;
         let (version, successor) = check(&self.parts, &query.digest, &body)?;
         let answer = say(&self.parts, uid, version, successor);
-        let by = GateWord { uid, reason: format!("digest {successor}"), at: self.parts.now().0 };
+        let by = GateWord { uid, reason: format!("digest {successor}"), at: self.parts.log.now().0 };
         let order = format!("agree to roster version {version} without the old quorum");
         let record = serde_json::to_vec(&OrderRecord { order, by });
-        let record = record.map_err(|error| HubError::internal(error.to_string()))?;
+        let record = record.map_err(|error| ServiceError::internal(error.to_string()))?;
         self.parts.store.put_access(&record)?;
         if answer.until.is_some() {
             return Ok(answer);
         }
         let parts = self.parts.clone();
         let work = move || agree(&parts, successor);
-        let index = tokio::task::spawn_blocking(work).await.map_err(|_| HubError::internal("the log stopped"))??;
+        let index =
+            tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the log stopped"))??;
         let proof = self.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.parts.store.entry(&self.parts.log, index)?.opening;
-        let opening = opening.ok_or_else(|| HubError::internal("the leaf has lost its opening"))?;
-        let consent = Consent { log: self.parts.log, opening, proof };
+        let opening = self.parts.store.entry(&self.parts.log.id, index)?.opening;
+        let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
+        let consent = Consent { log: self.parts.log.id, opening, proof };
         let before = self.parts.membership.snapshot().roster.clone();
         consent.agrees_to(&before, &successor, &Verifier).map_err(|error| {
-            HubError::integrity(error.to_string())
+            ServiceError::integrity(error.to_string())
                 .hint("the agreement is logged, and its proof does not hold yet: where log keys are about to change, repeat this afterwards")
         })?;
         let logged = LoggedConsent { index: index.0, consent: HEXLOWER.encode(&codec::encode(&consent)) };
@@ -62,19 +62,19 @@ impl Hub {
 }
 
 /// Whether this hub can agree to the version.
-fn check(parts: &Parts, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), HubError> {
+fn check(parts: &Parts, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
     let before = parts.membership.snapshot().roster.clone();
     if !before.is_active(&parts.me) {
-        return Err(HubError::usage(format!(
+        return Err(ServiceError::usage(format!(
             "this hub is not active in roster version {}: it has no say",
             before.version()
         )));
     }
-    let body_of = parts.membership.check_unsigned(body, parts.now());
-    let version = body_of.map_err(|error| HubError::integrity(error.to_string()))?.version;
+    let body_of = parts.membership.check_unsigned(body, parts.log.now());
+    let version = body_of.map_err(|error| ServiceError::integrity(error.to_string()))?.version;
     let successor = roster_digest(body);
     if successor.to_string() != digest {
-        return Err(HubError::integrity(format!("the version has digest {successor}, not the one given")).hint(
+        return Err(ServiceError::integrity(format!("the version has digest {successor}, not the one given")).hint(
             "compare the digest with the new officers over a second channel, and read the changes before you agree",
         ));
     }
@@ -83,15 +83,15 @@ fn check(parts: &Parts, digest: &str, body: &[u8]) -> Result<(RosterVersion, Ros
 
 /// One operator's word. Two count together only if they are about the same version.
 fn say(parts: &Parts, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentAnswer {
-    let word = Word { uid, about: successor.to_string(), reason: String::new(), at: parts.now() };
-    let (users, until) = match parts.own_log.consenting.say(word) {
+    let word = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: parts.log.now() };
+    let (users, until) = match parts.log.state.consenting.say(word) {
         Said::First { until } => (vec![uid], Some(until.0)),
         Said::Both { first } => (vec![first.uid, uid], None),
     };
     ConsentAnswer { version: version.0, digest: successor.to_string(), users, until, logged: None }
 }
 
-fn agree(parts: &Parts, successor: RosterDigest) -> Result<LeafIndex, HubError> {
+fn agree(parts: &Parts, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
     let before = parts.membership.snapshot().roster.clone();
     let share = PublicShare::Roster(RosterShare {
         kind: KindTag,
@@ -100,12 +100,13 @@ fn agree(parts: &Parts, successor: RosterDigest) -> Result<LeafIndex, HubError> 
         digest: before.digest(),
         successor: Some(successor),
     });
-    let maker = LeafMaker { consortium: &parts.consortium, log: &parts.log, time: parts.now(), urgent: false };
-    let leaf = maker.public(&share, Binding([0; 32])).map_err(|error| HubError::internal(error.to_string()))?;
-    let key = PublishKey(domain::LOG.digest(&[b"consent", parts.log.as_bytes(), successor.as_bytes()]));
-    match parts.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
+    let maker =
+        LeafMaker { consortium: &parts.log.consortium, log: &parts.log.id, time: parts.log.now(), urgent: false };
+    let leaf = maker.public(&share, Binding([0; 32])).map_err(|error| ServiceError::internal(error.to_string()))?;
+    let key = PublishKey(domain::LOG.digest(&[b"consent", parts.log.id.as_bytes(), successor.as_bytes()]));
+    match parts.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
         AppendAnswer::Signed { first, .. } | AppendAnswer::Repeated { first: Some(first) } => Ok(first),
-        AppendAnswer::Refused(error) => Err(HubError::from(&*error)),
-        _ => Err(HubError::busy()),
+        AppendAnswer::Refused(error) => Err(ServiceError::from(&*error)),
+        _ => Err(ServiceError::busy()),
     }
 }

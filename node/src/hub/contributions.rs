@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::brake::reason_of;
@@ -12,15 +16,13 @@ use crate::api::contributions::{
     ContributedUnit, ContributionAnswer, ContributionLine, ContributionsAnswer, PublishContribution, RefuseContribution,
 };
 use crate::api::socket::Caller;
-use crate::api::types::{GateWord, PublishAnswer, PublishQuery};
-use crate::hub_error::HubError;
+use crate::api::types::GateWord;
 use crate::national::accounts::Accounts;
 use crate::national::contributions::{self, Contribution, Entry, State, Turn};
-use crate::publish;
 
 impl Hub {
     /// Everything that waits for an operator. What somebody still works on is nobody else's business.
-    pub(crate) fn contributions(&self, accounts: &Accounts) -> Result<ContributionsAnswer, HubError> {
+    pub(crate) fn contributions(&self, accounts: &Accounts) -> Result<ContributionsAnswer, ServiceError> {
         let mut waiting = self.submitted()?;
         waiting.sort_by_key(|entry| (entry.of.since, entry.number));
         let contributions = waiting.iter().map(|entry| self.line(accounts, entry)).collect::<Result<_, _>>()?;
@@ -28,13 +30,13 @@ impl Hub {
     }
 
     /// One of them with its document.
-    pub(crate) fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, HubError> {
+    pub(crate) fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, ServiceError> {
         let entry = self.find_contribution(id)?;
         let native = self.contributed(&entry)?;
-        let object = publish::read_one(&self.parts, &native)?;
+        let object = publish::read_one(&self.parts.publisher, &native)?;
         let units = object.units.iter().enumerate();
         let units = units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(&unit) });
-        let native = String::from_utf8(native).map_err(|error| HubError::integrity(error.to_string()))?;
+        let native = String::from_utf8(native).map_err(|error| ServiceError::integrity(error.to_string()))?;
         Ok(ContributionAnswer { summary: self.line(accounts, &entry)?, units: units.collect(), native })
     }
 
@@ -43,7 +45,7 @@ impl Hub {
         &self,
         caller: Caller,
         request: PublishContribution,
-    ) -> Result<PublishAnswer, HubError> {
+    ) -> Result<PublishAnswer, ServiceError> {
         let PublishContribution { id, group, to, dry_run } = request;
         let event = self.find_contribution(id)?.of.event;
         let _turn = self.turn(event)?;
@@ -56,7 +58,7 @@ impl Hub {
         }
         let parts = self.parts.clone();
         if contributions::is_of_others(&parts, &event, &entry.of.organisation)? {
-            return Err(HubError::usage("somebody else publishes this event already").hint(format!(
+            return Err(ServiceError::usage("somebody else publishes this event already").hint(format!(
                 "`cresset contribution refuse {id}`; its author may not see the other event, so do not tell of it"
             )));
         }
@@ -69,9 +71,9 @@ impl Hub {
         if !is_on_hold && !answer.as_ref().is_ok_and(is_stored) {
             parts.contributions.disclaim(&parts.store, &entry.of, before)?;
         } else {
-            let released = Contribution { since: parts.now(), ..entry.of };
+            let released = Contribution { since: parts.log.now(), ..entry.of };
             let remember = move || contributions::released(&parts, released, is_on_hold, copy);
-            tokio::task::spawn_blocking(remember).await.map_err(|_| HubError::internal("publishing stopped"))??;
+            tokio::task::spawn_blocking(remember).await.map_err(|_| ServiceError::internal("publishing stopped"))??;
             self.note_order(caller, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
         }
         answer
@@ -83,24 +85,24 @@ impl Hub {
         accounts: &Accounts,
         caller: Caller,
         request: RefuseContribution,
-    ) -> Result<ContributionLine, HubError> {
+    ) -> Result<ContributionLine, ServiceError> {
         caller.person()?;
         let reason = reason_of(request.reason)?;
         let event = self.find_contribution(request.id)?.of.event;
         let _turn = self.turn(event)?;
         let entry = self.find_contribution(request.id)?;
         let parts = &self.parts;
-        parts.contributions.stand(&parts.store, &entry, State::Refused(reason.clone()), parts.now())?;
+        parts.contributions.stand(&parts.store, &entry, State::Refused(reason.clone()), parts.log.now())?;
         self.note_order(caller, format!("refuse contribution {} ({})", request.id, event.hyphenated()), reason);
         self.line(accounts, &entry)
     }
 
     /// How many wait for an operator.
-    pub(super) fn contributions_waiting(&self) -> Result<u64, HubError> {
+    pub(super) fn contributions_waiting(&self) -> Result<u64, ServiceError> {
         Ok(self.submitted()?.len() as u64)
     }
 
-    fn submitted(&self) -> Result<Vec<Entry>, HubError> {
+    fn submitted(&self) -> Result<Vec<Entry>, ServiceError> {
         let parts = &self.parts;
         let submitted = parts.contributions.open(&parts.store, |of| of.state == State::Submitted)?;
         let settled = submitted.into_iter().filter_map(|entry| contributions::settle(parts, entry).transpose());
@@ -108,24 +110,25 @@ impl Hub {
         Ok(settled.collect::<Result<_, _>>()?)
     }
 
-    fn find_contribution(&self, id: u64) -> Result<Entry, HubError> {
+    fn find_contribution(&self, id: u64) -> Result<Entry, ServiceError> {
         self.submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
-            HubError::not_found_text(format!("no contribution {id} waits"))
+            ServiceError::not_found_text(format!("no contribution {id} waits"))
                 .hint("`cresset contribution list` shows what does; what its author changed has a new number")
         })
     }
 
-    fn contributed(&self, entry: &Entry) -> Result<Vec<u8>, HubError> {
-        contributions::draft(&self.parts, entry)?.ok_or_else(|| HubError::not_found("its document"))
+    fn contributed(&self, entry: &Entry) -> Result<Vec<u8>, ServiceError> {
+        contributions::draft(&self.parts, entry)?.ok_or_else(|| ServiceError::not_found("its document"))
     }
 
-    fn turn(&self, event: ObjectUuid) -> Result<Turn, HubError> {
-        let busy =
-            || HubError::not_yet("its author is changing it").hint("look at `cresset contribution list` in a moment");
+    fn turn(&self, event: ObjectUuid) -> Result<Turn, ServiceError> {
+        let busy = || {
+            ServiceError::not_yet("its author is changing it").hint("look at `cresset contribution list` in a moment")
+        };
         Turn::take(&self.parts, event).ok_or_else(busy)
     }
 
-    fn line(&self, accounts: &Accounts, entry: &Entry) -> Result<ContributionLine, HubError> {
+    fn line(&self, accounts: &Accounts, entry: &Entry) -> Result<ContributionLine, ServiceError> {
         let Contribution { event, version, title, organisation, account, since, .. } = &entry.of;
         let book = accounts.book();
         let known = book.all().find(|known| known.id == *account);
@@ -143,7 +146,7 @@ impl Hub {
 
     fn note_order(&self, caller: Caller, order: String, reason: String) {
         if let Some(uid) = caller.uid {
-            self.record(OrderRecord { order, by: GateWord { uid, reason, at: self.parts.now().0 } });
+            self.record(OrderRecord { order, by: GateWord { uid, reason, at: self.parts.log.now().0 } });
         }
     }
 }

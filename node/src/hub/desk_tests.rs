@@ -1,5 +1,11 @@
 //! Plans, holds and the review queue with a whole node: real files, log and policy, and two people at the control socket.
 
+use cresset_hub::publish::hold;
+use cresset_hub::publish::request::{Lane, PublishQuery};
+use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
+use cresset_hub::review::not_taken::NotTaken;
+use cresset_hub::review::{self, CASES_PER_LOG_MAX, Case, ReceivedCase};
+use cresset_hub::startup::fixture::stored_view_of;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::ids::ObjectRoot;
 use cresset_protocol::log::entry::Entry;
@@ -13,11 +19,7 @@ use crate::api::holds::UndoRequest;
 use crate::api::plans::{PlanAnswer, PlanQuery};
 use crate::api::policy::{AdoptRequest, RollbackRequest};
 use crate::api::review::{AnswerRequest, ReviewOrder};
-use crate::api::types::{Lane, PublishAnswer, PublishQuery, PublishedObject};
-use crate::publish::hold;
-use crate::receive::NotTaken;
-use crate::review::{self, CASES_PER_LOG_MAX, Case, ReceivedCase};
-use crate::startup::fixture::{TestNode, stored_view_of};
+use crate::startup::fixture::TestNode;
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const BOB: Caller = Caller { uid: Some(1_002) };
@@ -59,12 +61,12 @@ async fn plan_for_lu(hub: &Hub) -> (Vec<u8>, String) {
     (BASE64.decode(out.file.as_bytes()).unwrap(), out.digest)
 }
 
-fn approve(hub: &Hub, caller: Caller, plan: &[u8], native: &[u8]) -> Result<PlanAnswer, HubError> {
+fn approve(hub: &Hub, caller: Caller, plan: &[u8], native: &[u8]) -> Result<PlanAnswer, ServiceError> {
     let query = PlanQuery { plan_bytes: Some(plan.len() as u64), reason: "read it".into() };
     hub.approve_plan(caller, query, &[plan, native].concat())
 }
 
-async fn execute(hub: &Hub, plan: &[u8], native: Vec<u8>) -> Result<PublishAnswer, HubError> {
+async fn execute(hub: &Hub, plan: &[u8], native: Vec<u8>) -> Result<PublishAnswer, ServiceError> {
     let by_plan = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
     hub.publish(ALICE, [plan.to_vec(), native].concat(), by_plan).await
 }
@@ -115,7 +117,7 @@ async fn who_approved_stands_in_the_record() {
 
     let published = execute(hub, &plan, green(1)).await.unwrap();
     let index = published.objects[0].release.as_ref().and_then(|leaf| leaf.index).unwrap();
-    let audit = hub.parts.store.audit_part(&hub.parts.log, LeafIndex(index)).unwrap().unwrap();
+    let audit = hub.parts.store.audit_part(&hub.parts.log.id, LeafIndex(index)).unwrap().unwrap();
     let record = cresset_policy::ReleaseAudit::from_bytes(&audit.audit).unwrap();
     assert_eq!(record.check_approval(), Ok(()));
     let approval = record.approval.unwrap();
@@ -204,10 +206,10 @@ async fn a_publish_on_hold_is_taken_back_or_goes_out_after_a_restart() {
     assert_ne!(first.id, second.id);
     let alone = alone.restart().await;
     let hub = &alone.node.hub;
-    tokio::task::block_in_place(|| hold::pass(&hub.parts)).unwrap();
+    tokio::task::block_in_place(|| hold::pass(&hub.parts.publisher)).unwrap();
     assert_eq!((released(hub), hub.holds().unwrap().holds.len()), (vec![], 1));
     alone.pass(300);
-    tokio::task::block_in_place(|| hold::pass(&hub.parts)).unwrap();
+    tokio::task::block_in_place(|| hold::pass(&hub.parts.publisher)).unwrap();
     assert_eq!((released(hub), hub.holds().unwrap().holds.len()), (vec![2], 0));
     // An alert does not wait.
     let urgent = PublishQuery { lane: Lane::Urgent, ..PublishQuery::default() };
@@ -223,14 +225,14 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
     hub.publish(ALICE, green(1), held).await.unwrap();
     hub.brake(BOB, BrakeOrder::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
     alone.pass(60);
-    tokio::task::block_in_place(|| hold::pass(&hub.parts)).unwrap();
+    tokio::task::block_in_place(|| hold::pass(&hub.parts.publisher)).unwrap();
     let held = hub.holds().unwrap().holds.remove(0);
     let reason = held.refused.unwrap();
     assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
     assert!(hub.hold_warning().is_some_and(|warning| warning.contains("did not go out")));
     // It stays refused, also when the change is taken back: nobody is surprised by a late release.
     hub.brake(BOB, BrakeOrder::Unblock { hub: "EE".into(), reason: "cleared up".into() }).unwrap();
-    tokio::task::block_in_place(|| hold::pass(&hub.parts)).unwrap();
+    tokio::task::block_in_place(|| hold::pass(&hub.parts.publisher)).unwrap();
     assert!(released(hub).is_empty());
 }
 
@@ -242,7 +244,7 @@ async fn a_publish_on_hold_does_not_go_out_hours_late() {
     let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
     hub.publish(ALICE, green(1), held).await.unwrap();
     alone.pass(60 + 3_601);
-    tokio::task::block_in_place(|| hold::pass(&hub.parts)).unwrap();
+    tokio::task::block_in_place(|| hold::pass(&hub.parts.publisher)).unwrap();
     let held = hub.holds().unwrap().holds.remove(0);
     assert!(held.refused.unwrap().contains("more than an hour ago") && released(hub).is_empty());
 }
@@ -368,7 +370,7 @@ fn hold_same(hub: &Hub, n: u8, uuid: u8, reason: NotTaken) -> u64 {
         object,
         origin: hub.parts.membership.snapshot().roster.find(origin).unwrap().id,
         standing: ObjectStanding::Held,
-        stored: hub.parts.now(),
+        stored: hub.parts.log.now(),
         object_root: ObjectRoot([n; 32]),
         header: None,
         format: "misp".into(),
@@ -379,7 +381,7 @@ fn hold_same(hub: &Hub, n: u8, uuid: u8, reason: NotTaken) -> u64 {
         observables: Vec::new(),
         retain_until: None,
     };
-    let case = ReceivedCase { object, reason, words: "as told".into(), since: hub.parts.now() };
+    let case = ReceivedCase { object, reason, words: "as told".into(), since: hub.parts.log.now() };
     let reception = Reception {
         object: Some(NewObject { record, payload: stored_view_of(&green(1)).into(), observables: Vec::new() }),
         review: Some(Case::Received(case).to_bytes()),
@@ -429,12 +431,12 @@ async fn no_hub_fills_the_review_queue_of_another() {
     let log = LogId([1; 32]);
     let case = |index| {
         let object = ObjectRef { uuid: ObjectUuid([9; 16]), version: ObjectVersion(1), log, index: LeafIndex(index) };
-        let case = ReceivedCase { object, reason: NotTaken::Size, words: String::new(), since: hub.parts.now() };
+        let case = ReceivedCase { object, reason: NotTaken::Size, words: String::new(), since: hub.parts.log.now() };
         Reception { review: Some(Case::Received(case).to_bytes()), ..Reception::nothing(log, LeafIndex(0)) }
     };
     hub.parts.store.receive((2..CASES_PER_LOG_MAX as u64).map(case).collect()).unwrap();
-    assert_eq!(review::received_by_log(&hub.parts).unwrap()[&log], CASES_PER_LOG_MAX - 1);
-    let mut intake = crate::receive::Intake::new(&hub.parts);
+    assert_eq!(review::received_by_log(&hub.parts.review).unwrap()[&log], CASES_PER_LOG_MAX - 1);
+    let mut intake = cresset_hub::ingest::Intake::new(&hub.parts.ingest);
     assert!(intake.has_room(&log).unwrap() && !intake.has_room(&log).unwrap());
     assert!(intake.has_room(&LogId([2; 32])).unwrap());
 }

@@ -1,11 +1,18 @@
 //! Why a hub gets what it gets, and what would help: of something published from its records, of a document from its plan.
 
-mod published;
-
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_hub::error::ServiceError;
+use cresset_hub::membership::Snapshot;
+use cresset_hub::order::PublishOrder;
+use cresset_hub::policy;
+use cresset_hub::publish::history::{Published, Release};
+use cresset_hub::publish::intake::{self, Options};
+use cresset_hub::publish::response::UnitLabel;
+use cresset_hub::publish::{self, Planned};
+use cresset_hub::text::time;
 use cresset_policy::explain::{Explained, Reason, explain};
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::why_not::{Change, Tries, why_not};
@@ -14,18 +21,9 @@ use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::units::Units;
 
-pub(crate) use self::published::Published;
-use self::published::Release;
 use super::{Hub, label};
 use crate::api::explain::{ExplainAnswer, ExplainQuery, ExplainedObject, ExplainedRule, ExplainedUnits};
-use crate::api::types::UnitLabel;
-use crate::hub_error::HubError;
-use crate::membership::Snapshot;
-use crate::output::time;
 use crate::parts::Parts;
-use crate::publish::intake::{self, Options};
-use crate::publish::{Planned, PublishOrder};
-use crate::{policy, publish};
 
 impl Hub {
     /// Explains what a hub got of an object, or would get of a document.
@@ -33,12 +31,12 @@ impl Hub {
         &self,
         query: ExplainQuery,
         document: Option<Vec<u8>>,
-    ) -> Result<ExplainAnswer, HubError> {
+    ) -> Result<ExplainAnswer, ServiceError> {
         let (subject, recipient) = (self.subject(&query, document)?, self.recipient(&query.hub)?);
         in_background(move || {
             let objects = match subject {
                 Subject::Published(uuid) => {
-                    vec![recipient.explain_published(&Published::find(&recipient.parts, &uuid)?)?]
+                    vec![recipient.explain_published(&Published::find(&recipient.parts.publisher, &uuid)?)?]
                 }
                 Subject::Document(file, order) => {
                     let planned = plan_file(&recipient.parts, file, &order)?;
@@ -55,16 +53,16 @@ impl Hub {
         &self,
         query: ExplainQuery,
         document: Option<Vec<u8>>,
-    ) -> Result<ExplainAnswer, HubError> {
+    ) -> Result<ExplainAnswer, ServiceError> {
         let (subject, recipient) = (self.subject(&query, document)?, self.recipient(&query.hub)?);
         in_background(move || {
             let (planned, given) = match subject {
                 Subject::Published(uuid) => {
-                    let published = Published::find(&recipient.parts, &uuid)?;
+                    let published = Published::find(&recipient.parts.publisher, &uuid)?;
                     let (parsed, order) = published.again()?;
                     let decided = recipient.decided(&published);
                     let given = decided.iter().flat_map(|(release, at)| release.given(*at));
-                    (publish::plan_as_marked(&recipient.parts, parsed, &order)?, Some(given.collect()))
+                    (publish::plan_as_marked(&recipient.parts.publisher, parsed, &order)?, Some(given.collect()))
                 }
                 Subject::Document(file, order) => (plan_file(&recipient.parts, file, &order)?, None),
             };
@@ -76,23 +74,23 @@ impl Hub {
         .await
     }
 
-    fn subject(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<Subject, HubError> {
+    fn subject(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<Subject, ServiceError> {
         match (document, &query.object) {
-            (Some(native), None) => Ok(Subject::Document(native, self.order(&query.addressing())?)),
+            (Some(native), None) => Ok(Subject::Document(native, self.parts.publisher.order(&query.addressing())?)),
             (None, Some(uuid)) if !query.is_addressed() => {
                 let uuid = ObjectUuid::parse_hyphenated(uuid);
-                uuid.map(Subject::Published).map_err(|_| HubError::usage("`object` has to be a UUID"))
+                uuid.map(Subject::Published).map_err(|_| ServiceError::usage("`object` has to be a UUID"))
             }
-            _ => Err(HubError::usage("something published is explained as it was addressed then")
+            _ => Err(ServiceError::usage("something published is explained as it was addressed then")
                 .hint("name the document itself to try another addressing")),
         }
     }
 
-    fn recipient(&self, text: &str) -> Result<Recipient, HubError> {
+    fn recipient(&self, text: &str) -> Result<Recipient, ServiceError> {
         let (parts, snapshot) = (self.parts.clone(), self.parts.membership.snapshot());
-        let hub = snapshot.roster.find(text).map_err(|error| HubError::not_found_text(error.to_string()))?.clone();
+        let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
         if hub.id == parts.me {
-            return Err(HubError::usage("that is this hub itself, which has everything of its own"));
+            return Err(ServiceError::usage("that is this hub itself, which has everything of its own"));
         }
         Ok(Recipient { parts, snapshot, hub })
     }
@@ -106,15 +104,15 @@ enum Subject {
     Document(Vec<u8>, PublishOrder),
 }
 
-fn plan_file(parts: &Parts, file: Vec<u8>, order: &PublishOrder) -> Result<Vec<Planned>, HubError> {
-    let (native, _) = intake::take_in(parts, file, Options::default(), None)?;
-    Ok(publish::plan(parts, &native, order)?)
+fn plan_file(parts: &Parts, file: Vec<u8>, order: &PublishOrder) -> Result<Vec<Planned>, ServiceError> {
+    let (native, _) = intake::take_in(&parts.publisher, file, Options::default(), None)?;
+    Ok(publish::plan(&parts.publisher, &native, order)?)
 }
 
 async fn in_background<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, HubError> + Send + 'static,
-) -> Result<T, HubError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| HubError::internal("the explanation stopped"))?
+    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the explanation stopped"))?
 }
 
 /// The hub that somebody asks about.
@@ -131,10 +129,10 @@ impl Recipient {
     }
 
     /// Each unit by the newest release that gave it to the hub, else by the newest one: a later publish takes nothing back.
-    fn explain_published(&self, published: &Published) -> Result<ExplainedObject, HubError> {
+    fn explain_published(&self, published: &Published) -> Result<ExplainedObject, ServiceError> {
         let (decided, labels) = (self.decided(published), labels(&published.units));
         let Some(&(newest, newest_at)) = decided.first() else {
-            return Err(HubError::not_found("a decision on that hub, which was no member then,"));
+            return Err(ServiceError::not_found("a decision on that hub, which was no member then,"));
         };
         let mut open: BTreeSet<u32> = (0u32..).zip(&labels).map(|(unit, _)| unit).collect();
         let mut answers = Vec::new();
@@ -162,7 +160,7 @@ impl Recipient {
         at: usize,
         units: &BTreeSet<u32>,
         labels: &[UnitLabel],
-    ) -> Result<Vec<ExplainedUnits>, HubError> {
+    ) -> Result<Vec<ExplainedUnits>, ServiceError> {
         if units.is_empty() {
             return Ok(Vec::new());
         }
@@ -172,9 +170,9 @@ impl Recipient {
         Ok(explained.map(|one| ExplainedUnits { decided_at: Some(release.at.0), ..answer(one, labels) }).collect())
     }
 
-    fn explain_planned(&self, planned: &Planned) -> Result<ExplainedObject, HubError> {
+    fn explain_planned(&self, planned: &Planned) -> Result<ExplainedObject, ServiceError> {
         let (table, labels) = (&planned.plan.audit, labels(&planned.parsed.object.units));
-        let at = self.place(table).ok_or_else(|| HubError::not_found("that hub"))?;
+        let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
         let explained = explain(&*engine_of(&self.parts, table)?, table, at);
         Ok(object(table, &labels, explained.into_iter().map(|one| answer(one, &labels)).collect()))
     }
@@ -185,9 +183,9 @@ impl Recipient {
         planned: &Planned,
         given: Option<&BTreeSet<u32>>,
         tries: &mut Tries,
-    ) -> Result<ExplainedObject, HubError> {
+    ) -> Result<ExplainedObject, ServiceError> {
         let (table, labels) = (&planned.plan.audit, labels(&planned.parsed.object.units));
-        let at = self.place(table).ok_or_else(|| HubError::not_found("that hub"))?;
+        let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
         let engine = engine_of(&self.parts, table)?;
         let missing = why_not(&engine, table, at, &self.snapshot.groups_of(&self.hub), tries);
         let mut answers = Vec::new();
@@ -235,18 +233,18 @@ impl Recipient {
 }
 
 /// The engine that a table was decided with: the one in force, or one made again of the bundles that this hub keeps.
-fn engine_of(parts: &Parts, table: &ReleaseAudit) -> Result<Arc<Engine>, HubError> {
+fn engine_of(parts: &Parts, table: &ReleaseAudit) -> Result<Arc<Engine>, ServiceError> {
     let in_force = parts.policy.current();
     if in_force.bundles() == table.bundles {
         return Ok(in_force);
     }
     let bundle = |digest| {
-        let missing = || HubError::not_found("the policy that it was decided under");
+        let missing = || ServiceError::not_found("the policy that it was decided under");
         policy::stored(&parts.store, digest)?.ok_or_else(missing)
     };
-    let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, HubError>>()?;
+    let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, ServiceError>>()?;
     Engine::with_bundles(&bundles).map(Arc::new).map_err(|_| {
-        HubError::usage("that was decided by another version of this program")
+        ServiceError::usage("that was decided by another version of this program")
             .hint("`cresset export` writes its record down; the `cresset-audit` of that version reads it")
     })
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cresset_hub::error::ServiceError;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
@@ -12,7 +13,6 @@ use cresset_provenance::StoreError;
 
 use super::{COUNTED_MAX, Hub};
 use crate::api::impact::{ImpactAnswer, ImpactClass, ImpactQuery, ImpactRelease};
-use crate::hub_error::HubError;
 use crate::parts::Parts;
 
 /// Leaves read at a time.
@@ -32,10 +32,10 @@ struct Impact {
 
 impl Hub {
     /// Everything that a hub was given since a moment.
-    pub(crate) async fn impact(&self, query: ImpactQuery) -> Result<ImpactAnswer, HubError> {
+    pub(crate) async fn impact(&self, query: ImpactQuery) -> Result<ImpactAnswer, ServiceError> {
         let snapshot = self.parts.membership.snapshot();
         let hub =
-            snapshot.roster.find(&query.hub).map_err(|error| HubError::not_found_text(error.to_string()))?.clone();
+            snapshot.roster.find(&query.hub).map_err(|error| ServiceError::not_found_text(error.to_string()))?.clone();
         let logs = snapshot.roster.hub(&self.parts.me).map(|own| own.logs.clone()).unwrap_or_default();
         let (parts, since, id) = (self.parts.clone(), UnixSeconds(query.since), hub.id);
         let read = move || {
@@ -44,7 +44,7 @@ impl Hub {
             Ok::<_, StoreError>((impact, parts.store.deliveries_to(&id, COUNTED_MAX)?.len() as u64))
         };
         let (impact, waiting) =
-            tokio::task::spawn_blocking(read).await.map_err(|_| HubError::internal("the search stopped"))??;
+            tokio::task::spawn_blocking(read).await.map_err(|_| ServiceError::internal("the search stopped"))??;
         let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {
             tlp: tlp.to_string(),
             personal: personal(role).to_owned(),

@@ -2,15 +2,13 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cresset_hub::catalog::unreadable;
+use cresset_provenance::DiskTrouble;
 use cresset_provenance::unreadable::Unreadable;
-use cresset_provenance::{DiskTrouble, StoreError};
-
-use crate::api::disk::FsckState;
-use crate::hub_error::HubError;
-use crate::inspection::{Scope, answer};
-use crate::unreadable;
 
 use super::Hub;
+use crate::api::disk::FsckState;
+use crate::inspection::{Scope, answer};
 
 /// The look that is under way, or the last one.
 #[derive(Clone, Default)]
@@ -36,7 +34,7 @@ impl Hub {
             let (parts, inspection) = (self.parts.clone(), self.inspection.clone());
             tokio::task::spawn_blocking(move || {
                 let directory = parts.membership.snapshot().directory.clone();
-                let scope = Scope { directory: &directory, own: parts.log };
+                let scope = Scope { directory: &directory, own: parts.log.id };
                 let report = scope.look(&parts.store, &|progress| {
                     let mut state = inspection.lock();
                     progress.part.clone_into(&mut state.part);
@@ -58,14 +56,6 @@ impl Hub {
 pub(crate) const STORE_WORKS: &str = "works";
 
 impl Hub {
-    /// Refuses at once what could only fail after a while.
-    pub(super) fn disk_takes_writes(&self) -> Result<(), HubError> {
-        match self.parts.store.trouble() {
-            Some(DiskTrouble::Full) => Err(StoreError::DiskFull { path: self.parts.store.path().to_owned() }.into()),
-            _ => Ok(()),
-        }
-    }
-
     /// The disk in words, with what to do.
     pub(super) fn disk(&self) -> String {
         let gaps = self.parts.store.gaps().map_or(0, |gaps| gaps.len());

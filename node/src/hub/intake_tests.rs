@@ -1,5 +1,9 @@
 //! Ordinary files at a whole node: normalisation, the operator's overrides, and what is said of a file that releases nothing.
 
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishedObject;
+use cresset_hub::publish::{self, hold};
 use cresset_policy::{Overrides, ReleaseAudit};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
@@ -11,8 +15,7 @@ use super::Hub;
 use crate::api::plans::PlanQuery;
 use crate::api::review::AnswerRequest;
 use crate::api::socket::Caller;
-use crate::api::types::{ObjectQuery, PublishQuery, PublishedObject};
-use crate::publish::{self, PublishOrder, hold};
+use crate::api::types::ObjectQuery;
 use crate::startup::fixture::TestNode;
 
 pub(super) const ALICE: Caller = Caller { uid: Some(1_001) };
@@ -50,7 +53,7 @@ pub(super) async fn publish(hub: &Hub, file: Vec<u8>, line: &str) -> PublishedOb
 }
 
 pub(super) fn table_at(hub: &Hub, index: u64) -> ReleaseAudit {
-    ReleaseAudit::from_bytes(&hub.parts.store.audit_part(&hub.parts.log, LeafIndex(index)).unwrap().unwrap().audit)
+    ReleaseAudit::from_bytes(&hub.parts.store.audit_part(&hub.parts.log.id, LeafIndex(index)).unwrap().unwrap().audit)
         .unwrap()
 }
 
@@ -84,8 +87,8 @@ async fn a_file_that_was_stored_without_normalisation_can_be_published_again() {
     let alone = TestNode::start(|_| ()).await;
     let (hub, file, order) = (&alone.node.hub, event(5, "tlp:green", 3), PublishOrder::default());
     tokio::task::block_in_place(|| {
-        let plans = publish::plan(&hub.parts, &file, &order).unwrap();
-        publish::execute(&hub.parts, &hub.parts.audiences, plans, &order)
+        let plans = publish::plan(&hub.parts.publisher, &file, &order).unwrap();
+        publish::execute(&hub.parts.publisher, plans, &order)
     });
     assert_eq!(state(&publish(hub, file, "").await), "repeated");
 }
@@ -99,7 +102,7 @@ async fn a_scripts_event_gets_uuid_version_and_category_once() {
         event.to_string().into_bytes()
     };
     let first = publish(hub, script(None, "192.0.2.17"), "--label green").await;
-    assert!(first.version == hub.parts.now().0 && first.hubs.iter().all(|hub| hub.held.is_empty()), "{first:?}");
+    assert!(first.version == hub.parts.log.now().0 && first.hubs.iter().all(|hub| hub.held.is_empty()), "{first:?}");
     let query = ObjectQuery { wait_s: None, version: None };
     assert_eq!(hub.object(&first.uuid, query).await.unwrap().native["Attribute"][0]["category"], "Network activity");
     alone.pass(60);
@@ -158,7 +161,7 @@ async fn overrides_hold_through_plan_approval_and_hold_window() {
 
     assert!(hub.publish(bob, body, PublishQuery { plan_bytes, ..options("--hold 60") }).await.unwrap().hold.is_some());
     alone.pass(60);
-    tokio::task::block_in_place(|| hold::pass(&hub.parts)).unwrap();
+    tokio::task::block_in_place(|| hold::pass(&hub.parts.publisher)).unwrap();
     let stored = hub.parts.store.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
     let table = table_at(hub, stored.unwrap()[0].object.index.0);
     let overrides = table.overrides.unwrap();

@@ -1,5 +1,10 @@
 //! Leaving the consortium, as operators order and follow it.
 
+use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::leaving::{closed_at, own_logs};
+use cresset_hub::log::status::{self, LogStatus};
+use cresset_hub::state::data_dir::LEGAL_HOLDS_MAX;
+use cresset_hub::state::orders::{LeavingOrder, LegalHold, Order};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::membership::departure::Departure;
@@ -11,58 +16,56 @@ use crate::api::brake::OrderRecord;
 use crate::api::disk::ProofQuery;
 use crate::api::leaving::{ClosedLog, HeldOf, Hold, LeavingAnswer, LeavingRequest};
 use crate::api::socket::Caller;
-use crate::home::LEGAL_HOLDS_MAX;
-use crate::hub_error::HubError;
-use crate::leaving::{LeavingOrder, LegalHold, closed_at, own_logs};
-use crate::membership::brake::Order;
-use crate::own_log::standing::{self, Standing};
 
 impl Hub {
     /// Orders this hub to leave. Repeating it changes nothing.
-    pub(crate) async fn leave(&self, caller: Caller, request: LeavingRequest) -> Result<LeavingAnswer, HubError> {
-        let uid = caller.uid.ok_or_else(|| HubError::usage("the system does not say who asks"))?;
-        if self.parts.leaving.is_ordered() {
+    pub(crate) async fn leave(&self, caller: Caller, request: LeavingRequest) -> Result<LeavingAnswer, ServiceError> {
+        let uid = caller.uid.ok_or_else(|| ServiceError::usage("the system does not say who asks"))?;
+        if self.parts.log.leaving.is_ordered() {
             return self.leaving().await;
         }
-        let domain = self.parts.origin.domain();
+        let domain = self.parts.log.origin.domain();
         if request.confirm != domain {
-            return Err(HubError::usage(format!("this hub is `{domain}`, and `{}` was confirmed", request.confirm)));
+            return Err(ServiceError::usage(format!(
+                "this hub is `{domain}`, and `{}` was confirmed",
+                request.confirm
+            )));
         }
         self.can_leave()?;
         let (reason, holds) = (reason_of(request.reason)?, self.legal_holds(request.holds)?);
-        let order = Order { uid, at: self.parts.now(), reason };
+        let order = Order { uid, at: self.parts.log.now(), reason };
         self.record(OrderRecord { order: "leave the consortium".to_owned(), by: word(&order) });
         let leaving = LeavingOrder { order, holds };
-        self.parts.home.set_leaving(&leaving).map_err(|error| HubError::internal(error.to_string()))?;
-        self.parts.leaving.begin(leaving);
+        self.parts.log.data_dir.set_leaving(&leaving).map_err(|error| ServiceError::internal(error.to_string()))?;
+        self.parts.log.leaving.begin(leaving);
         self.leaving().await
     }
 
     /// The others have to hear of it, and only a hub that signs can say anything.
-    fn can_leave(&self) -> Result<(), HubError> {
-        let writes = self.parts.own_log.standing() == Standing::Writer && self.parts.writer.status().gate_open;
+    fn can_leave(&self) -> Result<(), ServiceError> {
+        let writes = self.parts.log.state.standing() == LogStatus::Writer && self.parts.log.writer.status().gate_open;
         if !writes {
-            let why = standing::words(&self.parts);
-            return Err(HubError::usage(format!("this hub cannot end its log now; it is {why}"))
+            let why = status::words(&self.parts.log);
+            return Err(ServiceError::usage(format!("this hub cannot end its log now; it is {why}"))
                 .hint("where that does not end, ask the officers to remove the hub"));
         }
         if !self.parts.membership.snapshot().may_receive(&self.parts.me) {
-            return Err(HubError::usage("this hub is suspended: no other hub would take its last word")
+            return Err(ServiceError::usage("this hub is suspended: no other hub would take its last word")
                 .hint("ask the officers to reinstate or to remove it"));
         }
         Ok(())
     }
 
-    fn legal_holds(&self, holds: Vec<Hold>) -> Result<Vec<LegalHold>, HubError> {
+    fn legal_holds(&self, holds: Vec<Hold>) -> Result<Vec<LegalHold>, ServiceError> {
         if holds.len() > LEGAL_HOLDS_MAX {
-            return Err(HubError::usage(format!("at most {LEGAL_HOLDS_MAX} objects can be kept")));
+            return Err(ServiceError::usage(format!("at most {LEGAL_HOLDS_MAX} objects can be kept")));
         }
         let checked = holds.into_iter().map(|hold| {
             let object = ObjectUuid::parse_hyphenated(&hold.object)
-                .map_err(|_| HubError::usage(format!("`{}` is no UUID", hold.object)))?;
+                .map_err(|_| ServiceError::usage(format!("`{}` is no UUID", hold.object)))?;
             let versions = self.parts.store.object_versions(&object)?;
             if !versions.iter().any(|record| record.origin != self.parts.me && record.data_key.is_some()) {
-                return Err(HubError::not_found(&format!("an object `{}` of another hub", hold.object)));
+                return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));
             }
             Ok(LegalHold { object, ground: reason_of(hold.ground)? })
         });
@@ -70,17 +73,18 @@ impl Hub {
     }
 
     /// What this hub holds of others, and how far it is with leaving.
-    pub(crate) async fn leaving(&self) -> Result<LeavingAnswer, HubError> {
+    pub(crate) async fn leaving(&self) -> Result<LeavingAnswer, ServiceError> {
         let parts = self.parts.clone();
-        let count = move || parts.store.foreign_holdings(&parts.me, &own_logs(&parts));
-        let held = tokio::task::spawn_blocking(count).await.map_err(|_| HubError::internal("counting stopped"))??;
+        let count = move || parts.store.foreign_holdings(&parts.me, &own_logs(&parts.lifecycle));
+        let held =
+            tokio::task::spawn_blocking(count).await.map_err(|_| ServiceError::internal("counting stopped"))??;
         let roster = self.parts.membership.snapshot().roster.clone();
         let name = |hub| roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
-        let leaving = self.parts.leaving.order();
+        let leaving = self.parts.log.leaving.order();
         let holds = leaving.iter().flat_map(|leaving| &leaving.holds);
-        let closed = if leaving.is_some() { closed_at(&self.parts)? } else { None };
+        let closed = if leaving.is_some() { closed_at(&self.parts.lifecycle)? } else { None };
         Ok(LeavingAnswer {
-            domain: self.parts.origin.domain().to_owned(),
+            domain: self.parts.log.origin.domain().to_owned(),
             ordered: leaving.as_ref().map(|leaving| word(&leaving.order)),
             objects: held.objects.iter().map(|(hub, objects)| HeldOf { hub: name(hub), objects: *objects }).collect(),
             holds: holds.map(|hold| Hold { object: hold.object.hyphenated(), ground: hold.ground.clone() }).collect(),
@@ -90,19 +94,19 @@ impl Hub {
             audience_keys: held.audience_keys,
             encryption_keys: self.parts.membership.encryption_keys().len() as u64,
             deliveries: self.parts.store.deliveries(COUNTED_MAX)?.len() as u64,
-            trouble: self.parts.leaving.trouble(),
+            trouble: self.parts.log.leaving.trouble(),
             closed: closed.map(|index| self.closed(index)).transpose()?,
         })
     }
 
-    fn closed(&self, index: LeafIndex) -> Result<ClosedLog, HubError> {
+    fn closed(&self, index: LeafIndex) -> Result<ClosedLog, ServiceError> {
         let proof = self.proof(ProofQuery { index: index.0, origin: None })?.proof;
-        let opening = self.parts.store.entry(&self.parts.log, index)?.opening;
-        let opening = opening.ok_or_else(|| HubError::internal("the leaf has lost its opening"))?;
-        let departure = Departure { log: self.parts.log, opening, proof };
+        let opening = self.parts.store.entry(&self.parts.log.id, index)?.opening;
+        let opening = opening.ok_or_else(|| ServiceError::internal("the leaf has lost its opening"))?;
+        let departure = Departure { log: self.parts.log.id, opening, proof };
         Ok(ClosedLog {
             index: index.0,
-            confirmed_by: self.anchoring(&self.parts.log, index)?.confirmed_by,
+            confirmed_by: self.anchoring(&self.parts.log.id, index)?.confirmed_by,
             departure: HEXLOWER.encode(&codec::encode(&departure)),
         })
     }

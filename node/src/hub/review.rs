@@ -2,6 +2,11 @@
 
 use std::sync::PoisonError;
 
+use cresset_hub::catalog::stored_view;
+use cresset_hub::error::ServiceError;
+use cresset_hub::ingest::{contradiction, format_fault, refusal};
+use cresset_hub::review::{self, Case, OwnCase, ReceivedCase, by_source};
+use cresset_hub::{publish, sightings};
 use cresset_interop::misp::intake::{StatedLabel, summarise};
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -18,12 +23,6 @@ use crate::api::brake::OrderRecord;
 use crate::api::review::{CaseAnswer, CaseSummary, CaseUnit, HeldAnswer, ReviewAnswer, ReviewOrder};
 use crate::api::socket::Caller;
 use crate::api::types::GateWord;
-use crate::hub_error::HubError;
-use crate::publish;
-use crate::receive::{contradiction, format_fault, refusal};
-use crate::review::{self, Case, OwnCase, ReceivedCase, by_source};
-use crate::sightings;
-use crate::stored_view;
 
 /// What a person needs to decide on a case.
 struct Details {
@@ -34,44 +33,44 @@ struct Details {
 
 impl Hub {
     /// Everything that waits for a person.
-    pub(crate) fn review(&self) -> Result<ReviewAnswer, HubError> {
-        let cases = review::cases(&self.parts)?;
+    pub(crate) fn review(&self) -> Result<ReviewAnswer, ServiceError> {
+        let cases = review::cases(&self.parts.review)?;
         Ok(ReviewAnswer { cases: cases.iter().map(|(number, case)| self.case_summary(*number, case)).collect() })
     }
 
     /// One case with its document.
-    pub(crate) fn case(&self, id: u64) -> Result<CaseAnswer, HubError> {
+    pub(crate) fn case(&self, id: u64) -> Result<CaseAnswer, ServiceError> {
         let (number, case) = self.find_case(id)?;
         let Details { native, units, advice } = match &case {
             Case::Received(received) => self.received_details(id, received)?,
             Case::Own(own) => {
                 let native = self.document(number)?;
-                let object = publish::read_one(&self.parts, &native)?;
+                let object = publish::read_one(&self.parts.publisher, &native)?;
                 Details { units: asked_units(own, &object), advice: own_advice(id, own, &object, &native), native }
             }
         };
-        let native = serde_json::from_slice(&native).map_err(|error| HubError::internal(error.to_string()))?;
+        let native = serde_json::from_slice(&native).map_err(|error| ServiceError::internal(error.to_string()))?;
         Ok(CaseAnswer { summary: self.case_summary(number, &case), units, native, advice })
     }
 
     /// Carries out what a person decided.
-    pub(crate) fn decide_case(&self, caller: Caller, order: ReviewOrder) -> Result<CaseSummary, HubError> {
+    pub(crate) fn decide_case(&self, caller: Caller, order: ReviewOrder) -> Result<CaseSummary, ServiceError> {
         let uid = caller.person()?;
         let (id, reason, ruling) = match order {
             ReviewOrder::Release { id, reason } => (id, reason_of(reason)?, Ruling::Admit),
             ReviewOrder::Drop { id, reason } => (id, reason_of(reason)?, Ruling::Drop),
         };
         // Meanwhile nobody else decides about it, and nothing of the same object comes in.
-        let _turn = self.parts.intake.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.parts.ingest.intake.lock().unwrap_or_else(PoisonError::into_inner);
         let (number, case) = self.find_case(id)?;
         match (&case, ruling) {
             (Case::Received(received), ruling) => self.rule_on(number, received, ruling)?,
             (Case::Own(own), Ruling::Drop) => {
-                review::settle(&self.parts, &own.uuid, own.version)?;
+                review::settle(&self.parts.review, &own.uuid, own.version)?;
                 self.parts.store.clear_desk(Desk::Review, &[number])?;
             }
             (Case::Own(_), Ruling::Admit) => {
-                return Err(HubError::usage("an own object goes out when what is open about it has been answered")
+                return Err(ServiceError::usage("an own object goes out when what is open about it has been answered")
                     .hint(format!("`cresset review show {id}` says what is open")));
             }
         }
@@ -81,8 +80,8 @@ impl Hub {
     }
 
     /// What is held only because it is unlabelled or unclear, by source.
-    pub(crate) fn held(&self) -> Result<HeldAnswer, HubError> {
-        let cases = review::cases(&self.parts)?.into_iter();
+    pub(crate) fn held(&self) -> Result<HeldAnswer, ServiceError> {
+        let cases = review::cases(&self.parts.review)?.into_iter();
         let own: Vec<OwnCase> = cases
             .filter_map(|(_, case)| match case {
                 Case::Own(own) => Some(own),
@@ -94,7 +93,7 @@ impl Hub {
 
     /// What people have to be told of what waits.
     pub(super) fn review_warning(&self) -> Option<String> {
-        match review::waiting(&self.parts) {
+        match review::waiting(&self.parts.review) {
             Ok(waiting) => (waiting.overdue > 0).then(|| {
                 format!(
                     "{} of {} things for review wait longer than they should; `cresset review list` shows them",
@@ -108,25 +107,25 @@ impl Hub {
 
     /// How often objects of others were not taken, without the reasons that were never met.
     pub(super) fn not_taken(&self) -> std::collections::BTreeMap<String, u64> {
-        let counts = self.parts.not_taken.by_code().into_iter().filter(|(_, count)| *count > 0);
+        let counts = self.parts.ingest.not_taken.by_code().into_iter().filter(|(_, count)| *count > 0);
         counts.map(|(code, count)| (code.to_owned(), count)).collect()
     }
 
-    pub(super) fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), HubError> {
+    pub(super) fn find_case(&self, id: u64) -> Result<(QueueNumber, Case), ServiceError> {
         let number = QueueNumber(id);
         let entry = self.parts.store.desk_entry(Desk::Review, number)?.ok_or_else(|| {
-            HubError::not_found_text(format!("nothing waits for review under {id}"))
+            ServiceError::not_found_text(format!("nothing waits for review under {id}"))
                 .hint("`cresset review list` shows what does")
         })?;
-        Ok((number, Case::from_bytes(&entry).map_err(|error| HubError::integrity(error.to_string()))?))
+        Ok((number, Case::from_bytes(&entry).map_err(|error| ServiceError::integrity(error.to_string()))?))
     }
 
-    pub(super) fn document(&self, number: QueueNumber) -> Result<Vec<u8>, HubError> {
+    pub(super) fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
         let document = self.parts.store.desk_document(Desk::Review, number)?;
-        document.map(|document| document.to_vec()).ok_or_else(|| HubError::not_found("its document"))
+        document.map(|document| document.to_vec()).ok_or_else(|| ServiceError::not_found("its document"))
     }
 
-    fn rule_on(&self, number: QueueNumber, case: &ReceivedCase, ruling: Ruling) -> Result<(), HubError> {
+    fn rule_on(&self, number: QueueNumber, case: &ReceivedCase, ruling: Ruling) -> Result<(), ServiceError> {
         if ruling == Ruling::Admit {
             self.check_release(case)?;
             self.take_sightings(case)?;
@@ -137,51 +136,53 @@ impl Hub {
             Ruling::Admit => (Outcome::Admitted, None),
             Ruling::Drop => (Outcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
         };
-        let statement = codec::encode(&Statement::Receive { target, outcome, at: self.parts.now(), reason });
+        let statement = codec::encode(&Statement::Receive { target, outcome, at: self.parts.log.now(), reason });
         self.parts.store.rule_on(number, &case.object, ruling, &statement)?;
         if ruling == Ruling::Admit {
-            self.parts.arrivals.send_modify(|count| *count += 1);
+            self.parts.ingest.arrivals.send_modify(|count| *count += 1);
         }
         Ok(())
     }
 
     /// What was seen counts as soon as the object that says it does.
-    fn take_sightings(&self, case: &ReceivedCase) -> Result<(), HubError> {
-        let record = self.parts.store.object(&case.object)?.ok_or_else(|| HubError::not_found("the object"))?;
-        let reported = sightings::received(record.origin, self.parts.now(), &self.stored(case)?);
+    fn take_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
+        let record = self.parts.store.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        let reported = sightings::received(record.origin, self.parts.log.now(), &self.stored(case)?);
         Ok(sightings::add(&self.parts.store, &reported).map(drop)?)
     }
 
     /// A person releases what is a matter of judgement, and not what would contradict other objects.
-    fn check_release(&self, case: &ReceivedCase) -> Result<(), HubError> {
+    fn check_release(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
         if let Some(remedy) = case.reason.remedy() {
-            return Err(HubError::usage(format!("`{}` cannot be released: {}", case.reason.code(), case.words))
+            return Err(ServiceError::usage(format!("`{}` cannot be released: {}", case.reason.code(), case.words))
                 .hint(format!("{remedy}; `cresset review drop` clears it away")));
         }
         // Meanwhile somebody else may have published the same UUID, or the owner the same version with another content.
-        let record = self.parts.store.object(&case.object)?.ok_or_else(|| HubError::not_found("the object"))?;
-        if let Some((reason, words)) = contradiction(&self.parts, record.origin, &case.object, record.object_root)? {
-            return Err(HubError::usage(format!("it cannot be released any more: {words}"))
+        let record = self.parts.store.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        if let Some((reason, words)) =
+            contradiction(&self.parts.ingest, record.origin, &case.object, record.object_root)?
+        {
+            return Err(ServiceError::usage(format!("it cannot be released any more: {words}"))
                 .hint(format!("{}; `cresset review drop` clears it away", reason.remedy().unwrap_or_default())));
         }
         // So may the policy, the standing of its hub, or what its marking says of this day have changed.
         let view = self.stored(case)?;
         let leaf = self.parts.store.entry(&case.object.log, case.object.index)?.leaf;
-        if let Some(words) = refusal(&self.parts, record.origin, &leaf, &view) {
-            return Err(HubError::usage(format!("the policy in force refuses it: {words}"))
+        if let Some(words) = refusal(&self.parts.ingest, record.origin, &leaf, &view) {
+            return Err(ServiceError::usage(format!("the policy in force refuses it: {words}"))
                 .hint("`cresset review drop` clears it away"));
         }
         if let Some(fault) = format_fault(&view) {
-            return Err(HubError::usage(fault).hint("update this hub first"));
+            return Err(ServiceError::usage(fault).hint("update this hub first"));
         }
         Ok(())
     }
 
-    fn stored(&self, case: &ReceivedCase) -> Result<cresset_protocol::object::view::VerifiedView, HubError> {
-        stored_view::open(&self.parts, &case.object)?.ok_or_else(|| HubError::not_found("the object"))
+    fn stored(&self, case: &ReceivedCase) -> Result<cresset_protocol::object::view::VerifiedView, ServiceError> {
+        stored_view::open(&self.parts.catalog, &case.object)?.ok_or_else(|| ServiceError::not_found("the object"))
     }
 
-    fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<Details, HubError> {
+    fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<Details, ServiceError> {
         let view = self.stored(case)?;
         let rule = case.reason.code();
         let units = view.units().iter().enumerate();
@@ -198,7 +199,7 @@ impl Hub {
     }
 
     fn case_summary(&self, number: QueueNumber, case: &Case) -> CaseSummary {
-        let due = review::due(&self.parts, case);
+        let due = review::due(&self.parts.review, case);
         let (uuid, version) = case.object();
         let (kind, title, source, reason, words, units) = match case {
             Case::Received(received) => {
@@ -236,14 +237,14 @@ impl Hub {
             units,
             since: case.since().0,
             due: due.0,
-            overdue: due <= self.parts.now(),
+            overdue: due <= self.parts.log.now(),
         }
     }
 
     pub(super) fn record_case(&self, uid: u32, reason: String, word: &str, case: &Case) {
         let (uuid, version) = case.object();
         let order = format!("review: {word} {} version {version}", uuid.hyphenated());
-        self.record(OrderRecord { order, by: GateWord { uid, reason, at: self.parts.now().0 } });
+        self.record(OrderRecord { order, by: GateWord { uid, reason, at: self.parts.log.now().0 } });
     }
 }
 

@@ -1,5 +1,11 @@
 //! A person's answer about an own object that waits for review: it goes into the document, which is then published.
 
+use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::intake::Options;
+use cresset_hub::publish::submit::{Request, Terms, options};
+use cresset_hub::publish::{self, PublishError};
+use cresset_hub::review::{self, Answer, Case, OwnCase};
 use cresset_interop::misp::Corrected;
 use cresset_interop::misp::intake::summarise;
 use cresset_policy::Overrides;
@@ -8,49 +14,53 @@ use cresset_protocol::object::marking::IdentifierRole;
 
 use super::Hub;
 use super::brake::reason_of;
-use super::publish::{Request, Terms, options};
 use crate::api::review::{AnswerRequest, AnsweredCase};
 use crate::api::socket::Caller;
-use crate::hub_error::HubError;
-use crate::publish::intake::Options;
-use crate::publish::{self, PublishError, PublishOrder};
-use crate::review::{self, Answer, AnswerError, Case, OwnCase};
 
 impl Hub {
     /// Puts what a person knows into an own object, and publishes its next version.
-    pub(crate) async fn answer_case(&self, caller: Caller, request: AnswerRequest) -> Result<AnsweredCase, HubError> {
+    pub(crate) async fn answer_case(
+        &self,
+        caller: Caller,
+        request: AnswerRequest,
+    ) -> Result<AnsweredCase, ServiceError> {
         let uid = caller.person()?;
         let reason = reason_of(request.reason.clone())?;
         let options = options(request.label.as_deref(), request.distribution.as_deref())?;
         let answer = answer_of(&request, options)?;
         let (number, case) = self.find_case(request.id)?;
         let Case::Own(own) = &case else {
-            return Err(HubError::usage("that is another hub's object; its owner answers for it")
+            return Err(ServiceError::usage("that is another hub's object; its owner answers for it")
                 .hint("`cresset review release` or `drop` decides about it"));
         };
         if options.distribution.is_some() && !own.asks_distribution() {
-            return Err(HubError::usage("only the distribution that holds an operator's own file can be overridden")
-                .hint(format!("`cresset review show {}` says what is open", request.id)));
+            return Err(ServiceError::usage(
+                "only the distribution that holds an operator's own file can be overridden",
+            )
+            .hint(format!("`cresset review show {}` says what is open", request.id)));
         }
         let native = self.document(number)?;
         let Corrected { native, at_the_source } = match &answer {
-            Some(answer) => review::correct(own, &native, &publish::read_one(&self.parts, &native)?, answer)?,
+            Some(answer) => review::correct(own, &native, &publish::read_one(&self.parts.publisher, &native)?, answer)?,
             None => Corrected { native, at_the_source: String::new() },
         };
         let widen = options.distribution.map(|level| format!("set the event's distribution to {level}"));
         let changes: Vec<String> = answer.is_some().then_some(at_the_source).into_iter().chain(widen).collect();
         let at_the_source = changes.join(" and ");
-        let (native, order) =
-            self.take_in(native, Options { label: None, ..options }, caller, own.order.clone()).await?;
+        let (native, order) = self
+            .parts
+            .publisher
+            .take_in(native, Options { label: None, ..options }, caller.uid, own.order.clone())
+            .await?;
         if request.document {
             self.record_case(uid, reason, &said(&request), &case);
-            let document = String::from_utf8(native).map_err(|error| HubError::internal(error.to_string()))?;
+            let document = String::from_utf8(native).map_err(|error| ServiceError::internal(error.to_string()))?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
         }
         let terms = Terms::Order(with_overrides(order, own, &native, options, uid)?);
         let publish =
             Request { native: native.into(), terms, publisher: caller.uid, hold_s: None, keep_at_home: false };
-        let published = self.release(publish).await?;
+        let published = self.parts.publisher.release(publish).await?;
         self.record_case(uid, reason, &said(&request), &case);
         Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
     }
@@ -63,7 +73,7 @@ fn with_overrides(
     native: &[u8],
     options: Options,
     user: u32,
-) -> Result<PublishOrder, HubError> {
+) -> Result<PublishOrder, ServiceError> {
     let events = summarise(native).map_err(PublishError::from)?;
     let version = events.first().and_then(|event| event.timestamp).map_or(case.version, ObjectVersion);
     let amended = order.amendments.entry((case.uuid, version)).or_default();
@@ -78,7 +88,7 @@ fn with_overrides(
 }
 
 /// `None` where only the distribution changes.
-fn answer_of(request: &AnswerRequest, options: Options) -> Result<Option<Answer>, HubError> {
+fn answer_of(request: &AnswerRequest, options: Options) -> Result<Option<Answer>, ServiceError> {
     match (options.label, &request.role) {
         (Some(label), None) => Ok(Some(Answer::Label(label))),
         (None, None) if options.distribution.is_some() => Ok(None),
@@ -87,11 +97,11 @@ fn answer_of(request: &AnswerRequest, options: Options) -> Result<Option<Answer>
                 "attacker" => IdentifierRole::Attacker,
                 "victim" => IdentifierRole::Victim,
                 "bystander" => IdentifierRole::Bystander,
-                _ => return Err(HubError::usage("a role is attacker, victim or bystander")),
+                _ => return Err(ServiceError::usage("a role is attacker, victim or bystander")),
             };
             Ok(Some(Answer::Role { units: request.units.iter().copied().collect(), role }))
         }
-        _ => Err(HubError::usage("say either a label or a role")),
+        _ => Err(ServiceError::usage("say either a label or a role")),
     }
 }
 
@@ -101,10 +111,4 @@ fn said(request: &AnswerRequest) -> String {
     let role = request.role.as_ref().map(|role| format!("{role}'s identifiers in"));
     let distribution = request.distribution.as_ref().map(|name| format!("distribution {name} for"));
     Vec::from_iter(label.or(role).into_iter().chain(distribution)).join(", and ")
-}
-
-impl From<AnswerError> for HubError {
-    fn from(error: AnswerError) -> Self {
-        Self::usage(error.to_string())
-    }
 }

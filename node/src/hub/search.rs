@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use cresset_hub::catalog::observables::{self, candidates};
+use cresset_hub::catalog::stored_view::{self, StoredViewError};
+use cresset_hub::error::ServiceError;
 use cresset_interop::observable::{Observable, Sought, of_value, values};
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::units::Units;
@@ -10,9 +13,6 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::{Hub, label};
 use crate::api::search::{FoundObject, FoundUnit, SearchAnswer, SearchOrder, SoughtValue};
-use crate::hub_error::HubError;
-use crate::observables::{self, candidates};
-use crate::stored_view::{self, StoredViewError};
 
 /// Values of one question.
 pub(crate) const VALUES_MAX: usize = 1_000;
@@ -24,17 +24,17 @@ const UNITS_MAX: usize = 20;
 
 impl Hub {
     /// Objects that hold values, in their newest version.
-    pub(crate) fn search(&self, order: SearchOrder) -> Result<SearchAnswer, HubError> {
+    pub(crate) fn search(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
         if order.values.len() > VALUES_MAX {
-            return Err(HubError::usage(format!("one question has {VALUES_MAX} values at most")));
+            return Err(ServiceError::usage(format!("one question has {VALUES_MAX} values at most")));
         }
         if order.values.iter().any(|value| value.trim().is_empty()) {
-            return Err(HubError::usage("an empty value is nowhere"));
+            return Err(ServiceError::usage("an empty value is nowhere"));
         }
         tokio::task::block_in_place(|| self.look_for(order))
     }
 
-    fn look_for(&self, order: SearchOrder) -> Result<SearchAnswer, HubError> {
+    fn look_for(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
         let limit = order.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
         let sought: Vec<Sought> = order.values.iter().map(|value| Sought::read(value)).collect();
         let candidates = candidates(&self.parts.store, &sought)?;
@@ -62,7 +62,7 @@ impl Hub {
         sought: &[Sought],
         limit: usize,
         values: &mut [SoughtValue],
-    ) -> Result<(), HubError> {
+    ) -> Result<(), ServiceError> {
         let mut held = None;
         for number in numbers {
             let (Some(sought), Some(value)) = (sought.get(*number), values.get_mut(*number)) else { continue };
@@ -91,8 +91,8 @@ impl Hub {
     }
 
     /// An object's content; `None` if it was destroyed or cannot be opened: others are found all the same.
-    fn open(&self, record: &ObjectRecord) -> Result<Option<VerifiedView>, HubError> {
-        match stored_view::open(&self.parts, &record.object) {
+    fn open(&self, record: &ObjectRecord) -> Result<Option<VerifiedView>, ServiceError> {
+        match stored_view::open(&self.parts.catalog, &record.object) {
             Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
             view => Ok(view?),
         }

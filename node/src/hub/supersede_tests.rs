@@ -1,5 +1,7 @@
 //! A later version that fewer hubs may have: what the own hub serves, and what the others are told.
 
+use cresset_hub::publish::hold;
+use cresset_hub::publish::response::PublishedObject;
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
@@ -7,8 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 use super::Hub;
 use super::intake_tests::{ALICE, EVENT, event, options, publish};
 use crate::api::brake::BrakeOrder;
-use crate::api::types::{ObjectQuery, PublishedObject};
-use crate::publish::hold;
+use crate::api::types::ObjectQuery;
 use crate::startup::fixture::TestNode;
 
 /// Version and container TLP of what the own hub serves.
@@ -19,7 +20,7 @@ async fn served(hub: &Hub) -> (u64, String) {
 
 /// Every release in the log: version, container TLP, units, and how many hubs got something.
 fn releases(hub: &Hub) -> Vec<(u64, Tlp, u64, usize)> {
-    let parts = (0..200).filter_map(|index| hub.parts.store.audit_part(&hub.parts.log, LeafIndex(index)).ok()?);
+    let parts = (0..200).filter_map(|index| hub.parts.store.audit_part(&hub.parts.log.id, LeafIndex(index)).ok()?);
     let tables = parts.filter_map(|part| ReleaseAudit::from_bytes(&part.audit).ok());
     let line = |table: ReleaseAudit| {
         let tlp = table.classes[table.container_class().unwrap() as usize].tlp;
@@ -29,7 +30,7 @@ fn releases(hub: &Hub) -> Vec<(u64, Tlp, u64, usize)> {
 }
 
 fn earlier(object: &PublishedObject) -> Vec<(u64, String, bool)> {
-    let line = |earlier: &crate::api::types::EarlierVersion| {
+    let line = |earlier: &cresset_hub::publish::response::EarlierVersion| {
         let mut hubs = earlier.hubs.clone();
         hubs.sort();
         (earlier.version, hubs.join(" "), earlier.notified)
@@ -110,7 +111,7 @@ async fn a_version_on_hold_does_not_overtake_a_red_one() {
     publish(hub, event(100, "tlp:green", 3), "--hold 60").await;
     publish(hub, event(200, "tlp:red", 3), "").await;
     alone.pass(60);
-    tokio::task::block_in_place(|| hold::pass(&hub.parts)).unwrap();
+    tokio::task::block_in_place(|| hold::pass(&hub.parts.publisher)).unwrap();
     assert!(releases(hub).iter().all(|(.., hubs)| *hubs == 0) && served(hub).await.0 == 200);
 }
 

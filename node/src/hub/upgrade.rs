@@ -49,6 +49,6 @@ impl Hub {
     fn peer_versions(&self) -> Vec<(String, Option<u16>)> {
         let snapshot = self.parts.membership.snapshot();
         let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.parts.me && hub.status.in_standing());
-        others.map(|hub| (hub.domain.clone(), self.parts.network.wire_version(&hub.id))).collect()
+        others.map(|hub| (hub.domain.clone(), self.parts.sync.network.wire_version(&hub.id))).collect()
     }
 }

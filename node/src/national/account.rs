@@ -1,13 +1,11 @@
 //! An account: somebody behind this hub, what policy knows of them, and what they may do.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::ops::Not;
 
-use cresset_crypto::{RandomnessError, random_bytes};
+use cresset_hub::access::AccountId;
 use cresset_policy::input::Sector;
 use cresset_policy::{Client, ClientKind};
-use cresset_protocol::domain;
 use cresset_protocol::ids::{GroupId, ObjectUuid, SpkiDigest, UnixSeconds};
 use minicbor::{Decode, Encode};
 
@@ -17,46 +15,6 @@ use super::api_key::KeyDigest;
 pub(crate) const KEYS_MAX: usize = 4;
 /// Longest name of a person, system or organisation.
 pub(crate) const NAME_BYTES_MAX: usize = 200;
-
-/// Pseudonym of an account: all that logs and the access log say of a caller.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
-#[cbor(transparent)]
-pub(crate) struct AccountId(#[cbor(n(0), with = "minicbor::bytes")] [u8; 8]);
-
-impl AccountId {
-    pub(crate) fn generate() -> Result<Self, RandomnessError> {
-        Ok(Self(random_bytes()?))
-    }
-
-    /// The pseudonym of a configured server: always the same, so that the access log can be read over restarts.
-    fn of_link(name: &str) -> Self {
-        let mut id = [0; 8];
-        id.iter_mut().zip(domain::NATIVE.digest(&[b"link", name.as_bytes()])).for_each(|(to, from)| *to = from);
-        Self(id)
-    }
-
-    pub(crate) const fn as_bytes(&self) -> &[u8; 8] {
-        &self.0
-    }
-
-    /// Reads what [`fmt::Display`] writes.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let bytes = data_encoding::HEXLOWER.decode(text.as_bytes()).ok()?;
-        bytes.try_into().ok().map(Self)
-    }
-}
-
-impl fmt::Display for AccountId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&data_encoding::HEXLOWER.encode(&self.0))
-    }
-}
-
-impl fmt::Debug for AccountId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "AccountId({self})")
-    }
-}
 
 /// Somebody who may call the national side.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use cresset_hub::access::AccountId;
+use cresset_hub::state::data_dir::{self, DataDirError};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
 use thiserror::Error;
 
-use super::account::{Account, AccountId, KEYS_MAX, KeyScope, NAME_BYTES_MAX};
+use super::account::{Account, KEYS_MAX, KeyScope, NAME_BYTES_MAX};
 use super::api_key::KeyDigest;
-use crate::home::{self, HomeError};
 
 /// Accounts of one hub.
 const ACCOUNTS_MAX: usize = 10_000;
@@ -40,12 +41,12 @@ pub(crate) struct Book {
 impl Accounts {
     /// Reads the file in a directory, which is made if it is missing; without a file there is no account.
     pub(crate) fn open(directory: &Path) -> Result<Self, AccountsError> {
-        home::create_private(directory)?;
+        data_dir::create_private(directory)?;
         let path = directory.join("accounts.cbor");
-        let accounts = match home::read(&path, ACCOUNTS_BYTES_MAX) {
+        let accounts = match data_dir::read(&path, ACCOUNTS_BYTES_MAX) {
             Ok(bytes) => codec::decode(&bytes, ACCOUNTS_BYTES_MAX)
-                .map_err(|_| HomeError::Damaged { path: path.clone(), what: "accounts of the national side" })?,
-            Err(HomeError::Missing { .. }) => Vec::new(),
+                .map_err(|_| DataDirError::Damaged { path: path.clone(), what: "accounts of the national side" })?,
+            Err(DataDirError::Missing { .. }) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
         Ok(Self { path, book: RwLock::new(Arc::new(Book::new(accounts))), writing: Mutex::new(()) })
@@ -99,7 +100,7 @@ impl Accounts {
         let outcome = change(&mut accounts)?;
         let accounts: Vec<Account> = accounts.into_values().map(Arc::unwrap_or_clone).collect();
         accounts.iter().try_for_each(check)?;
-        home::write(&self.path, &codec::encode(&accounts))?;
+        data_dir::write(&self.path, &codec::encode(&accounts))?;
         *self.book.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Book::new(accounts));
         Ok(outcome)
     }
@@ -167,7 +168,7 @@ fn check(account: &Account) -> Result<(), AccountsError> {
 pub(crate) enum AccountsError {
     /// The file.
     #[error(transparent)]
-    Home(#[from] HomeError),
+    DataDir(#[from] DataDirError),
     /// No such account.
     #[error("there is no such account")]
     Unknown,

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::rejection::JsonRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use utoipa_axum::routes;
 
@@ -15,7 +16,6 @@ use super::authenticate::{Admitted, Caller};
 use super::misp::Refusal;
 use super::openapi::Routes;
 use crate::api::national::{AccountsAnswer, ColleagueOrder, KeyOrder};
-use crate::hub_error::HubError;
 
 pub(super) fn routes() -> Routes {
     Routes::new().routes(routes!(list, add)).routes(routes!(key)).routes(routes!(disable))
@@ -91,7 +91,7 @@ async fn disable(
 async fn change(
     side: Arc<Side>,
     caller: Admitted,
-    order: impl FnOnce(&Side, &Account) -> Result<AccountsAnswer, HubError> + Send + 'static,
+    order: impl FnOnce(&Side, &Account) -> Result<AccountsAnswer, ServiceError> + Send + 'static,
 ) -> Result<Json<AccountsAnswer>, Refusal> {
     administrator(&caller)?;
     if !side.account_changes.take(&caller.organisation.uuid) {

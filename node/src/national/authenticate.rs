@@ -15,6 +15,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum_server::tls::TlsInfo;
+use cresset_hub::access::AccountId;
 use cresset_network::transport::{Clock, spki_digest};
 use cresset_protocol::ids::SpkiDigest;
 use rustls::pki_types::CertificateDer;
@@ -22,7 +23,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::READERS_MAX;
 use super::access::is_open;
-use super::account::{Account, AccountId, KeyScope};
+use super::account::{Account, KeyScope};
 use super::accounts::Accounts;
 use super::answers::Answers;
 use super::api_key::KeyDigest;

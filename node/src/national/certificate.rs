@@ -5,13 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cresset_hub::state::data_dir;
 use cresset_protocol::ids::UnixSeconds;
 use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P384_SHA384, date_time_ymd};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::NationalError;
-use crate::home;
 
 /// Life of a certificate that the hub makes. It has no authority behind it, so that clients pin it: changing it often helps nobody.
 const SELF_SIGNED_LIFE_S: u64 = 5 * 365 * 86_400;
@@ -37,8 +37,8 @@ impl Identity {
         // The certificate is written last: with it, both are there.
         if !certificate.exists() {
             let (made, pair) = self_signed(domain, now)?;
-            home::write(&key, pair.serialize_pem().as_bytes())?;
-            home::write(&certificate, made.as_bytes())?;
+            data_dir::write(&key, pair.serialize_pem().as_bytes())?;
+            data_dir::write(&certificate, made.as_bytes())?;
             tracing::info!(path = %certificate.display(), "made a self-signed certificate for the national side");
         }
         Self::read(&certificate, &key)

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use cresset_hub::catalog::observables;
 use cresset_interop::misp::{source_of, states_pap_amber};
 use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::units::Units;
 use serde::Deserialize;
-
-use crate::observables;
 
 /// Stands for every source without an entry of its own.
 const ANY: &str = "*";

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use cresset_hub::state::data_dir::{self, DataDirError};
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use thiserror::Error;
-
-use crate::home::{self, HomeError};
 
 /// Tags of one organisation on one event.
 const TAGS_PER_EVENT_MAX: usize = 32;
@@ -41,10 +40,10 @@ impl LocalTags {
     /// Reads the file in the directory of the national side; without a file there is no tag.
     pub(crate) fn open(directory: &Path) -> Result<Self, LocalTagsError> {
         let path = directory.join("local-tags.cbor");
-        let rows: Vec<Row> = match home::read(&path, FILE_BYTES_MAX) {
+        let rows: Vec<Row> = match data_dir::read(&path, FILE_BYTES_MAX) {
             Ok(bytes) => codec::decode(&bytes, FILE_BYTES_MAX)
-                .map_err(|_| HomeError::Damaged { path: path.clone(), what: "tags of the national side" })?,
-            Err(HomeError::Missing { .. }) => Vec::new(),
+                .map_err(|_| DataDirError::Damaged { path: path.clone(), what: "tags of the national side" })?,
+            Err(DataDirError::Missing { .. }) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
         let mut tags = BTreeMap::<ObjectUuid, Arc<OwnTags>>::new();
@@ -118,7 +117,7 @@ impl LocalTags {
         if bytes.len() > FILE_BYTES_MAX {
             return Err(LocalTagsError::TooMany);
         }
-        home::write(&self.path, &bytes)?;
+        data_dir::write(&self.path, &bytes)?;
         *self.tags.write().unwrap_or_else(PoisonError::into_inner) = all;
         Ok(outcome)
     }
@@ -133,7 +132,7 @@ fn rows<'t>(organisation: &'t ObjectUuid, own: &'t OwnTags) -> impl Iterator<Ite
 pub(crate) enum LocalTagsError {
     /// The file.
     #[error(transparent)]
-    Home(#[from] HomeError),
+    DataDir(#[from] DataDirError),
     /// Not a tag.
     #[error("a tag has 1 to {TAG_BYTES_MAX} bytes and no control characters")]
     Tag,

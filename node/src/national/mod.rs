@@ -43,11 +43,14 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cresset_hub::state::data_dir::DataDirError;
 use cresset_interop::misp::server::{Numbering, Organisation, Taxonomy, portable_uuid};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use thiserror::Error;
 use tokio::sync::Semaphore;
 
+use crate::hub::Hub;
+use crate::parts::Parts;
 use accounts::Accounts;
 use budget::Budget;
 use default_pap::DefaultPap;
@@ -56,10 +59,6 @@ use places::Places;
 use pushed_clusters::PushedClusters;
 use shelf::Shelf;
 use tokens::{Tokens, TokensError};
-
-use crate::home::HomeError;
-use crate::hub::Hub;
-use crate::parts::Parts;
 
 pub(crate) use listener::Listener;
 pub(crate) use reader::look_ahead;
@@ -140,7 +139,7 @@ impl Side {
 fn host(parts: &Parts) -> Organisation {
     let snapshot = parts.membership.snapshot();
     let name = snapshot.roster.hub(&parts.me).map(|own| format!("{} {}", own.country, own.domain));
-    Organisation { uuid: hub_uuid(&parts.me), name: name.unwrap_or_else(|| parts.origin.to_string()) }
+    Organisation { uuid: hub_uuid(&parts.me), name: name.unwrap_or_else(|| parts.log.origin.to_string()) }
 }
 
 /// A hub as an organisation in MISP. Its id is a hash, which MISP mostly rejects as a UUID.
@@ -180,7 +179,7 @@ pub(crate) enum NationalError {
     HalfAnIdentity,
     /// The hub's own certificate cannot be kept.
     #[error("the certificate of the national side cannot be kept")]
-    Home(#[from] HomeError),
+    DataDir(#[from] DataDirError),
     /// No certificate could be made.
     #[error("no certificate could be made for the national side")]
     Make(#[from] rcgen::Error),
@@ -203,7 +202,7 @@ impl NationalError {
     pub(crate) fn hint(&self) -> &'static str {
         match self {
             Self::Address { .. } => "set [national] listen to a free address of this machine",
-            Self::File { .. } | Self::Home(_) => "the hub's user must be able to read it; see [national]",
+            Self::File { .. } | Self::DataDir(_) => "the hub's user must be able to read it; see [national]",
             Self::Tokens(_) => "see docs/guides/accounts.md",
             _ => "leave `certificate` and `key` out of [national], and the hub makes a certificate of its own",
         }

@@ -5,10 +5,11 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cresset_hub::access::AccountId;
 use cresset_interop::misp::server::CustomCluster;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::account::{Account, AccountId};
+use super::account::Account;
 
 /// JSON text of one organisation's clusters: some thousands of them. Beyond it the oldest are dropped.
 const ORGANISATION_BYTES_MAX: usize = 4 << 20;

@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use cresset_hub::catalog::ownership;
+use cresset_hub::catalog::stored_view::{self, StoredViewError};
+use cresset_hub::log::anchoring::Confirmations;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{EventName, IndexEntry, Organisation, Portions, Shelf as Place, first_uuid};
 use cresset_policy::input::{Anchoring, OriginHub};
@@ -33,17 +36,14 @@ use super::account::Account;
 use super::local_tags::OwnTags;
 use super::shelf::{Card, Shelf};
 use super::{Side, host};
-use crate::anchoring::Confirmations;
 use crate::parts::Parts;
-use crate::publish;
-use crate::stored_view::{self, StoredViewError};
+use shown::unmade;
 
 pub(crate) use ahead::look_ahead;
 pub(super) use current::{ALL_EVENTS, Listing};
 pub(super) use extent::{Closed, Extent, Known};
 pub(super) use history::{RetiredCache, stored_uuid};
 pub(super) use shown::Shown;
-use shown::unmade;
 
 /// What policy says about each marking class of an object: what has to be done before it is shown, or that it is not.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,7 +171,7 @@ impl<'a> Reader<'a> {
 
     /// Whether an event of this UUID belongs to somebody already, whoever may see it.
     pub(super) fn is_taken(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(!publish::versions_taken(&self.side.parts.store, uuid)?.is_empty())
+        Ok(!ownership::versions_taken(&self.side.parts.store, uuid)?.is_empty())
     }
 
     /// The content of a served object, as far as the caller may see it.
@@ -280,7 +280,7 @@ impl<'a> Reader<'a> {
         };
         Some(Situation {
             object: ObjectFacts { origin, logged: Some(stored), ..ObjectFacts::default() },
-            ..Situation::new(parts.now(), own_country)
+            ..Situation::new(parts.log.now(), own_country)
         })
     }
 
@@ -321,7 +321,7 @@ impl<'a> Reader<'a> {
 
     /// Puts what the caller did into the access log, under its pseudonym.
     pub(super) fn note(&self, act: Act, object: &ObjectUuid) -> Result<(), StoreError> {
-        let at = self.side.parts.now().0;
+        let at = self.side.parts.log.now().0;
         let entry = Access {
             act: act.name().to_owned(),
             object: object.hyphenated(),
@@ -391,9 +391,9 @@ impl Side {
 
     /// Opens a stored object, with its card. What is erased or damaged is not there; the disk's own checks report it.
     fn open(&self, record: &ObjectRecord) -> Result<Option<Opened>, StoreError> {
-        match stored_view::open(&self.parts, &record.object) {
+        match stored_view::open(&self.parts.catalog, &record.object) {
             Ok(view) => Ok(view.and_then(|view| {
-                let mut card = Card::of(&view, &self.parts.detectors.sources)?;
+                let mut card = Card::of(&view, &self.parts.publisher.detectors.sources)?;
                 if self.shelf.get(&record.object).is_none() {
                     self.register_event(&view);
                     card.default_pap = self.default_pap_of(record, &view);

@@ -24,7 +24,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Everything that the listener serves.
 pub(crate) fn router(side: Arc<Side>) -> Router {
-    let doorkeeper = Arc::new(Doorkeeper::new(side.accounts.clone(), side.tokens.clone(), side.parts.clock.clone()));
+    let doorkeeper =
+        Arc::new(Doorkeeper::new(side.accounts.clone(), side.tokens.clone(), side.parts.log.clock.clone()));
     let known_callers = Router::from(for_known_callers())
         .fallback(misp::no_such_route)
         .method_not_allowed_fallback(misp::no_such_route)
@@ -66,6 +67,6 @@ async fn live() -> &'static str {
 /// For load balancers: whether the store can be read.
 #[utoipa::path(get, path = "/health/ready", tag = "Server", security(()), responses((status = 200, description = "It can.", body = String), (status = 503, description = "It cannot.")))]
 async fn ready(State(side): State<Arc<Side>>) -> Result<&'static str, StatusCode> {
-    let size = side.parts.store.log_size(&side.parts.log);
+    let size = side.parts.store.log_size(&side.parts.log.id);
     size.map(|_| "ready\n").map_err(|_| StatusCode::SERVICE_UNAVAILABLE)
 }

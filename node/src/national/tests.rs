@@ -27,6 +27,8 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::response::Parts as ResponseParts;
 use axum::http::{Request, StatusCode};
+use cresset_hub::config::HubConfig;
+use cresset_hub::publish::request::PublishQuery;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
@@ -34,8 +36,6 @@ use super::local_tags::LocalTags;
 use super::*;
 use crate::api::national::{AccountKind, AccountOrder, AccountOrganisation, AccountsAnswer};
 use crate::api::socket::Caller as Operator;
-use crate::api::types::PublishQuery;
-use crate::config::Config;
 use crate::startup::fixture::TestNode;
 
 const OPERATOR: Operator = Operator { uid: Some(1_001) };
@@ -84,7 +84,7 @@ impl Bench {
         Self::configured(|_| ()).await
     }
 
-    async fn configured(configure: impl FnOnce(&mut Config)) -> Self {
+    async fn configured(configure: impl FnOnce(&mut HubConfig)) -> Self {
         let (alone, folder) = (TestNode::start(configure).await, tempfile::tempdir().unwrap());
         let accounts = Arc::new(Accounts::open(folder.path()).unwrap());
         let mut bench = Self { alone, accounts, router: Router::new(), folder };

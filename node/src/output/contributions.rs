@@ -1,7 +1,8 @@
 //! What waits for an operator, in words.
 
+use cresset_hub::text::{clean, time};
+
 use super::table::Table;
-use super::{clean, time};
 use crate::api::contributions::{ContributionAnswer, ContributionLine, ContributionsAnswer};
 
 /// Everything that waits.

@@ -1,7 +1,9 @@
 //! Answers about the disk in words.
 
+use cresset_hub::text::clean;
+
+use super::bytes;
 use super::table::Table;
-use super::{bytes, clean};
 use crate::api::disk::{BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer, TilesAnswer};
 
 /// A look through the store, or a repair of it.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use cresset_hub::text::{clean, time};
 use serde_json::Value;
 
 use super::publish::{alike, ranges, short_tlp};
 use super::table::Table;
-use super::{clean, time};
 use crate::api::explain::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
 
 /// Each answer with its rule and the inputs that decided.

@@ -1,8 +1,10 @@
 //! Publishes on hold, in words.
 
+use cresset_hub::publish::response::{HeldObject, HoldAnswer};
+use cresset_hub::text::{clean, span, time};
+
 use super::table::Table;
-use super::{clean, span, time};
-use crate::api::holds::{HeldObject, HoldAnswer, HoldsAnswer};
+use crate::api::holds::HoldsAnswer;
 
 /// Everything on hold.
 pub(crate) fn holds(answer: &HoldsAnswer) -> String {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use cresset_hub::text::{clean, time};
 use cresset_interop::labels::{MarkedDocument, MarkedElement};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use serde::Serialize;
 
 use super::table::Table;
-use super::{clean, time};
 
 /// Answer of `cresset marking`.
 #[derive(Debug, Serialize)]

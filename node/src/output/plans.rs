@@ -1,7 +1,9 @@
 //! Plans in words.
 
+use cresset_hub::text::time;
+
+use super::publish;
 use super::table::Table;
-use super::{publish, time};
 use crate::api::plans::PlanAnswer;
 
 /// A plan: how it stands, then what it would release.

@@ -1,9 +1,9 @@
 //! The policy in force in words.
 
+use cresset_hub::text::{clean, time};
 use cresset_policy::Layer;
 
 use super::table::Table;
-use super::{clean, time};
 use crate::api::policy::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
 
 /// What is in force.

@@ -4,10 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use cresset_hub::publish::response::{HubRelease, LeafPosition, PublishAnswer, PublishedObject, UnitLabel};
+use cresset_hub::text::clean;
+
 use super::holds::on_hold;
 use super::table::Table;
-use super::{bytes, clean, quality};
-use crate::api::types::{HubRelease, LeafPosition, PublishAnswer, PublishedObject, UnitLabel};
+use super::{bytes, quality};
 
 /// The whole answer.
 pub(crate) fn text(answer: &PublishAnswer) -> String {
@@ -243,7 +245,7 @@ fn units(count: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::types::{HeldUnit, PublishedView, RuleWords, UnclearUnits};
+    use cresset_hub::publish::response::{HeldUnit, PublishedView, RuleWords, UnclearUnits};
 
     fn unit(position: usize, label: &str, tlp: &str) -> UnitLabel {
         UnitLabel { position, label: label.into(), tlp: tlp.into() }

@@ -1,8 +1,9 @@
 //! What could be better about an object, in words.
 
+use cresset_hub::review::quality::report::Quality;
+
 use super::publish::ranges;
 use super::table::Table;
-use crate::api::quality::Quality;
 
 /// Both parts, as far as there is something to say.
 pub(super) fn text(quality: &Quality) -> String {
@@ -30,7 +31,7 @@ pub(super) fn text(quality: &Quality) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::quality::{Lack, ListedValue};
+    use cresset_hub::review::quality::report::{Lack, ListedValue};
 
     #[test]
     fn each_list_and_each_lack_has_a_line() {

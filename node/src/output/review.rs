@@ -1,7 +1,9 @@
 //! The review queue in words.
 
+use cresset_hub::text::{clean, span, time};
+
+use super::publish;
 use super::table::Table;
-use super::{clean, publish, span, time};
 use crate::api::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 
 /// Everything that waits for a person.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use cresset_hub::text::{clean, time};
+
 use super::publish::short_tlp;
 use super::table::Table;
 use super::views::anchoring;
-use super::{clean, time};
 use crate::api::search::{FoundObject, SearchAnswer, SoughtValue};
 
 /// The whole answer.
@@ -59,7 +60,8 @@ fn overview(values: &[SoughtValue]) -> String {
 mod tests {
     use super::*;
     use crate::api::search::FoundUnit;
-    use crate::api::types::{Anchoring, LeafPosition, ObjectSummary, UnitLabel};
+    use crate::api::types::{Anchoring, ObjectSummary};
+    use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 
     fn value(objects: Vec<FoundObject>) -> SoughtValue {
         SoughtValue { value: "198[.]51.100.7".into(), kind: "IPv4 address".into(), objects, more: false }

@@ -1,6 +1,8 @@
 //! Columns of text, and paragraphs beside them.
 
-use super::{COLUMNS, clean};
+use cresset_hub::text::clean;
+
+use super::COLUMNS;
 
 /// Rows under an optional heading; every column is as wide as its widest cell, the last one wraps.
 #[derive(Clone, Debug, Default)]

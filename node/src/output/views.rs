@@ -1,8 +1,9 @@
 //! The other answers of the hub in words.
 
+use cresset_hub::text::{clean, span, time};
+
 use super::publish::leaf;
 use super::table::Table;
-use super::{clean, span, time};
 use crate::api::types::{
     Anchoring, EvidenceAnswer, ExportAnswer, LogAnswer, ObjectAnswer, PeersAnswer, RosterAnswer, StatusAnswer,
     WireVersions,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use cresset_hub::text::clean;
 use cresset_policy::case::{Case, Expected};
 use cresset_policy::check::check;
 use cresset_policy::explain::decisive_inputs;
@@ -16,7 +17,7 @@ use crate::cli::policy::PolicyCheckArguments;
 use crate::commands::Outcome;
 use crate::exit_code::ExitCode;
 use crate::output::table::Table;
-use crate::output::{Output, clean, explain};
+use crate::output::{Output, explain};
 
 /// What came of all cases.
 #[derive(Debug, Serialize)]

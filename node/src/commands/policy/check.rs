@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use cresset_hub::text::clean;
 use cresset_policy::check::{Checked, Finding, Severity, check};
 use cresset_policy::{Layer, PolicyBundle, Source};
 
@@ -10,7 +11,7 @@ use crate::cli::policy::PolicyCheckArguments;
 use crate::client::{Client, Query};
 use crate::commands::{CommandError, Outcome, block_on};
 use crate::exit_code::ExitCode;
-use crate::output::{Output, clean};
+use crate::output::Output;
 
 pub(crate) fn run(arguments: &PolicyCheckArguments, output: Output) -> Outcome {
     let source = Source::read(&arguments.policies)?;

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use cresset_hub::text::time;
+
 use super::check::counted;
 use crate::api::impact::ImpactAnswer;
 use crate::cli::policy::WhatGotArguments;
 use crate::client::Client;
 use crate::commands::{Outcome, impact};
 use crate::exit_code::ExitCode;
+use crate::output::Output;
 use crate::output::table::Table;
-use crate::output::{Output, time};
 
 pub(super) fn run(client: &Client, arguments: &WhatGotArguments, output: Output) -> Outcome {
     let answer = impact::ask(client, &arguments.hub, arguments.since)?;

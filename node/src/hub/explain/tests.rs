@@ -1,9 +1,11 @@
 //! Explanations with a whole node, under policies that come and go.
 
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
+
 use super::*;
 use crate::api::policy::{AdoptRequest, RollbackRequest};
 use crate::api::socket::Caller;
-use crate::api::types::{PublishAnswer, PublishQuery};
 use crate::startup::fixture::TestNode;
 
 const ALICE: Caller = Caller { uid: Some(1_001) };

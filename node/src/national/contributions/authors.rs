@@ -4,12 +4,12 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
+use cresset_hub::access::AccountId;
+use cresset_hub::publish;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::national::account::AccountId;
 use crate::parts::Parts;
-use crate::publish;
 
 /// Authors of one event; beyond it the first are forgotten.
 const AUTHORS_MAX: usize = 16;
@@ -37,7 +37,7 @@ pub(in crate::national) fn authors_after(
 
 /// Hashes of the units that are TLP:RED or marked otherwise than their event.
 fn restricted_units(parts: &Parts, document: &[u8], hasher: &RandomState) -> Option<HashSet<u64>> {
-    let units = publish::read_one(parts, document).ok()?.units;
+    let units = publish::read_one(&parts.publisher, document).ok()?.units;
     let event = units.of_kind(UnitKind::Container).next()?.marking.clone();
     let restricted = units.iter().filter(|unit| unit.marking.tlp == Tlp::Red || unit.marking != event);
     let hashes = restricted.map(|unit| {

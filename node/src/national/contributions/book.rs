@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cresset_hub::review::Drafts;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::desk::{Desk, NewEntry};
@@ -312,12 +313,18 @@ fn with_short_title(contribution: Contribution) -> Contribution {
     Contribution { title, ..contribution }
 }
 
+impl Drafts for Contributions {
+    fn may_have(&self, store: &Store, event: &ObjectUuid) -> bool {
+        !self.about(store, event).is_ok_and(|known| known.is_empty())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use cresset_protocol::ids::ObjectVersion;
 
     use super::*;
-    use crate::national::account::AccountId;
+    use cresset_hub::access::AccountId;
 
     fn draft(event: usize, account: &str, bytes: u64) -> Contribution {
         let mut uuid = [0; 16];

@@ -3,6 +3,8 @@
 use std::io::ErrorKind;
 
 use cresset_crypto::random_bytes;
+use cresset_hub::catalog::stored_view::{self, StoredViewError};
+use cresset_hub::publish::{self, PublishError};
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -15,8 +17,6 @@ use cresset_provenance::objects::ObjectStanding;
 
 use super::Entry;
 use crate::parts::Parts;
-use crate::publish::{self, PublishError};
-use crate::stored_view::{self, StoredViewError};
 
 /// An own event that is out.
 pub(crate) struct PublishedDocument {
@@ -39,7 +39,7 @@ pub(crate) fn published(parts: &Parts, event: &ObjectUuid) -> Result<Option<Publ
     // After a restore an own object may be here as the views that others had of it: the fullest one counts.
     let newest = own.max_by_key(|record| (record.object.version, record.units, record.object.index));
     let Some(record) = newest.filter(|record| record.standing == ObjectStanding::Own) else { return Ok(None) };
-    let view = match stored_view::open(parts, &record.object) {
+    let view = match stored_view::open(&parts.catalog, &record.object) {
         Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
         view => view.ok().flatten(),
     };
@@ -59,6 +59,6 @@ pub(crate) fn draft(parts: &Parts, entry: &Entry) -> Result<Option<Vec<u8>>, Sto
 /// A document in the form in which published ones are kept, marked as it would be for a release now: so that the same rules decide who
 /// sees what of it.
 pub(super) fn view_of(parts: &Parts, native: &[u8]) -> Result<VerifiedView, PublishError> {
-    let object = publish::read_one(parts, native)?;
+    let object = publish::read_one(&parts.publisher, native)?;
     Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?)
 }

@@ -13,6 +13,10 @@ mod shown;
 
 use std::sync::Arc;
 
+use cresset_hub::access::AccountId;
+use cresset_hub::catalog::ownership;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::hold::{self, HeldPublish, HoldError};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStanding;
@@ -21,11 +25,7 @@ use minicbor::{Decode, Encode};
 use serde_json::{Value, json};
 use thiserror::Error;
 
-use super::account::AccountId;
-use crate::hub_error::HubError;
 use crate::parts::Parts;
-use crate::publish;
-use crate::publish::hold::{self, HeldPublish, HoldError};
 
 pub(in crate::national) use authors::authors_after;
 pub(crate) use book::{Contributions, Entry, Turn};
@@ -145,7 +145,7 @@ pub(crate) fn settle(parts: &Parts, entry: Entry) -> Result<Option<Entry>, Contr
         return parts.contributions.close_copied(&parts.store, &entry, closed);
     }
     if *state == State::OnHold && !holds(parts)?.iter().any(|(_, held)| held.objects.contains(&(event, version))) {
-        return parts.contributions.stand(&parts.store, &entry, State::Draft, parts.now());
+        return parts.contributions.stand(&parts.store, &entry, State::Draft, parts.log.now());
     }
     Ok(Some(entry))
 }
@@ -178,7 +178,7 @@ pub(crate) fn is_of_others(
     if others.iter().any(|entry| entry.of.state == State::OnHold) {
         return Ok(true);
     }
-    let taken = publish::versions_taken(&parts.store, event)?;
+    let taken = ownership::versions_taken(&parts.store, event)?;
     let is_owned = own
         .iter()
         .filter_map(|entry| entry.of.out)
@@ -193,7 +193,7 @@ pub(crate) fn take_back(parts: &Parts, on_hold: &Contribution) -> Result<(), Con
         if held.objects.len() > 1 {
             return Err(ContributionError::WithOthers);
         }
-        match hold::undo(parts, number) {
+        match hold::undo(&parts.publisher, number) {
             // It went out or was taken back just before: the next version counts.
             Ok(_) | Err(HoldError::Gone(_)) => {}
             Err(HoldError::GoingOut) => return Err(ContributionError::GoingOut),
@@ -204,7 +204,7 @@ pub(crate) fn take_back(parts: &Parts, on_hold: &Contribution) -> Result<(), Con
 }
 
 fn holds(parts: &Parts) -> Result<Vec<(QueueNumber, HeldPublish)>, ContributionError> {
-    hold::list(parts).map_err(|error| ContributionError::Hold(error.to_string()))
+    hold::list(&parts.publisher).map_err(|error| ContributionError::Hold(error.to_string()))
 }
 
 /// Remembers whose event was published. While it is on hold it keeps its document, so that its organisation goes on seeing it.
@@ -243,7 +243,7 @@ pub(crate) enum ContributionError {
     Store(#[from] StoreError),
 }
 
-impl From<ContributionError> for HubError {
+impl From<ContributionError> for ServiceError {
     fn from(error: ContributionError) -> Self {
         match error {
             ContributionError::Full(_) | ContributionError::GoingOut | ContributionError::WithOthers => {

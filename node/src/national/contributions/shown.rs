@@ -141,7 +141,8 @@ impl Reader<'_> {
                 if self.drafts_shelf().get(&object).is_none() {
                     self.side().register_event(&view);
                 }
-                Ok(Card::of(&view, &parts.detectors.sources).map(|card| (view, self.drafts_shelf().keep(object, card))))
+                Ok(Card::of(&view, &parts.publisher.detectors.sources)
+                    .map(|card| (view, self.drafts_shelf().keep(object, card))))
             }
             Err(error) => {
                 tracing::warn!(event = %entry.of.event.hyphenated(), %error, "a draft cannot be read any more: not shown");
@@ -157,7 +158,7 @@ impl Entry {
         let Contribution { event, version, since, .. } = self.of;
         ObjectRecord {
             // Each document has a number of its own.
-            object: ObjectRef { uuid: event, version, log: parts.log, index: LeafIndex(self.number.0) },
+            object: ObjectRef { uuid: event, version, log: parts.log.id, index: LeafIndex(self.number.0) },
             origin: parts.me,
             standing: ObjectStanding::Own,
             stored: since,

@@ -6,6 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::{EarlierVersion, PublishAnswer};
 use cresset_interop::misp::server::{Contribution, Creator, forget_all};
 use cresset_protocol::ids::ObjectUuid;
 
@@ -15,8 +18,6 @@ use super::server::Listed;
 use super::source::Source;
 use super::{Link, LinkError};
 use crate::api::socket::Caller;
-use crate::api::types::{EarlierVersion, PublishAnswer, PublishQuery};
-use crate::hub_error::HubError;
 use crate::national::contributions::{Turn, published};
 use crate::national::host;
 
@@ -71,29 +72,29 @@ pub(super) fn kept_elsewhere(link: &Link, event: &ObjectUuid, earlier: &[Earlier
 impl Link {
     /// Publishes a last version of an event that was deleted on the server, or that nobody else may have any more: whoever has it learns
     /// that all of it is gone.
-    pub(crate) async fn withdraw(self: &Arc<Self>, event: &str) -> Result<PublishAnswer, HubError> {
+    pub(crate) async fn withdraw(self: &Arc<Self>, event: &str) -> Result<PublishAnswer, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(event);
-        let uuid = uuid.map_err(|_| HubError::usage(format!("`{event}` is no UUID of an event")))?;
+        let uuid = uuid.map_err(|_| ServiceError::usage(format!("`{event}` is no UUID of an event")))?;
         let parts = &self.side.parts;
         let mut held = self.book.lock().await;
-        let book = self.open_book(&mut held).map_err(|error| HubError::usage(error.to_string()))?;
+        let book = self.open_book(&mut held).map_err(|error| ServiceError::usage(error.to_string()))?;
         let is_over = |entry: &&Entry| entry.is_theirs && matches!(entry.outcome, Outcome::Deleted | Outcome::Refused);
         let entry = book.get(&uuid).filter(is_over).cloned();
         let entry = entry.ok_or_else(|| {
-            HubError::not_found_text(format!(
+            ServiceError::not_found_text(format!(
                 "no event {event} was published for `{}` and is gone there now",
                 self.settings.name
             ))
             .hint("`cresset misp status` lists those that were; any other event is changed where it was published")
         })?;
-        let _turn = Turn::take(parts, uuid).ok_or_else(|| HubError::usage(LinkError::Changing.to_string()))?;
+        let _turn = Turn::take(parts, uuid).ok_or_else(|| ServiceError::usage(LinkError::Changing.to_string()))?;
         let document = published(parts, &uuid)?.and_then(|published| published.native);
-        let document = document.ok_or_else(|| HubError::not_found("the event's complete text"))?;
+        let document = document.ok_or_else(|| ServiceError::not_found("the event's complete text"))?;
         let read = || {
-            let last = forget_all(&document, parts.now())?;
-            Contribution::read(last, Creator::IfUnnamed(&host(parts)), uuid, parts.now())
+            let last = forget_all(&document, parts.log.now())?;
+            Contribution::read(last, Creator::IfUnnamed(&host(parts)), uuid, parts.log.now())
         };
-        let last = read().map_err(|error| HubError::integrity(error.to_string()))?;
+        let last = read().map_err(|error| ServiceError::integrity(error.to_string()))?;
         let answer = self.side.hub.publish(Caller { uid: None }, last.document, PublishQuery::default()).await?;
         if answer.objects.iter().all(|object| object.refused.is_none()) {
             book.note(vec![(uuid, Entry { outcome: Outcome::Withdrawn, detail: String::new(), ..entry })])?;

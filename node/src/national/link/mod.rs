@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::Duration;
 
+use cresset_hub::error::ServiceError;
 use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -35,7 +36,6 @@ use super::account::{Account, Organisation};
 use super::contributions::ContributionError;
 use super::{Side, host};
 use crate::api::misp::{MispRun, MispServer, MispStatus, MispTest};
-use crate::hub_error::HubError;
 use crate::outbound::OutboundError;
 use book::Book;
 use settings::{Kind, Settings};
@@ -91,9 +91,10 @@ impl Links {
     }
 
     /// The server of a name.
-    pub(crate) fn find(&self, name: &str) -> Result<&Arc<Link>, HubError> {
+    pub(crate) fn find(&self, name: &str) -> Result<&Arc<Link>, ServiceError> {
         self.0.get(name).ok_or_else(|| {
-            HubError::not_found_text(format!("no [[misp]] is called `{name}`")).hint("`cresset misp list` shows them")
+            ServiceError::not_found_text(format!("no [[misp]] is called `{name}`"))
+                .hint("`cresset misp list` shows them")
         })
     }
 }
@@ -165,7 +166,7 @@ impl Link {
         let (error, hint) = words(error.as_ref());
         let run = MispRun {
             direction: if direction == Direction::Pull { "pull" } else { "push" }.to_owned(),
-            finished: self.side.parts.now().0,
+            finished: self.side.parts.log.now().0,
             outcomes,
             events: dealt,
             sightings,
@@ -181,7 +182,7 @@ impl Link {
     }
 
     /// What became of each event, and of the last exchange.
-    pub(crate) fn status(&self) -> Result<MispStatus, HubError> {
+    pub(crate) fn status(&self) -> Result<MispStatus, ServiceError> {
         // As it is kept: a first exchange takes a while, and holds the other copy.
         let book = Book::open(self.side.parts.store.clone(), &self.settings.id)?;
         let (outcomes, mut events) = (book.outcomes(), book.noteworthy());

@@ -6,6 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cresset_hub::catalog::ownership;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::publish::{self, PublishError, hold};
 use cresset_interop::misp::server::{Contribution, Creator, forget_deleted, is_misp_uuid, portable_uuid};
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
@@ -18,14 +23,10 @@ use super::settings::Kind;
 use super::source::Source;
 use super::{Link, LinkError, missing, reason, sightings};
 use crate::api::socket::Caller;
-use crate::api::types::{PublishAnswer, PublishQuery};
-use crate::first_contact;
-use crate::hub_error::HubError;
 use crate::national::contributions::{State, Turn};
 use crate::national::host;
 use crate::national::reader::stored_uuid;
 use crate::parts::Parts;
-use crate::publish::{self, PublishError, hold};
 
 /// What became of a version, and why.
 type Fate = (Outcome, String);
@@ -61,9 +62,9 @@ pub(super) async fn run(link: &Arc<Link>, book: &mut Book) -> Result<(), LinkErr
 /// Nothing is fetched that would be refused for a reason of this hub's own: it would count as refused for good.
 fn check_ready(link: &Link) -> Result<(), LinkError> {
     let parts = &link.side.parts;
-    let paused = |error: HubError| LinkError::Paused(error.message);
-    first_contact::check(parts).map_err(paused)?;
-    parts.leaving.check().map_err(paused)?;
+    let paused = |error: ServiceError| LinkError::Paused(error.message);
+    parts.publisher.first_contact.check(parts.log.now()).map_err(paused)?;
+    parts.log.leaving.check().map_err(paused)?;
     let snapshot = parts.membership.snapshot();
     if snapshot.stopped.is_some() {
         return Err(LinkError::Paused("`cresset orders` says who stopped all releases".to_owned()));
@@ -115,12 +116,12 @@ fn take_up_late_holds(link: &Link, book: &mut Book) -> Result<(), LinkError> {
         return Ok(());
     }
     let parts = &link.side.parts;
-    let holds = hold::list(parts).map_err(|error| LinkError::Paused(error.to_string()))?;
+    let holds = hold::list(&parts.publisher).map_err(|error| LinkError::Paused(error.to_string()))?;
     for (number, held) in holds.into_iter().filter(|(_, held)| held.refused.is_some()) {
         let &[(event, version)] = held.objects.as_slice() else { continue };
         let entry = on_hold.get(&event).filter(|entry| entry.version == version.0);
         // Where it cannot be taken back now it can be another time.
-        if let Some(entry) = entry.filter(|_| hold::undo(parts, number).is_ok()) {
+        if let Some(entry) = entry.filter(|_| hold::undo(&parts.publisher, number).is_ok()) {
             book.note(vec![(event, waiting(entry.version, Some(entry)))])?;
         }
     }
@@ -153,7 +154,7 @@ fn is_new(event: &Listed, book: &Book) -> bool {
 fn basis(link: &Link) -> String {
     let parts = &link.side.parts;
     let (engine, snapshot) = (parts.policy.current(), parts.membership.snapshot());
-    let (members, demands) = (snapshot.roster.digest(), parts.checks.demands_in_words());
+    let (members, demands) = (snapshot.roster.digest(), parts.publisher.checks.demands_in_words());
     let mut pieces: Vec<&[u8]> = vec![env!("CARGO_PKG_VERSION").as_bytes(), demands.as_bytes(), &members.0];
     pieces.extend(engine.bundles().iter().map(|bundle| bundle.0.as_slice()));
     pieces.extend(snapshot.groups.keys().map(|group| group.0.as_slice()));
@@ -183,10 +184,10 @@ async fn deal_with(
     };
     // Not before it is there: a slow server must not keep accounts from writing.
     let _upload = link.side.uploads.acquire().await.map_err(|_| LinkError::Stopped)?;
-    let (own, now, spare) = (host(parts), parts.now(), *event);
+    let (own, now, spare) = (host(parts), parts.log.now(), *event);
     let shared = parts.clone();
     let read = move || {
-        let document = publish::intake::normalise(&shared, document)?;
+        let document = publish::intake::normalise(&shared.publisher, document)?;
         // What was deleted there was taken back: the others learn that it is gone, and not what it was.
         let read =
             forget_deleted(document).and_then(|kept| Contribution::read(kept, Creator::IfUnnamed(&own), spare, now));
@@ -202,7 +203,7 @@ async fn deal_with(
         }
         Ok(contribution) => contribution,
         Err(error) if error.is_passing() => return Err(LinkError::Paused(error.to_string())),
-        Err(error) => return Ok((Outcome::Unreadable, HubError::from(error).message)),
+        Err(error) => return Ok((Outcome::Unreadable, ServiceError::from(error).message)),
     };
     let _turn = Turn::take(parts, *event).ok_or(LinkError::Changing)?;
     // Somebody may have handed it in while it was fetched.
@@ -215,7 +216,7 @@ async fn deal_with(
     let published = link.side.hub.publish(Caller { uid: None }, contribution.document, PublishQuery::default()).await;
     let ((outcome, detail), earlier) = match &published {
         Ok(answer) => (fate(answer), answer.objects.first().map(|object| object.earlier.as_slice())),
-        Err(error) if error.status == 400 => {
+        Err(error) if error.kind == ErrorKind::Invalid => {
             ((Outcome::Refused, error.message.lines().next().unwrap_or_default().to_owned()), None)
         }
         Err(error) => return Err(LinkError::Paused(error.message.clone())),
@@ -231,7 +232,7 @@ async fn deal_with(
 
 /// What is clear without the event: whose it is, and whether this version is out.
 fn settled(parts: &Parts, event: &ObjectUuid, waiting: &Entry) -> Result<Option<Fate>, LinkError> {
-    let versions = publish::versions_taken(&parts.store, &stored_uuid(&parts.store, event)?)?;
+    let versions = ownership::versions_taken(&parts.store, &stored_uuid(&parts.store, event)?)?;
     if let Some(foreign) = versions.iter().find(|record| record.origin != parts.me) {
         let snapshot = parts.membership.snapshot();
         let owner = snapshot.roster.hub(&foreign.origin).map(|hub| hub.country.to_string()).unwrap_or_default();
@@ -241,7 +242,7 @@ fn settled(parts: &Parts, event: &ObjectUuid, waiting: &Entry) -> Result<Option<
     if let Some(newest) = versions.last().filter(|record| record.object.version.0 >= waiting.version)
         && (newest.object.version.0 > waiting.version
             || !waiting.is_theirs
-            || !publish::was_kept_at_home(parts, newest)?)
+            || !ownership::was_kept_at_home(&parts.catalog, newest)?)
     {
         return Ok(Some((Outcome::Unchanged, String::new())));
     }

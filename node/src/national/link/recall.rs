@@ -21,7 +21,7 @@ use crate::national::reader::{Closed, Extent, Known};
 /// Whether what policy says now is what it will say in a minute. What a hub that leaves destroys at home is a matter for people elsewhere.
 pub(super) fn is_time(link: &Link) -> bool {
     let parts = &link.side.parts;
-    parts.policy.for_release(&parts.membership.snapshot()).is_ok() && parts.leaving.check().is_ok()
+    parts.policy.for_release(&parts.membership.snapshot()).is_ok() && parts.log.leaving.check().is_ok()
 }
 
 /// Events that the server got from this hub and may not have any more.

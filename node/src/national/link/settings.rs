@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use cresset_hub::duration;
 use cresset_protocol::ids::ObjectUuid;
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer};
 
-use crate::duration;
 use crate::outbound::{Reach, Way, networks};
 
 /// How often events are exchanged when nobody says otherwise, in seconds.

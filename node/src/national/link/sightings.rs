@@ -116,7 +116,7 @@ pub(super) async fn hear(
     }
     let at_home = source.at_home(&link.settings).await?.unwrap_or_default();
     for (event, marks) in due {
-        let (at_home, now) = (&at_home, link.side.parts.now().0);
+        let (at_home, now) = (&at_home, link.side.parts.log.now().0);
         let answer = server.sightings(&event).await.and_then(|answer| read(event, &answer, at_home, now));
         let seen = match answer {
             Ok(seen) => seen,

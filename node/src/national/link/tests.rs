@@ -15,6 +15,8 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
+use cresset_hub::publish::hold;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_protocol::domain;
 use cresset_protocol::ids::{
     Binding, Commitment, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
@@ -29,12 +31,10 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::api::socket::Caller;
-use crate::api::types::PublishQuery;
 use crate::national::accounts::Accounts;
 use crate::outbound::fixture::TestServer;
 use crate::outbound::{Reach, Way};
 use crate::parts::Parts;
-use crate::publish::hold;
 use crate::startup::fixture::TestNode;
 
 const AT_HOME: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000aa";
@@ -457,7 +457,7 @@ fn hold_copy(parts: &Parts, uuid: &str) {
         object: ObjectRef { uuid, version: ObjectVersion(1), log, index: LeafIndex(0) },
         origin: parts.membership.snapshot().roster.find("EE").unwrap().id,
         standing: ObjectStanding::Held,
-        stored: parts.now(),
+        stored: parts.log.now(),
         object_root: ObjectRoot([1; 32]),
         header: None,
         format: "misp".into(),
@@ -494,11 +494,11 @@ async fn what_was_on_hold_for_too_long_is_published_anew() {
     (1..=2).for_each(|number| bench.list(number, 1_790_000_000, &event(number, "tlp:green").to_string()));
     let on_hold = |number| (uuid(number), "on-hold".to_owned());
     assert_eq!(bench.exchange(Direction::Pull).await, [on_hold(1), on_hold(2)].into());
-    let (number, held) = hold::list(parts).unwrap().remove(0);
-    hold::undo(parts, number).unwrap();
+    let (number, held) = hold::list(&parts.publisher).unwrap().remove(0);
+    hold::undo(&parts.publisher, number).unwrap();
     let kept = if held.objects[0].0.hyphenated() == uuid(1) { 2 } else { 1 };
     bench.alone.pass(4_000);
-    hold::pass(parts).unwrap();
+    hold::pass(&parts.publisher).unwrap();
     assert_eq!(bench.exchange(Direction::Pull).await, [on_hold(kept)].into());
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
+use cresset_hub::error::ServiceError;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{Contribution, Creator, EventName, Revision, is_annotation_event};
 use cresset_policy::{ClientKind, Surface};
@@ -13,7 +14,6 @@ use super::subject::{Ready, spare_uuid};
 use super::upload::Upload;
 use super::writing::{NOT_SAVED, answer, carry_out, save};
 use super::{reading, schemas};
-use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
 use crate::national::contributions::{State as Standing, Turn};
@@ -43,7 +43,7 @@ pub(super) async fn event(State(side): State<Arc<Side>>, upload: Upload) -> Resu
 
 /// Reads an event that nobody has handed in before.
 async fn take_in(side: &Arc<Side>, writer: &Caller, body: Vec<u8>) -> Result<Ready, Refusal> {
-    let (now, spare) = (side.parts.now(), spare_uuid());
+    let (now, spare) = (side.parts.log.now(), spare_uuid());
     let shared = side.clone();
     let work = move |reader: &Reader<'_>| {
         let account = reader.account();
@@ -60,12 +60,12 @@ async fn take_in(side: &Arc<Side>, writer: &Caller, body: Vec<u8>) -> Result<Rea
             return Err(Refusal::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
         }
         let turn = Turn::take(&shared.parts, uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
-        if reader.current(EventName::Uuid(uuid)).map_err(HubError::from)?.is_some() {
+        if reader.current(EventName::Uuid(uuid)).map_err(ServiceError::from)?.is_some() {
             return Err(Refusal::event_exists(&uuid));
         }
         // What other organisations have and the caller does not see keeps nobody from working on an event of the same UUID. A refusal
         // would tell that it is there.
-        let known = reader.own_contribution(EventName::Uuid(uuid)).map_err(HubError::from)?;
+        let known = reader.own_contribution(EventName::Uuid(uuid)).map_err(ServiceError::from)?;
         let is_colleagues = match known {
             Some(entry) => entry.of.state != Standing::Published || reader.is_taken(&uuid)?,
             None => false,

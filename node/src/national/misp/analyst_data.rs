@@ -299,7 +299,7 @@ fn store(
     subject: (ElementKind, ObjectUuid),
     is_push: bool,
 ) -> Result<Option<Ready>, Refusal> {
-    let (organisation, now) = (reader.account().as_creator(), reader.parts().now());
+    let (organisation, now) = (reader.account().as_creator(), reader.parts().log.now());
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let read = || NewAnnotation::analyst_data(kind, given, subject, annotator, spare_uuid());
     let uuid = uuid_in(given.get("uuid"));

@@ -82,7 +82,7 @@ impl<'r, 'a> Annotating<'r, 'a> {
             let ready = subject(&reader, name)?.amend(reader.side(), self.revision)?;
             return Ok(ready.map(|ready| Ready { is_published: true, ..ready }));
         }
-        let (turn, account, now) = (take_turn(&reader, self.holder)?, reader.account(), reader.parts().now());
+        let (turn, account, now) = (take_turn(&reader, self.holder)?, reader.account(), reader.parts().log.now());
         if reader.own_contribution(name)?.is_some() {
             // A colleague made it a moment ago.
             drop(turn);

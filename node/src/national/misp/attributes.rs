@@ -125,7 +125,7 @@ pub(super) async fn import_text(State(side): State<Arc<Side>>, upload: Upload) -
         let adherence = asked.get("adhereToWarninglists");
         let (drops_listed, is_soft) = (is_true(adherence), adherence.is_some_and(|how| how == "soft"));
         let attribute = |found: Indicator| {
-            let is_listed = !reader.parts().checks.lists().find(found.type_name, &found.value).is_empty();
+            let is_listed = !reader.parts().publisher.checks.lists().find(found.type_name, &found.value).is_empty();
             if known.contains(&(found.type_name, found.value.as_str())) || (is_listed && drops_listed) {
                 return None;
             }

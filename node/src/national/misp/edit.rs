@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::response::Response;
+use cresset_hub::error::ServiceError;
 use cresset_interop::misp::server::{EventName, Revision};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -15,7 +16,6 @@ use super::subject::{Ready, own_event, subject};
 use super::upload::Upload;
 use super::writing::{Saved, answer, carry_out, save};
 use super::{reading, schemas};
-use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
 use crate::national::contributions::{self, Contribution, State as Standing};
@@ -176,21 +176,21 @@ pub(super) async fn delete(
             let subject = own_event(reader, name)?;
             let (parts, event) = (&shared.parts, subject.entry.of.event);
             if subject.entry.of.state == Standing::OnHold {
-                contributions::take_back(parts, &subject.entry.of).map_err(HubError::from)?;
+                contributions::take_back(parts, &subject.entry.of).map_err(ServiceError::from)?;
             }
             // It may have gone out just before.
-            let entry = reader.own_contribution(EventName::Uuid(event)).map_err(HubError::from)?;
+            let entry = reader.own_contribution(EventName::Uuid(event)).map_err(ServiceError::from)?;
             let entry = entry.ok_or_else(Refusal::no_event)?;
             if entry.of.state == Standing::Published {
                 return Err(forbidden(format!("Event not deleted: it was published. {STAYS_OUT}")));
             }
             let Some(out) = contributions::published_by(parts, &entry)? else {
-                parts.contributions.remove(&parts.store, &entry).map_err(HubError::from)?;
+                parts.contributions.remove(&parts.store, &entry).map_err(ServiceError::from)?;
                 return Ok((event, "Event deleted.".to_owned()));
             };
             let authors = entry.of.out_authors.clone().filter(|_| entry.of.out == Some(out.version));
             let before = Contribution { version: out.version, authors, source_version: None, ..entry.of };
-            parts.contributions.close(&parts.store, before).map_err(HubError::from)?;
+            parts.contributions.close(&parts.store, before).map_err(ServiceError::from)?;
             Ok((event, format!("Draft of the next version deleted. {STAYS_OUT}")))
         };
         let (event, words) = reading(side.clone(), upload.writer.clone(), Surface::Misp, delete).await?;

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use cresset_hub::error::ServiceError;
 use cresset_interop::misp::server::{
     Criteria, DocumentWriter, EventName, Fields, IndexEntry, ServedEvent, SightingsByAttribute, is_true,
 };
@@ -22,10 +23,8 @@ use super::asked::Asked;
 use super::beat::wait_for_beat;
 use super::outlet::telling;
 use super::refusal::Refusal;
-use super::schemas;
 use super::search::RESULT_COUNT;
-use super::{ANSWER_BYTES_MAX, reading};
-use crate::hub_error::HubError;
+use super::{ANSWER_BYTES_MAX, reading, schemas};
 use crate::national::Side;
 use crate::national::authenticate::Caller;
 use crate::national::contributions::Drafts;
@@ -51,7 +50,7 @@ pub(super) async fn index(
     headers: HeaderMap,
     asked: Asked,
 ) -> Result<Response, Refusal> {
-    let criteria = Criteria::read_index(&asked.fields, side.parts.now().0)?;
+    let criteria = Criteria::read_index(&asked.fields, side.parts.log.now().0)?;
     if !asked.positional.is_empty() {
         return Err(Refusal::bad_request("The index takes parameters as `name:value`."));
     }
@@ -81,7 +80,7 @@ pub(super) async fn index(
             }
             None => append(&entry, sighted),
         };
-        let drafts = if with_drafts { reader.drafts().map_err(HubError::from)? } else { Drafts::default() };
+        let drafts = if with_drafts { reader.drafts().map_err(ServiceError::from)? } else { Drafts::default() };
         // Drafts are found by their own fields.
         let is_asked = |draft: &&IndexEntry| !criteria.asks_for_content() && criteria.may_hold(draft);
         let is_full = drafts.lines.values().filter(is_asked).any(|draft| add(Arc::new(draft.clone()), None).is_break());
@@ -156,7 +155,7 @@ pub(super) async fn view(State(side): State<Arc<Side>>, caller: Caller, asked: A
         return super::pull::event(side, caller, Surface::Misp, name).await;
     }
     let find = move |reader: &Reader<'_>| {
-        let event = if is_pull { reader.event(name)? } else { reader.current(name).map_err(HubError::from)? };
+        let event = if is_pull { reader.event(name)? } else { reader.current(name).map_err(ServiceError::from)? };
         let Some(mut event) = event else { return Ok(None) };
         let seen = if with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
         // Servers pull these by themselves. A large event is written in portions, which have no place for them.

@@ -148,7 +148,7 @@ fn take_in(
         }
     }
     let (organisation, whole_event) = (reader.account().as_creator(), annotating.event().clone());
-    let annotator = Annotator { organisation: &organisation, is_server: true, now: reader.parts().now() };
+    let annotator = Annotator { organisation: &organisation, is_server: true, now: reader.parts().log.now() };
     let (mut stored, mut failed) = (0, 0);
     for given in pushed {
         // MISP also pushes proposals on attributes that it has kept to itself. They repeat the value, and stay out.
@@ -228,7 +228,7 @@ async fn propose(side: Arc<Side>, upload: Upload, kind: ElementKind, given: Fiel
         let found = reader.locate(Listing::AsAuthor, kind, name)?.ok_or_else(Refusal::no_event)?;
         let element = found.element().ok_or_else(Refusal::no_event)?;
         let (about, organisation) = (found.event.target(&element), reader.account().as_creator());
-        let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.parts().now() };
+        let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.parts().log.now() };
         let attribute = (kind == ElementKind::Attribute).then_some(element.fields);
         let new = NewAnnotation::proposal(&given, attribute, annotator, spare_uuid())?;
         let (mut annotating, uuid, fields) =
@@ -285,7 +285,7 @@ pub(super) async fn discard(
 async fn close(side: Arc<Side>, upload: Upload, is_accepted: bool) -> Result<(), Refusal> {
     let name = upload.subject.clone();
     let work = move |reader: &Reader<'_>| {
-        let (known, now) = (find(reader, &name)?, reader.parts().now());
+        let (known, now) = (find(reader, &name)?, reader.parts().log.now());
         let mut annotating = Annotating::begin(reader, EventName::Uuid(known.own.event))?;
         if !annotating.owns_event() && (is_accepted || !annotating.holds(&known)) {
             return Err(forbidden(NOT_THEIRS));

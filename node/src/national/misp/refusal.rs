@@ -8,16 +8,17 @@ use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use cresset_hub::error::ServiceError;
 use cresset_interop::ParseError;
 use cresset_interop::misp::intake::IntakeError;
 use cresset_interop::misp::server::CriteriaError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use crate::hub_error::HubError;
 use crate::national::contributions::ContributionError;
 use crate::national::local_tags::LocalTagsError;
 use crate::national::refused::Refused;
+use cresset_hub::error::ErrorKind;
 
 /// Why there is no answer.
 #[derive(Clone, Debug)]
@@ -85,22 +86,22 @@ impl From<ParseError> for Refusal {
 
 impl From<ContributionError> for Refusal {
     fn from(error: ContributionError) -> Self {
-        HubError::from(error).into()
+        ServiceError::from(error).into()
     }
 }
 
 impl From<StoreError> for Refusal {
     fn from(error: StoreError) -> Self {
-        Self::of_hub(&HubError::from(&error))
+        Self::of_hub(&ServiceError::from(&error))
     }
 }
 
-impl From<HubError> for Refusal {
-    fn from(error: HubError) -> Self {
-        match error.status {
+impl From<ServiceError> for Refusal {
+    fn from(error: ServiceError) -> Self {
+        match error.kind {
             // Hints are for operators: they name commands.
-            400 => Self::bad_request(error.message.lines().next().unwrap_or_default()),
-            404 => Self::new(StatusCode::NOT_FOUND, error.message),
+            ErrorKind::Invalid => Self::bad_request(error.message.lines().next().unwrap_or_default()),
+            ErrorKind::NotFound => Self::new(StatusCode::NOT_FOUND, error.message),
             _ => Self::of_hub(&error),
         }
     }
@@ -108,9 +109,14 @@ impl From<HubError> for Refusal {
 
 impl Refusal {
     /// What is wrong with the hub is for its operator.
-    fn of_hub(error: &HubError) -> Self {
-        let status = StatusCode::from_u16(error.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        tracing::error!(code = error.code, error = error.message, "the national side cannot answer");
+    fn of_hub(error: &ServiceError) -> Self {
+        let status = match error.kind {
+            ErrorKind::Integrity => StatusCode::UNPROCESSABLE_ENTITY,
+            ErrorKind::Busy => StatusCode::SERVICE_UNAVAILABLE,
+            ErrorKind::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        tracing::error!(kind = ?error.kind, error = error.message, "the national side cannot answer");
         Self::new(status, "This server cannot answer at the moment. Its operator finds the reason in its log.")
     }
 }
@@ -118,7 +124,7 @@ impl Refusal {
 impl From<LocalTagsError> for Refusal {
     fn from(error: LocalTagsError) -> Self {
         match error {
-            LocalTagsError::Home(error) => Self::of_hub(&HubError::internal(error.to_string())),
+            LocalTagsError::DataDir(error) => Self::of_hub(&ServiceError::internal(error.to_string())),
             error => Self::bad_request(error.to_string()),
         }
     }

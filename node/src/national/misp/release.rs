@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
+use cresset_hub::review::quality::report::Quality;
 use serde_json::{Value, json};
 
 use super::refusal::{Refusal, forbidden};
-use crate::api::quality::Quality;
-use crate::api::types::{PublishAnswer, PublishedObject};
 
 /// Who gets the event, and how many of its elements are held back for which reason; with a `warning` if it stays at this hub.
 pub(super) fn release(answer: &PublishAnswer) -> Result<Value, Refusal> {

@@ -75,7 +75,7 @@ async fn search(
     asked: Fields,
     scope: Scope,
 ) -> Result<Response, Refusal> {
-    let criteria = Criteria::read(&asked, scope, side.parts.now().0)?;
+    let criteria = Criteria::read(&asked, scope, side.parts.log.now().0)?;
     let form = Form::of(&asked, scope)?;
     let criteria = if form.format.is_for_detection() { criteria.for_detection() } else { criteria };
     if form.format == Format::Suricata && !criteria.admits_indicators() {
@@ -237,7 +237,7 @@ impl Search<'_, '_> {
     }
 
     fn lists(&self) -> &WarningLists {
-        self.reader.parts().checks.lists()
+        self.reader.parts().publisher.checks.lists()
     }
 
     fn without_listed<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Cow<'e, ServedEvent> {

@@ -9,9 +9,8 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use cresset_interop::misp::server::portable_uuid;
 use cresset_interop::misp::server::{
-    EventName, Numbering, ServedSighting, Sighted, SightingCriteria, SightingReport, pushed_sightings,
+    EventName, Numbering, ServedSighting, Sighted, SightingCriteria, SightingReport, portable_uuid, pushed_sightings,
 };
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -43,7 +42,7 @@ const OFFERED_BYTES_MAX: usize = 1 << 20;
     responses((status = 200, description = "The sighting, the last one if there are several.", body = schemas::SightingLine))
 )]
 pub(super) async fn add(State(side): State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Json<Value>, Refusal> {
-    let report = SightingReport::read(&asked.fields, &asked.subject, side.parts.now().0)?;
+    let report = SightingReport::read(&asked.fields, &asked.subject, side.parts.log.now().0)?;
     let asked_at = Instant::now();
     let added = reading(side.clone(), caller, Surface::Misp, move |reader| {
         let places = match &report.subject {
@@ -110,7 +109,7 @@ pub(super) async fn list(State(side): State<Arc<Side>>, caller: Caller, asked: A
     let mut fields = asked.fields;
     // There is no end to how far back this list goes.
     fields.insert("last".to_owned(), 0.into());
-    let criteria = SightingCriteria::read(&fields, side.parts.now().0)?;
+    let criteria = SightingCriteria::read(&fields, side.parts.log.now().0)?;
     if criteria.subjects.is_none() {
         return Err(Refusal::bad_request("`id` names the event or attribute that the list is about."));
     }
@@ -128,7 +127,7 @@ pub(super) async fn list(State(side): State<Arc<Side>>, caller: Caller, asked: A
 pub(super) async fn index(State(side): State<Arc<Side>>, caller: Caller, asked: Asked) -> Result<Json<Value>, Refusal> {
     let mut fields = asked.fields;
     fields.insert("last".to_owned(), 0.into());
-    let criteria = SightingCriteria::read(&fields, side.parts.now().0)?;
+    let criteria = SightingCriteria::read(&fields, side.parts.log.now().0)?;
     Ok(Json(listed(side.numbering(), find(side.clone(), caller, criteria, Context::Anything, false).await?)))
 }
 
@@ -165,7 +164,7 @@ async fn search_in(
     asked: Asked,
     context: Context,
 ) -> Result<Response, Refusal> {
-    let criteria = SightingCriteria::read(&asked.fields, side.parts.now().0)?;
+    let criteria = SightingCriteria::read(&asked.fields, side.parts.log.now().0)?;
     SightingCriteria::refuse_unknown(&asked.fields)?;
     if context == Context::Anything && criteria.subjects.is_some() {
         return Err(Refusal::bad_request("An `id` or `uuid` needs the context `event` or `attribute`."));
@@ -289,7 +288,7 @@ async fn find(
 fn sighted(reader: &Reader<'_>) -> Result<Vec<ObjectUuid>, Refusal> {
     let mut events = Vec::new();
     reader.each_listed(Listing::AsAuthor, &ALL_EVENTS, &mut |listed| {
-        let has_some = !crate::sightings::of_event(&reader.parts().store, listed.uuid())?.is_empty();
+        let has_some = !cresset_hub::sightings::of_event(&reader.parts().store, listed.uuid())?.is_empty();
         events.extend(has_some.then_some(*listed.uuid()));
         Ok(ControlFlow::Continue(()))
     })?;
@@ -370,7 +369,7 @@ pub(super) async fn take(
     Path(event): Path<String>,
     body: Body,
 ) -> Result<Json<Value>, Refusal> {
-    let (now, body) = (side.parts.now().0, asked::read(body, PUSHED_BYTES_MAX).await?);
+    let (now, body) = (side.parts.log.now().0, asked::read(body, PUSHED_BYTES_MAX).await?);
     let taken = of_event(side, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);
         let seen = seen.map_err(|_| Refusal::bad_request("The body is no list of sightings."))?;

@@ -3,6 +3,7 @@
 //! An event belongs to the organisation that handed it in. Whoever may not change one hears what is said of events that are not there,
 //! unless they see it anyway.
 
+use cresset_hub::access::AccountId;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{
     EventName, MergeError, Merged, Revision, Sender, ServedEvent, Stamp, merge, stated_version,
@@ -11,7 +12,6 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::refusal::{Refusal, forbidden, unreadable};
 use crate::national::Side;
-use crate::national::account::AccountId;
 use crate::national::contributions::{self, Contribution, Entry, State, Turn};
 use crate::national::reader::Reader;
 
@@ -91,7 +91,7 @@ pub(super) fn own_event(reader: &Reader<'_>, name: EventName) -> Result<Subject,
     // A version that an operator published later has no authors.
     let is_theirs = entry.of.state != State::Published || entry.of.out == after;
     let authors = if is_theirs { entry.of.authors().to_vec() } else { Vec::new() };
-    Ok(Subject { entry, document, shown, now: parts.now(), after, editor, authors, turn })
+    Ok(Subject { entry, document, shown, now: parts.log.now(), after, editor, authors, turn })
 }
 
 /// The right to change an event.

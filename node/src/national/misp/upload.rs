@@ -7,6 +7,7 @@ use axum::extract::{FromRequest, FromRequestParts, RawPathParams, Request};
 use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use axum::response::{IntoResponse, Response};
+use cresset_hub::publish::group_ids;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, has_push_mark, is_true, restore_pushed_distribution,
@@ -19,7 +20,6 @@ use super::asked;
 use super::refusal::Refusal;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
-use crate::publish::group_ids;
 
 /// Largest event, unpacked: 250,000 attributes as MISP servers write them.
 const DOCUMENT_BYTES_MAX: usize = 128 << 20;
@@ -81,7 +81,7 @@ impl FromRequest<Arc<Side>> for Upload {
             if is_push {
                 restore_pushed_distribution(&mut body);
             }
-            group_ids::resolve(&parts, &mut body);
+            group_ids::resolve(&parts.publisher, &mut body);
             Ok((is_push, body))
         };
         let prepared = tokio::task::spawn_blocking(prepare).await.unwrap_or_else(|_| Err(Refusal::stopped()));

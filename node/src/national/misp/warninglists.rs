@@ -28,7 +28,7 @@ const VALUES_MAX: usize = 5_000;
     responses((status = 200, description = "The lists, without their entries.", body = schemas::WarningLists))
 )]
 pub(super) async fn index(State(side): State<Arc<Side>>, _: Caller) -> Json<Value> {
-    let lists: Vec<Value> = side.parts.checks.lists().iter().map(line).collect();
+    let lists: Vec<Value> = side.parts.publisher.checks.lists().iter().map(line).collect();
     Json(json!({ "Warninglists": lists }))
 }
 
@@ -60,7 +60,7 @@ fn line(list: &WarningList) -> Value {
 pub(super) async fn check(State(side): State<Arc<Side>>, caller: Caller, body: Body) -> Result<Json<Value>, Refusal> {
     let values = values(&asked::read(body, BODY_BYTES_MAX).await?)?;
     let found = reading(side, caller, Surface::Misp, move |reader| {
-        let lists = reader.parts().checks.lists();
+        let lists = reader.parts().publisher.checks.lists();
         let hits = |value: String| {
             let hits = lists.find_untyped(&value).into_iter().map(|hit| {
                 json!({ "id": number_of_name(&hit.list.name).to_string(), "name": hit.list.name, "matched": hit.entry })

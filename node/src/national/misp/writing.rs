@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
+use cresset_hub::catalog::ownership;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish;
 use cresset_interop::misp::server::{EventName, Fields, ServedEvent};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -16,12 +19,10 @@ use super::reading;
 use super::refusal::{Refusal, forbidden};
 use super::release::release;
 use super::subject::Ready;
-use crate::hub_error::HubError;
 use crate::national::Side;
 use crate::national::authenticate::Caller;
 use crate::national::contributions::{self, Contribution, Entry, State};
 use crate::national::reader::{Act, Reader};
-use crate::publish;
 
 /// All that is said of an event that somebody else hands in at this moment, or that a colleague keeps from the caller.
 pub(super) const NOT_SAVED: &str = "Event could not be saved.";
@@ -79,7 +80,7 @@ pub(super) async fn save(side: &Arc<Side>, caller: &Caller, ready: Ready) -> Res
 
 async fn was_addressed(side: &Arc<Side>, event: ObjectUuid) -> Result<bool, Refusal> {
     let parts = side.parts.clone();
-    let looked = tokio::task::spawn_blocking(move || publish::was_addressed(&parts, &event)).await;
+    let looked = tokio::task::spawn_blocking(move || ownership::was_addressed(&parts.catalog, &event)).await;
     Ok(looked.map_err(|_| Refusal::stopped())??)
 }
 
@@ -87,18 +88,18 @@ async fn is_of_others(side: &Arc<Side>, caller: &Caller, event: ObjectUuid) -> R
     let (parts, organisation) = (side.parts.clone(), caller.0.organisation.uuid);
     let look = move || contributions::is_of_others(&parts, &event, &organisation);
     let looked = tokio::task::spawn_blocking(look).await.map_err(|_| Refusal::stopped())?;
-    Ok(looked.map_err(HubError::from)?)
+    Ok(looked.map_err(ServiceError::from)?)
 }
 
 async fn keep(side: Arc<Side>, caller: Caller, ready: Ready) -> Result<Saved, Refusal> {
     let state = if ready.is_published { State::Submitted } else { State::Draft };
     let work = move || {
         // What could never be published is refused now, with the reason.
-        publish::read_one(&side.parts, &ready.document).map_err(HubError::from)?;
+        publish::read_one(&side.parts.publisher, &ready.document).map_err(ServiceError::from)?;
         take_back(&side, &ready)?;
         let contribution = contribution(&side, &caller, &ready, state.clone());
         let kept = side.parts.contributions.keep(&side.parts.store, contribution, ready.document);
-        kept.map_err(HubError::from)?;
+        kept.map_err(ServiceError::from)?;
         tracing::info!(account = %caller.0.id, event = %ready.event.hyphenated(), state = state.name(), "an event of the national side is kept");
         Ok(Saved { event: ready.event, title: ready.title, state, release: None })
     };
@@ -112,11 +113,11 @@ async fn publish_now(side: &Arc<Side>, caller: &Caller, mut ready: Ready) -> Res
     let claim = move || {
         let parts = &shared.parts;
         take_back(&shared, &ready)?;
-        let before = parts.contributions.claim(&parts.store, &claimed).map_err(HubError::from)?;
+        let before = parts.contributions.claim(&parts.store, &claimed).map_err(ServiceError::from)?;
         Ok::<_, Refusal>((ready, claimed, before))
     };
     let (ready, claimed, before) = tokio::task::spawn_blocking(claim).await.map_err(|_| Refusal::stopped())??;
-    let published = side.hub.publish_handed_in(document.clone()).await;
+    let published = side.parts.publisher.publish_handed_in(document.clone()).await;
     let published = published.map_err(Refusal::from).and_then(|answer| Ok((release(&answer)?, answer)));
     let (release, answer) = match published {
         Ok(published) => published,
@@ -143,7 +144,7 @@ async fn publish_now(side: &Arc<Side>, caller: &Caller, mut ready: Ready) -> Res
 /// What its author has corrected must not go out.
 fn take_back(side: &Side, ready: &Ready) -> Result<(), Refusal> {
     match ready.before.as_ref().filter(|before| before.state == State::OnHold) {
-        Some(on_hold) => Ok(contributions::take_back(&side.parts, on_hold).map_err(HubError::from)?),
+        Some(on_hold) => Ok(contributions::take_back(&side.parts, on_hold).map_err(ServiceError::from)?),
         None => Ok(()),
     }
 }
@@ -159,7 +160,7 @@ async fn disclaim(side: &Arc<Side>, claimed: Contribution, before: Option<Entry>
         Ok(Ok(false)) => refusal,
         // It came from another hub in that moment: the refusal may name the owner of what is hidden from the caller.
         Ok(Ok(true)) => forbidden(NOT_SAVED),
-        Ok(Err(error)) => HubError::from(error).into(),
+        Ok(Err(error)) => ServiceError::from(error).into(),
         Err(_) => Refusal::stopped(),
     }
 }
@@ -172,7 +173,7 @@ fn contribution(side: &Side, caller: &Caller, ready: &Ready, state: State) -> Co
         organisation: caller.0.organisation.uuid,
         account: caller.0.id,
         bytes: 0,
-        since: side.parts.now(),
+        since: side.parts.log.now(),
         state,
         out: ready.before.as_ref().and_then(|before| before.out),
         authors: Some(ready.authors.clone()),
@@ -185,7 +186,7 @@ fn contribution(side: &Side, caller: &Caller, ready: &Ready, state: State) -> Co
 pub(super) async fn show(side: &Arc<Side>, caller: &Caller, saved: &Saved) -> Result<Option<ServedEvent>, Refusal> {
     let name = EventName::Uuid(saved.event);
     let current = move |reader: &Reader<'_>| {
-        let event = reader.current(name).map_err(HubError::from)?;
+        let event = reader.current(name).map_err(ServiceError::from)?;
         Ok(event.and_then(|event| event.whole()))
     };
     reading(side.clone(), caller.clone(), Surface::Misp, current).await
@@ -205,7 +206,7 @@ pub(super) async fn answer(
                 portion.retain_outline();
             }
         };
-        Ok(reader.current(name).map_err(HubError::from)?.map(|event| (event, change)))
+        Ok(reader.current(name).map_err(ServiceError::from)?.map(|event| (event, change)))
     };
     let release: Fields = saved.release.map(|release| ("Release".to_owned(), release)).into_iter().collect();
     let shown = document(side.clone(), caller.clone(), Surface::Misp, release.clone(), find).await?;

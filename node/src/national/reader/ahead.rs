@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Goes on for as long as the national side is open.
 pub(crate) async fn look_ahead(side: Arc<Side>) {
-    let (mut arrivals, mut lookout) = (side.parts.arrivals.subscribe(), Lookout::from(side.parts.now()));
+    let (mut arrivals, mut lookout) = (side.parts.ingest.arrivals.subscribe(), Lookout::from(side.parts.log.now()));
     loop {
         match tokio::task::block_in_place(|| lookout.go_on(&side)) {
             Ok(true) => tokio::task::yield_now().await,
@@ -116,7 +116,7 @@ mod tests {
     async fn nobody_waits_for_an_event_that_is_hidden_from_them() {
         let bench = Bench::open().await;
         let side = bench.side();
-        let mut ahead = Ahead::from(side.parts.now());
+        let mut ahead = Ahead::from(side.parts.log.now());
         assert!(!ahead.go_on(&side).unwrap());
         bench.publish_layered().await;
         while ahead.go_on(&side).unwrap() {}
@@ -129,7 +129,7 @@ mod tests {
         let bench = Bench::open().await;
         bench.publish_layered().await;
         let side = bench.side();
-        let mut lookout = Lookout::from(UnixSeconds(side.parts.now().0 + 1));
+        let mut lookout = Lookout::from(UnixSeconds(side.parts.log.now().0 + 1));
         while lookout.go_on(&side).unwrap() {}
         let stored = side.parts.store.objects_since(UnixSeconds(0), 9).unwrap();
         assert!(stored.len() == 1 && side.shelf.get(&stored[0].object).is_some());

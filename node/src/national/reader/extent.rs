@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use cresset_hub::catalog::ownership;
+use cresset_hub::catalog::stored_view::{self, StoredViewError};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::portable_uuid;
 use cresset_protocol::ids::ObjectUuid;
@@ -12,8 +14,6 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStanding;
 
 use super::{Reader, Verdict, rank};
-use crate::publish;
-use crate::stored_view::{self, StoredViewError};
 
 /// What a caller sees of an event. Numbers without a meaning of their own: they change with what they stand for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Reader<'_> {
     /// Why the caller sees nothing of an event. `None` where that is not certain: the event may be damaged, under review or not here yet.
     pub(in crate::national) fn closed(&self, event: &ObjectUuid) -> Result<Option<Closed>, StoreError> {
         let store = &self.parts().store;
-        let mut versions = publish::versions_taken(store, event)?;
+        let mut versions = ownership::versions_taken(store, event)?;
         versions.retain(|record| record.format == MISP_MEDIA_TYPE);
         let Some(newest) = versions.into_iter().max_by_key(rank) else {
             let all = store.object_versions(event)?;
@@ -105,8 +105,8 @@ impl Reader<'_> {
     pub(in crate::national) fn known_elements(&self, event: &ObjectUuid) -> Result<Known, StoreError> {
         let parts = self.parts();
         let mut known = Known::default();
-        for record in publish::versions_taken(&parts.store, event)? {
-            match stored_view::open(parts, &record.object) {
+        for record in ownership::versions_taken(&parts.store, event)? {
+            match stored_view::open(&parts.catalog, &record.object) {
                 Ok(Some(view)) => view.units().iter().for_each(|unit| known.add(event, &unit)),
                 Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
                 // What does not verify is reported by whoever serves it.

@@ -4,6 +4,9 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::{Mutex, PoisonError};
 
+use cresset_hub::access::AccountId;
+use cresset_hub::catalog::ownership;
+use cresset_hub::catalog::stored_view::{self, StoredViewError};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
     EventName, History, PORTABLE_PREFIX_BYTES, ServedEvent, Shelf as Place, portable_uuid,
@@ -14,11 +17,8 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
 use cresset_provenance::{Store, StoreError};
 
 use super::{Reader, Shown, Step, Verdict, excerpt, rank};
-use crate::national::account::AccountId;
 use crate::national::host;
 use crate::national::shelf::Card;
-use crate::publish;
-use crate::stored_view::{self, StoredViewError};
 
 /// Units of earlier versions that are replayed for one response, newest first: ten versions of the largest event, or thousands of a usual one.
 const REPLAYED_UNITS_MAX: u64 = 4_000_000;
@@ -134,7 +134,7 @@ impl Reader<'_> {
 
     /// The record that counts of each version, oldest first.
     fn versions(&self, event: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
-        let mut records = publish::versions_taken(&self.parts().store, event)?;
+        let mut records = ownership::versions_taken(&self.parts().store, event)?;
         records.retain(|record| record.format == MISP_MEDIA_TYPE);
         records.sort_by_key(|record| std::cmp::Reverse(rank(record)));
         records.dedup_by_key(|record| record.object.version);
@@ -168,13 +168,13 @@ impl Reader<'_> {
 
     /// What the caller sees of a superseded version, and whether with sharing groups. It bypasses the cache, which is for the newest.
     fn earlier(&self, record: &ObjectRecord) -> Result<Option<(Shown, bool)>, StoreError> {
-        let view = match stored_view::open(self.parts(), &record.object) {
+        let view = match stored_view::open(&self.parts().catalog, &record.object) {
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
             // Erased or damaged.
             view => view.ok().flatten(),
         };
         Ok(view.and_then(|view| {
-            let mut card = Card::of(&view, &self.parts().detectors.sources)?;
+            let mut card = Card::of(&view, &self.parts().publisher.detectors.sources)?;
             card.default_pap = self.side.default_pap_of(record, &view);
             let verdict = self.verdict(record, &card)?;
             Some((

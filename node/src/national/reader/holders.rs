@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use cresset_hub::catalog::observables::{candidates, is_current};
 use cresset_interop::misp::server::ServedEvent;
 use cresset_interop::observable::Sought;
 use cresset_protocol::ids::ObjectUuid;
@@ -9,7 +10,6 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::{Reader, Shown, Step};
-use crate::observables::{candidates, is_current};
 
 impl Reader<'_> {
     /// Visits every event that may hold one of the values and that the caller sees, portion by portion. Only its content says whether it does.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
+use cresset_hub::catalog::observables::candidates;
+use cresset_hub::sightings::{self, Reported, Reporter};
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, first_uuid, portable_uuid,
 };
@@ -19,8 +21,6 @@ use serde_json::Value;
 use super::{ALL_EVENTS, Listing, Reader, Shown};
 use crate::national::contributions::ContributionError;
 use crate::national::{host, hub_uuid};
-use crate::observables::candidates;
-use crate::sightings::{self, Reported, Reporter};
 
 /// Attributes with one value that get a sighting.
 const PLACES_MAX: usize = 1_000;
@@ -213,7 +213,7 @@ impl Reader<'_> {
         let (account, organisation) = (self.account().id, self.account().organisation.uuid);
         let reported = seen.into_iter().map(|(sighting, source)| Reported {
             sighting,
-            stored: self.parts().now(),
+            stored: self.parts().log.now(),
             reporter: Reporter::Account { account, organisation, source },
         });
         let mut reported: Vec<Reported> = reported.collect();

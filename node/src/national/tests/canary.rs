@@ -2,11 +2,12 @@
 //!
 //! Every restriction meets every place. The seed picks the unit that holds the canary and how it is spelled; `CRESSET_SEED` sets it.
 
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use data_encoding::BASE64;
 
 use super::*;
-use crate::publish::{self, PublishOrder};
 
 /// Every canary begins with it, and nothing else in an event has it.
 const CANARY: &str = "canary";
@@ -176,7 +177,8 @@ async fn a_canary_reaches_no_other_hub() {
     for (row, restriction) in restrictions().iter().enumerate() {
         for place in 0..PLACES {
             let case = Case::new(row * PLACES + place, restriction, place, &mut random);
-            let planned = publish::plan(&bench.alone.node.parts, &case.native(), &PublishOrder::default()).unwrap();
+            let planned =
+                publish::plan(&bench.alone.node.parts.publisher, &case.native(), &PublishOrder::default()).unwrap();
             let (object, views) = (&planned[0].parsed.object, &planned[0].plan.views);
             let tree = AttributeTree::build(object, AttributeSeed::new([7; 32])).unwrap();
             assert_eq!(views.iter().map(|view| view.hubs.len()).sum::<usize>(), 2, "{}", case.event);

@@ -1,8 +1,8 @@
 //! What each kind of account may do about accounts, and what keys and tokens are good for.
 
+use cresset_hub::access::AccountId;
 use cresset_protocol::ids::GroupId;
 
-use super::super::account::AccountId;
 use super::super::tokens::tests::{SUBJECT, good_token};
 use super::*;
 use crate::api::national::AccountLine;

@@ -1,5 +1,6 @@
 //! Drafts, contributions and later versions: their organisation works on them, others learn of what is published.
 
+use cresset_hub::publish::hold;
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::desk::Desk;
@@ -7,7 +8,6 @@ use cresset_provenance::queues::QueueNumber;
 
 use super::*;
 use crate::api::contributions::{PublishContribution, RefuseContribution};
-use crate::publish::hold;
 
 const DRAFT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000301";
 const UNKNOWN: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000399";
@@ -208,7 +208,10 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     let second = waiting().remove(0);
     let order = |id: u64| PublishContribution { id, group: None, to: None, dry_run: false };
     // What an operator looked at is what goes out: the text before the change has another number.
-    assert_eq!(hub.publish_contribution(OPERATOR, order(first.id)).await.unwrap_err().status, 404);
+    assert_eq!(
+        hub.publish_contribution(OPERATOR, order(first.id)).await.unwrap_err().kind,
+        cresset_hub::error::ErrorKind::NotFound
+    );
     let shown = hub.contribution(&bench.accounts, second.id).unwrap();
     assert!(shown.native.contains("since Monday") && !shown.units.is_empty());
     let published = hub.publish_contribution(OPERATOR, order(second.id)).await.unwrap();
@@ -309,7 +312,7 @@ impl Bench {
     }
 
     fn holds(&self) -> Vec<QueueNumber> {
-        hold::list(&self.alone.node.parts).unwrap().into_iter().map(|(number, _)| number).collect()
+        hold::list(&self.alone.node.parts.publisher).unwrap().into_iter().map(|(number, _)| number).collect()
     }
 }
 
@@ -333,7 +336,7 @@ async fn what_its_author_corrects_while_it_is_on_hold_does_not_go_out() {
     bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
     assert!(bench.holds().is_empty() && bench.view(&writer).await.is_none());
     bench.alone.pass(601);
-    hold::pass(&bench.alone.node.parts).unwrap();
+    hold::pass(&bench.alone.node.parts.publisher).unwrap();
     assert!(bench.out().is_empty());
 }
 
@@ -355,7 +358,7 @@ async fn what_is_held_for_a_listed_value_keeps_its_document() {
         json!([{ "uuid": ATTRIBUTE, "type": "ip-dst", "category": "Network activity", "value": "8.8.8.8" }]);
     let added = bench.done(&writer, "/events/add", event).await;
     assert_eq!(added["Event"]["Contribution"]["state"], "on-hold", "{added}");
-    hold::undo(&bench.alone.node.parts, bench.holds()[0]).unwrap();
+    hold::undo(&bench.alone.node.parts.publisher, bench.holds()[0]).unwrap();
     assert_eq!(values(&bench.view(&writer).await.unwrap()), ["8.8.8.8"]);
     bench.done(&writer, &format!("/attributes/delete/{ATTRIBUTE}"), json!({})).await;
     bench.done(&writer, &format!("/events/publish/{DRAFT}"), Value::Null).await;
@@ -370,7 +373,7 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
     let copy = bench.known().remove(0);
     bench.alone.pass(601);
-    hold::pass(parts).unwrap();
+    hold::pass(&parts.publisher).unwrap();
     assert_eq!(bench.out(), ["First"]);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
     let settled = contributions::settle(parts, copy).unwrap().unwrap();

@@ -1,12 +1,12 @@
 //! What was seen, from one side to the other.
 
+use cresset_hub::access::AccountId;
+use cresset_hub::sightings::{Reported, Reporter, add, of_event};
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::*;
-use crate::national::account::AccountId;
-use crate::sightings::{Reported, Reporter, add, of_event};
 
 fn id(text: &str) -> ObjectUuid {
     ObjectUuid::parse_hyphenated(text).unwrap()
@@ -28,7 +28,7 @@ impl Bench {
             seen: UnixSeconds(1_790_000_000),
             kind: SightingKind::Seen,
         };
-        let reported = Reported { sighting, stored: self.alone.node.parts.now(), reporter };
+        let reported = Reported { sighting, stored: self.alone.node.parts.log.now(), reporter };
         assert_eq!(add(&self.alone.node.parts.store, &[reported]).unwrap().len(), 1);
     }
 }

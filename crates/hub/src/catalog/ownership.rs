@@ -1,0 +1,41 @@
+//! Whose an object is, and what this hub published of it.
+
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::{Store, StoreError};
+
+use super::Catalog;
+
+/// The versions of an object that say whose it is. What is itself held for review, or was dropped after it, proves no ownership: a
+/// stranger's copy must not lock the owner out.
+pub fn versions_taken(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut versions = store.object_versions(uuid)?;
+    versions.retain(|record| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped));
+    Ok(versions)
+}
+
+/// The versions that this hub published, oldest first.
+pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut versions = versions_taken(&catalog.store, uuid)?;
+    versions.retain(|record| record.origin == catalog.me);
+    Ok(versions)
+}
+
+/// The decision table of an own copy, which stands at the leaf of its RELEASE. `None` if that record is lost or erased.
+pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
+    let audit = catalog.store.audit_part(&record.object.log, record.object.index)?;
+    Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
+}
+
+/// Whether an own copy was stored without going to any other hub.
+pub fn was_kept_at_home(catalog: &Catalog, record: &ObjectRecord) -> Result<bool, StoreError> {
+    Ok(release_table(catalog, record)?.is_some_and(|table| table.groups_of_recipients().is_empty()))
+}
+
+/// Whether an operator named hubs or groups for the newest own version.
+pub fn was_addressed(catalog: &Catalog, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+    let Some(newest) = own_versions(catalog, uuid)?.pop() else { return Ok(false) };
+    let table = release_table(catalog, &newest)?;
+    Ok(table.is_some_and(|table| !table.named.is_empty() || !table.situation.addressed_groups.is_empty()))
+}

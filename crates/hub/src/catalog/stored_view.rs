@@ -1,0 +1,104 @@
+//! Views as the store keeps them: the share that each verifies against, and behind it the payload. A large one is read and written without
+//! being in memory.
+
+use std::io::{self, Cursor, Read, Write};
+
+use cresset_protocol::codec;
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
+use cresset_protocol::object::view::{ReadError, VerifiedView};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+use minicbor::{Decoder, Encoder};
+use thiserror::Error;
+
+use super::Catalog;
+use crate::error::ServiceError;
+
+/// Keys of the map that a stored view is.
+const SHARE: u8 = 0;
+const PAYLOAD: u8 = 1;
+/// What stands in front of the payload: the share, and three heads.
+const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
+
+/// Writes what stands in front of a payload.
+pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write) -> io::Result<()> {
+    let mut front = Vec::with_capacity(share.len() + 32);
+    let mut encoder = Encoder::new(&mut front);
+    let written = encoder.map(2).and_then(|e| e.u8(SHARE)?.bytes(share)?.u8(PAYLOAD)?.bytes_len(payload_bytes)?.ok());
+    written.expect("writing to a Vec cannot fail");
+    out.write_all(&front)
+}
+
+/// Opens a stored object, and verifies it unless these very bytes were verified before. `None` if there is none.
+pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
+    let Some(stored) = catalog.store.read_payload(object)? else { return Ok(None) };
+    let (share, _) = split(stored)?;
+    let payload = || match catalog.store.read_payload(object).map_err(io::Error::other)? {
+        Some(stored) => split(stored).map(|(_, payload)| payload).map_err(io::Error::other),
+        None => Err(io::ErrorKind::NotFound.into()),
+    };
+    Ok(Some(catalog.proven.read(payload, &share)?))
+}
+
+/// [`open`] for bytes in memory.
+pub fn read(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
+    let (share, _) = split(stored)?;
+    Ok(catalog.proven.read(|| split(stored).map(|(_, payload)| payload).map_err(io::Error::other), &share)?)
+}
+
+/// The share, and the payload to be read.
+fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
+    let mut front = Vec::new();
+    stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
+    let (share, start, length) = parse_front(&front).ok_or(StoredViewError::Shape)?;
+    let share = PublishShare::from_bytes(share)?;
+    let mut rest = Cursor::new(front);
+    rest.set_position(start as u64);
+    Ok((share, rest.chain(stored).take(length)))
+}
+
+/// The share, where the payload begins, and its length.
+fn parse_front(front: &[u8]) -> Option<(&[u8], usize, u64)> {
+    let mut decoder = Decoder::new(front);
+    let is_map = decoder.map().ok()? == Some(2) && decoder.u8().ok()? == SHARE;
+    let share = decoder.bytes().ok().filter(|_| is_map)?;
+    let is_payload = decoder.u8().ok()? == PAYLOAD;
+    let (length, head) = codec::bytes_head(front.get(decoder.position()..)?).filter(|_| is_payload)?;
+    Some((share, decoder.position() + head, length))
+}
+
+/// Why a view does not hold.
+#[derive(Debug, Error)]
+pub enum StoredViewError {
+    /// Not what the store was given.
+    #[error("a stored object is not share and payload")]
+    Shape,
+    /// The share is no PUBLISH share.
+    #[error(transparent)]
+    Share(#[from] PublishShareError),
+    /// The payload does not belong to the published object, or cannot be read.
+    #[error(transparent)]
+    View(ReadError),
+    /// The store cannot give it.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<ReadError> for StoredViewError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Source(source) => Self::Store(StoreError::of_stream(source)),
+            error => Self::View(error),
+        }
+    }
+}
+
+impl From<StoredViewError> for ServiceError {
+    fn from(error: StoredViewError) -> Self {
+        match error {
+            StoredViewError::Store(error) => error.into(),
+            error => Self::integrity(format!("a stored object does not verify: {error}")),
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Keeps the count of what this hub stores but cannot decrypt up to date, and says what to do about it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_provenance::unreadable::Unreadable;
+use cresset_provenance::{Store, StoreError};
+use tokio::sync::oneshot;
+
+/// What the operator can do.
+pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset restore` a backup from before the loss; without \
+                                 one, `cresset log fsck --repair` gets back what other hubs keep (docs/guides/recovery.md)";
+/// How often the files of `erase/` are listed.
+const PERIOD: Duration = Duration::from_secs(2);
+/// What is unreadable is tried again every so many periods: it may have been deleted. A new copy is noticed at once.
+const RECHECK_PERIODS: u32 = 30;
+
+/// The loss in words; `None` if there is none.
+pub fn summary(unreadable: Unreadable) -> Option<String> {
+    let count = |count: u64, one: &str, many: &str| match count {
+        0 => None,
+        1 => Some(format!("1 {one}")),
+        count => Some(format!("{count} {many}")),
+    };
+    let objects = count(unreadable.objects, "stored object", "stored objects");
+    let documents = count(unreadable.documents, "draft or waiting document", "drafts or waiting documents");
+    let both: Vec<String> = objects.into_iter().chain(documents).collect();
+    (!both.is_empty()).then(|| format!("{} cannot be read (data keys or contents are lost)", both.join(" and ")))
+}
+
+/// Checks everything at the start and whenever a file of `erase/` disappears. `checked` is dropped after the first check.
+pub async fn watch(store: Arc<Store>, keys: PathBuf, checked: oneshot::Sender<()>) {
+    let mut files = list(&keys);
+    report(check(&store).await);
+    drop(checked);
+    for round in (0..RECHECK_PERIODS).cycle() {
+        tokio::time::sleep(PERIOD).await;
+        let before = std::mem::replace(&mut files, list(&keys));
+        if before.iter().any(|file| !files.contains(file)) {
+            report(check(&store).await);
+        } else if round == 0
+            && let Err(error) = tokio::task::block_in_place(|| store.recheck_unreadable())
+        {
+            report(Err(error));
+        }
+    }
+}
+
+async fn check(store: &Arc<Store>) -> Result<Unreadable, StoreError> {
+    // Dropped with this task, so that a stopping node does not wait for the check.
+    let running = Arc::new(());
+    let (store, task) = (store.clone(), Arc::downgrade(&running));
+    let checked = tokio::task::spawn_blocking(move || store.find_unreadable(|| task.strong_count() > 0)).await;
+    checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
+}
+
+fn report(checked: Result<Unreadable, StoreError>) {
+    match checked.map(summary) {
+        Ok(None) => {}
+        Ok(Some(summary)) => tracing::error!("{summary}: {REMEDY}"),
+        Err(error) => tracing::error!(error = error.with_causes(), "cannot check the data keys"),
+    }
+}
+
+/// Without temporary files, which have an extension.
+fn list(keys: &std::path::Path) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(keys).into_iter().flatten().flatten().map(|entry| entry.path());
+    files.filter(|path| path.extension().is_none()).collect()
+}

@@ -1,0 +1,187 @@
+//! The sections of the configuration file that the hub itself reads.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use cresset_protocol::membership::endpoint::DEFAULT_NETWORK;
+use cresset_token::KeyStoreConfig;
+use serde::Deserialize;
+
+use crate::duration;
+use crate::review::quality::Demands;
+
+/// Everything that the services of a hub are configured with.
+#[derive(Clone, Debug)]
+pub struct HubConfig {
+    /// Everything that this hub keeps: see `docs/guides/data-directory.md`.
+    pub data_dir: PathBuf,
+    /// Where the private signing keys are.
+    pub keys: KeyStoreConfig,
+    /// Where they were before, while the hub moves to another token.
+    pub former_keys: Option<KeyStoreConfig>,
+    /// Hub to hub.
+    pub network: Network,
+    /// The writer.
+    pub log: Log,
+    /// The store.
+    pub storage: Storage,
+    /// Renewal of the certificate.
+    pub certificate: Certificate,
+    /// Publishing.
+    pub publish: Publish,
+    /// What waits for a person.
+    pub review: Review,
+    /// What is recognised before a release.
+    pub policy: Policy,
+}
+
+impl HubConfig {
+    /// The defaults for a data directory and a key store.
+    pub fn new(data_dir: PathBuf, keys: KeyStoreConfig) -> Self {
+        Self {
+            data_dir,
+            keys,
+            former_keys: None,
+            network: Network::default(),
+            log: Log::default(),
+            storage: Storage::default(),
+            certificate: Certificate::default(),
+            publish: Publish::default(),
+            review: Review::default(),
+            policy: Policy::default(),
+        }
+    }
+
+    /// RocksDB.
+    pub fn database_dir(&self) -> PathBuf {
+        self.data_dir.join("db")
+    }
+
+    /// The fence.
+    pub fn fence_dir(&self) -> PathBuf {
+        self.log.fence_dir.clone().unwrap_or_else(|| self.data_dir.join("fence"))
+    }
+
+    /// Data keys of opened objects, outside the database.
+    pub fn erase_dir(&self) -> PathBuf {
+        self.data_dir.join("erase")
+    }
+
+    /// Roster chain, certificates, consortium id.
+    pub(crate) fn roster_dir(&self) -> PathBuf {
+        self.data_dir.join("roster")
+    }
+
+    /// Wrapped encryption keys and the log manifest.
+    pub(crate) fn keys_dir(&self) -> PathBuf {
+        self.data_dir.join("keys")
+    }
+}
+
+/// `[network]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Network {
+    /// Addresses to listen on; empty for a hub that only dials.
+    pub listen: Vec<SocketAddr>,
+    /// Labels of the networks that this hub is on, the preferred one first: endpoints on others are not dialled.
+    pub networks: Vec<String>,
+}
+
+impl Default for Network {
+    fn default() -> Self {
+        Self { listen: vec![SocketAddr::from(([0, 0, 0, 0], 7443))], networks: vec![DEFAULT_NETWORK.into()] }
+    }
+}
+
+/// `[log]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Log {
+    /// How long a publish waits for its signature before it answers pending, in seconds.
+    pub sign_wait_s: u64,
+    /// How long a restarted node waits for a peer before it signs, in seconds.
+    pub gate_wait_s: u64,
+    /// The fence; best on another file system than the database, and never in its backups.
+    pub fence_dir: Option<PathBuf>,
+}
+
+impl Default for Log {
+    fn default() -> Self {
+        Self { sign_wait_s: 15, gate_wait_s: 20, fence_dir: None }
+    }
+}
+
+/// `[storage]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Storage {
+    /// Days to keep envelopes of others.
+    pub relay_retention_days: u32,
+    /// Bytes that they may take; beyond it the oldest go first.
+    pub relay_bytes: u64,
+}
+
+impl Default for Storage {
+    fn default() -> Self {
+        Self { relay_retention_days: 7, relay_bytes: 10 << 30 }
+    }
+}
+
+/// `[certificate]`
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Certificate {
+    /// Issuing desk, HOST:PORT, that renews the certificate; without one an operator exchanges files.
+    pub desk: Option<String>,
+}
+
+/// `[publish]`
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Publish {
+    /// How long a publish can be taken back before it goes out, in seconds. The URGENT lane does not wait.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub hold: u64,
+    /// Folder of MISP warning lists: values on them are likely false positives.
+    pub warninglists: Option<PathBuf>,
+    /// How long a publish with such values can be taken back, in seconds.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub hold_listed: u64,
+    /// What an object should say of itself.
+    pub quality: Demands,
+}
+
+/// `[review]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Review {
+    /// In which time somebody should look at what waits, in seconds.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub due: u64,
+    /// Another hub's object with more units waits for a person.
+    pub units_max: u64,
+}
+
+impl Default for Review {
+    fn default() -> Self {
+        Self { due: 24 * 3_600, units_max: 250_000 }
+    }
+}
+
+/// `[policy]`
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Policy {
+    /// Networks of the hub's own side: addresses in them are a victim's.
+    pub internal_networks: Vec<String>,
+    /// Domains of the hub's own side, subdomains included.
+    pub internal_domains: Vec<String>,
+    /// File that says whose networks are whose, so that an address can leave as its autonomous system or country.
+    pub networks_file: Option<PathBuf>,
+    /// Sources of raw telemetry: their objects stay national by default.
+    pub telemetry_sources: BTreeSet<String>,
+    /// Sources of victims' notifications: likewise.
+    pub notification_sources: BTreeSet<String>,
+}

@@ -1,0 +1,31 @@
+//! Durations as people write them: `90s`, `5m`, `24h`.
+
+use jiff::SignedDuration;
+use serde::{Deserialize, Deserializer};
+
+/// Reads one, in seconds.
+pub fn seconds(text: &str) -> Result<u64, String> {
+    if text == "0" {
+        return Ok(0);
+    }
+    let duration: Option<SignedDuration> = text.parse().ok();
+    let seconds = duration.and_then(|duration| u64::try_from(duration.as_secs()).ok());
+    seconds.ok_or_else(|| format!("`{text}` is no duration like 90s, 5m or 24h"))
+}
+
+/// The same in a configuration file.
+pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    seconds(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_read_as_they_are_written() {
+        let read = ["0", "0s", "90s", "5m", "24h", "1h 30m"].map(|text| seconds(text).unwrap());
+        assert_eq!(read, [0, 0, 90, 300, 86_400, 5_400]);
+        assert!(["", "5", "-5m", "soon"].iter().all(|text| seconds(text).is_err()));
+    }
+}

@@ -1,0 +1,30 @@
+//! One HTTP/1.1 request over a stream that is already connected.
+
+use http_body_util::BodyExt;
+use http_body_util::{Full, Limited};
+use hyper::body::Bytes;
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// One request over a connection of its own. `None` if the answer breaks off or is too long.
+pub async fn exchange<S>(
+    stream: S,
+    request: Request<Full<Bytes>>,
+    answer_bytes_max: usize,
+) -> Result<Option<(StatusCode, Bytes)>, hyper::Error>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    // The sender moves in and is dropped with the answer: while it lives, the connection waits for more requests.
+    let answer = async move {
+        let answer = sender.send_request(request).await?;
+        let status = answer.status();
+        let body = Limited::new(answer.into_body(), answer_bytes_max).collect().await;
+        Ok(body.ok().map(|body| (status, body.to_bytes())))
+    };
+    // The connection has to be driven while the answer is read.
+    let (answer, _) = tokio::join!(answer, connection);
+    answer
+}

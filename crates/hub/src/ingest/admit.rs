@@ -1,0 +1,280 @@
+//! Admission: a verified view is judged by the ingress policy and against the objects held.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::detectors::{Victims, stated_kind};
+use cresset_policy::input::{Anchoring, OriginHub};
+use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, Situation};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, ObjectRoot};
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
+use cresset_protocol::object::publish_share::PublishShare;
+use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::large::NewPayload;
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::{Reception, StoreError};
+
+use super::open::OpenedView;
+use super::{Disposition, Ingest, Intake, ReceiveError, Received, checks};
+use crate::catalog::{observables, ownership};
+use crate::review::not_taken::NotTaken;
+use crate::review::{Case, ReceivedCase};
+use crate::sightings;
+
+/// Different markings in one object: each costs a decision, and nothing else comes in meanwhile.
+const CLASSES_MAX: usize = 1 << 12;
+
+enum Decision {
+    Admit,
+    Hold(NotTaken, String),
+    Refuse(NotTaken, String),
+}
+
+impl Intake<'_> {
+    /// Asks the ingress policy about a verified view.
+    pub(super) fn admit(
+        &mut self,
+        received: &Received,
+        opened: OpenedView,
+        reception: &mut Reception,
+    ) -> Result<Disposition, ReceiveError> {
+        let OpenedView { view, stored, opening, format_fault, classified } = opened;
+        let origin = self.ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
+        let origin = origin.ok_or(ReceiveError::UnknownLog(received.log))?;
+        if origin == self.ingest.me {
+            // An own view that another hub kept: it was decided on when it was published.
+            self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
+            reception.object = Some(object_of(self.ingest, received, origin, ObjectStanding::Own, &view, stored));
+            reception.opening = Some(opening);
+            return Ok(Disposition::Admitted);
+        }
+        if let Some(words) = classified {
+            // No trace of it stays but the refusal: neither the envelope, for others to fetch, nor what its leaf commits to.
+            reception.destroyed = Some(received.digest());
+            let reason = (NotTaken::Classified, words);
+            return Ok(refuse(self.ingest, received, Outcome::RefusedByPolicy, reason, reception));
+        }
+        let share = view.share().clone();
+        if !self.uuids.insert(share.uuid) {
+            self.settle()?;
+            self.uuids.insert(share.uuid);
+        }
+        let decision = match decide(self.ingest, origin, received, &view)? {
+            Decision::Admit => check(self.ingest, &share, view.units().len() as u64, format_fault),
+            decision => decision,
+        };
+        // It may come again after damage took it: what a person decided still counts.
+        let decision = match (decision, standing_before(self.ingest, received, &share)?) {
+            (_, Some(ObjectStanding::Dropped)) => Decision::Refuse(NotTaken::Policy, "a person dropped it".to_owned()),
+            (Decision::Hold(reason, _), Some(ObjectStanding::Admitted)) if reason.remedy().is_none() => Decision::Admit,
+            (decision, _) => decision,
+        };
+        if matches!(decision, Decision::Hold(..)) && !self.has_room(&received.log)? {
+            return Err(ReceiveError::ReviewFull);
+        }
+        // From here on the envelope is dealt with, whatever the outcome.
+        reception.opening = Some(opening);
+        let (standing, held) = match decision {
+            Decision::Admit => (ObjectStanding::Admitted, None),
+            Decision::Hold(reason, words) => (ObjectStanding::Held, Some((reason, words))),
+            Decision::Refuse(reason, words) => {
+                return Ok(refuse(self.ingest, received, Outcome::RefusedByPolicy, (reason, words), reception));
+            }
+        };
+        if standing == ObjectStanding::Admitted {
+            self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
+        }
+        let object = object_of(self.ingest, received, origin, standing, &view, stored);
+        let (outcome, disposition) = match &held {
+            Some(_) => (Outcome::Held, Disposition::Held),
+            None => (Outcome::Admitted, Disposition::Admitted),
+        };
+        reception.statement = Some(statement(self.ingest, received, outcome, held.as_ref()));
+        if let Some((reason, words)) = held {
+            self.ingest.not_taken.count(reason);
+            let case = ReceivedCase { object: object.record.object, reason, words, since: self.ingest.log.now() };
+            reception.review = Some(Case::Received(case).to_bytes());
+        }
+        reception.object = Some(object);
+        Ok(disposition)
+    }
+}
+
+/// What an object contradicts among those that were taken: its log, its owner, or the same version of it.
+pub fn contradiction(
+    ingest: &Ingest,
+    origin: HubId,
+    object: &ObjectRef,
+    root: ObjectRoot,
+) -> Result<Option<(NotTaken, &'static str)>, StoreError> {
+    if ingest.store.is_behind_fork(&object.log, object.index)? {
+        return Ok(Some((NotTaken::Fork, "its log signed two histories, and this is in one of them only")));
+    }
+    let versions = ownership::versions_taken(&ingest.store, &object.uuid)?;
+    if versions.iter().any(|record| record.origin != origin) {
+        return Ok(Some((NotTaken::OtherOwner, "another hub owns this uuid")));
+    }
+    let same_version = versions.iter().find(|record| record.object.version == object.version);
+    let has_other = same_version.is_some_and(|record| record.object_root != root);
+    Ok(has_other.then_some((NotTaken::OtherContent, "the same version has another content")))
+}
+
+fn decide(ingest: &Ingest, origin: HubId, received: &Received, view: &VerifiedView) -> Result<Decision, ReceiveError> {
+    let share = view.share();
+    let object = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+    if let Some((reason, words)) = contradiction(ingest, origin, &object, share.object_root)? {
+        return Ok(hold(reason, words));
+    }
+    Ok(by_policy(ingest, origin, &received.leaf, view))
+}
+
+/// Why the policy in force refuses for good what waits for a person, if it does.
+pub fn refusal(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
+    match by_policy(ingest, origin, leaf, view) {
+        Decision::Refuse(_, words) => Some(words),
+        Decision::Admit | Decision::Hold(..) => None,
+    }
+}
+
+fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Decision {
+    let snapshot = ingest.membership.snapshot();
+    let (Some(hub), Some(own)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
+        return Decision::Refuse(NotTaken::UnknownOrigin, "the origin is not in the roster".to_owned());
+    };
+    let principal = HubPrincipal {
+        hub: hub.id,
+        country: hub.country,
+        jurisdiction: hub.jurisdiction,
+        status: hub.status,
+        roles: hub.roles.clone(),
+        groups: snapshot.groups_of(hub),
+        named: false,
+        pq: hub.pq,
+        refused_by: snapshot.groups_refusing(hub),
+    };
+    let situation = Situation {
+        own_groups: snapshot.groups_of(own),
+        // Only what came by delivery is direct: an announced envelope is relayed, whatever its header says.
+        direct: leaf.kind == LeafKind::Private,
+        owner: true,
+        own_hub: Some(ingest.me),
+        object: ObjectFacts {
+            origin: Some(OriginHub { hub: hub.id, country: hub.country }),
+            logged: Some(leaf.time),
+            kind: stated_kind(view.units()),
+            // Only leaves under a verified checkpoint get here, and others confirm them later.
+            anchoring: Some(Anchoring::Signed),
+        },
+        ..Situation::new(ingest.log.now(), own.country)
+    };
+    ask(&ingest.policy.current(), view.units(), &principal, &situation)
+}
+
+/// Asks about each class of units, as its owner's hub did: a merged marking is none that anybody stated, and rules may miss it. One unit
+/// that may not come in keeps the object out, for nothing can be taken out of it.
+fn ask(engine: &Engine, units: &Units, principal: &HubPrincipal, situation: &Situation) -> Decision {
+    let victims = Victims::of(units);
+    let mut classes = BTreeSet::new();
+    for unit in units.iter() {
+        classes.insert(MarkingClass::of_unit(&unit, &unit.marking, &victims));
+        if classes.len() > CLASSES_MAX {
+            return Decision::Refuse(NotTaken::Marking, format!("more than {CLASSES_MAX} different markings"));
+        }
+    }
+    let mut answer = Decision::Admit;
+    for class in classes {
+        let decision = engine.decide(&DecisionInput::admit(class, principal.clone(), situation.clone()));
+        if decision.is_permit() {
+            continue;
+        }
+        let waits = decision.waits_for_review();
+        // Where one rule says no for good, its words count and not those of a rule that asks for a look.
+        let rule = decision.rules.iter().find(|rule| waits || !rule.review);
+        let words = rule.map_or_else(String::new, |rule| format!("{}: {}", rule.id, rule.words));
+        if !waits {
+            return Decision::Refuse(NotTaken::Policy, words);
+        }
+        if matches!(answer, Decision::Admit) {
+            answer = Decision::Hold(NotTaken::Policy, words);
+        }
+    }
+    answer
+}
+
+fn standing_before(
+    ingest: &Ingest,
+    received: &Received,
+    share: &PublishShare,
+) -> Result<Option<ObjectStanding>, ReceiveError> {
+    let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+    Ok(ingest.store.object(&name)?.map(|record| record.standing))
+}
+
+/// What policy does not ask.
+fn check(ingest: &Ingest, share: &PublishShare, units: u64, format_fault: Option<String>) -> Decision {
+    if let Some(fault) = checks::marking_fault(&share.marking, ingest.log.now()) {
+        return hold(NotTaken::Marking, fault);
+    }
+    if units > ingest.review.terms.units_max {
+        return Decision::Hold(NotTaken::Size, format!("it has {units} units"));
+    }
+    format_fault.map_or(Decision::Admit, |fault| Decision::Hold(NotTaken::Format, fault))
+}
+
+fn hold(reason: NotTaken, words: &str) -> Decision {
+    Decision::Hold(reason, words.to_owned())
+}
+
+fn object_of(
+    ingest: &Ingest,
+    received: &Received,
+    origin: HubId,
+    standing: ObjectStanding,
+    view: &VerifiedView,
+    stored: NewPayload,
+) -> NewObject {
+    let share = view.share();
+    NewObject {
+        record: ObjectRecord {
+            object: ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index },
+            origin,
+            standing,
+            stored: ingest.log.now(),
+            object_root: share.object_root,
+            header: Some(received.digest()),
+            format: share.media_type.clone(),
+            title: observables::title(view.units()),
+            marking: codec::encode(&share.marking),
+            units: view.units().len() as u64,
+            data_key: None,
+            observables: Vec::new(),
+            retain_until: share.retention,
+        },
+        payload: stored,
+        observables: observables::of(view.units()),
+    }
+}
+
+pub(super) fn refuse(
+    ingest: &Ingest,
+    received: &Received,
+    outcome: Outcome,
+    reason: (NotTaken, String),
+    reception: &mut Reception,
+) -> Disposition {
+    let (code, words) = (reason.0.code(), &reason.1);
+    tracing::warn!(log = %received.log, index = %received.index, code, %words, "an object was not taken");
+    ingest.not_taken.count(reason.0);
+    reception.statement = Some(statement(ingest, received, outcome, Some(&reason)));
+    Disposition::Refused
+}
+
+/// A statement for the next slot leaf.
+fn statement(ingest: &Ingest, received: &Received, outcome: Outcome, reason: Option<&(NotTaken, String)>) -> Vec<u8> {
+    let target = LeafRef { log: received.log, index: received.index, leaf: received.leaf.hash() };
+    // The code alone: the words of a national rule are nobody else's business.
+    let reason = reason.map(|(reason, _)| reason.code().to_owned());
+    codec::encode(&Statement::Receive { target, outcome, at: ingest.log.now(), reason })
+}

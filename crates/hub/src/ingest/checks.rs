@@ -1,0 +1,63 @@
+//! What policy cannot see of another hub's object: whether its marking makes sense, and whether this program can use it.
+
+use cresset_interop::{RebuildError, check};
+use cresset_policy::detectors::{DetectorError, refuse_classified};
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::object::marking::{Handling, HeldReason};
+use cresset_protocol::object::view::VerifiedView;
+
+/// How far clocks of two hubs may differ, in seconds.
+const CLOCK_SECONDS_MAX: u64 = 300;
+
+/// Why its own hub should not have released something with this marking.
+pub(super) fn marking_fault(marking: &Handling, now: UnixSeconds) -> Option<&'static str> {
+    let is_held = marking.held.is_some_and(|held| held != HeldReason::Classified);
+    match (marking.not_before, marking.destroy_by) {
+        _ if is_held => Some("its own hub holds such a label for review"),
+        (Some(from), Some(until)) if from >= until => Some("it is to be destroyed before its embargo ends"),
+        (Some(from), _) if from.0 > now.0.saturating_add(CLOCK_SECONDS_MAX) => Some("its embargo has not ended"),
+        _ => None,
+    }
+}
+
+/// What may be said of an object with a classification mark: whose mark it is. Nothing that its sender wrote may be repeated.
+pub(super) fn classification(view: &VerifiedView) -> Option<String> {
+    if let Err(DetectorError::Classified { authority, .. }) = refuse_classified(view.units()) {
+        return Some(format!("{authority} classification mark"));
+    }
+    let marking = &view.share().marking;
+    let has_mark = marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty();
+    has_mark.then(|| "classification mark".to_owned())
+}
+
+/// Why this program could not give the object back.
+pub fn format_fault(view: &VerifiedView) -> Option<String> {
+    match check(view) {
+        Ok(()) => None,
+        Err(RebuildError::MediaType(media_type)) => Some(format!("this version does not know `{media_type}`")),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::marking::Tlp;
+
+    use super::*;
+
+    #[test]
+    fn a_marking_that_no_honest_hub_releases_is_noticed() {
+        let now = UnixSeconds(1_000_000);
+        let green = || Handling::new(Tlp::Green);
+        let check =
+            |marking: Handling, faulty: bool| assert_eq!(marking_fault(&marking, now).is_some(), faulty, "{marking:?}");
+        check(green(), false);
+        check(Handling::unlabelled(), false);
+        check(Handling::held(HeldReason::UnknownLabel), true);
+        check(Handling::held(HeldReason::UnknownRole), true);
+        check(Handling { not_before: Some(UnixSeconds(now.0 - 9)), ..green() }, false);
+        check(Handling { not_before: Some(UnixSeconds(now.0 + CLOCK_SECONDS_MAX)), ..green() }, false);
+        check(Handling { not_before: Some(UnixSeconds(now.0 + 3_600)), ..green() }, true);
+        check(Handling { not_before: Some(UnixSeconds(9)), destroy_by: Some(UnixSeconds(9)), ..green() }, true);
+    }
+}

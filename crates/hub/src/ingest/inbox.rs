@@ -1,0 +1,187 @@
+//! The inbox: leaves whose envelopes, keys or openings are still to come. It is durable; everything else starts from it.
+
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
+use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::sync::envelope_queue::BACKOFF_S_MAX;
+use cresset_provenance::StoreError;
+use cresset_provenance::deferred::Retry;
+use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::queues::{Awaits, InboxEntry};
+
+use super::open::is_excluded;
+use super::{Arrival, Body, Ingest, Intake, PENDING_BYTES_MAX, ReceiveError, Received, defer};
+use crate::log::relay::may_fetch;
+
+/// Rows of one log looked at in one round.
+const ROUND: usize = 1_024;
+
+/// Looks again at what is due: envelopes whose key has come, or that a restart interrupted. `fetch` takes a leaf whose
+/// envelope is missing, or says that it has no room; then the leaf stays due. So does one with a large envelope, which `open_apart`
+/// is offered. Gives whether more may be due.
+pub(crate) fn work_off(
+    ingest: &Ingest,
+    mut fetch: impl FnMut(LogId, LeafIndex, &EnvelopeHeader) -> bool,
+    open_apart: impl FnMut(Received),
+) -> Result<bool, StoreError> {
+    let due = ingest.store.due_inbox(ingest.log.now(), ROUND)?;
+    let (mut postpone, mut stored) = (Vec::new(), Vec::new());
+    let mut more = false;
+    for of_log in due.chunk_by(|(a, ..), (b, ..)| a == b) {
+        more |= of_log.len() == ROUND;
+        let Some((log, ..)) = of_log.first() else { continue };
+        let indexes: Vec<LeafIndex> = of_log.iter().map(|(_, index, _)| *index).collect();
+        for ((_, index, row), entry) in of_log.iter().zip(entries(ingest, log, &indexes)) {
+            let look = entry.map_or(Ok(Look::Damaged), |entry| look(ingest, log, *index, entry));
+            let awaits = match look {
+                Ok(Look::DealtWith) => continue,
+                Ok(Look::Stored) => {
+                    stored.push((*log, *index));
+                    continue;
+                }
+                Ok(Look::AwaitsKey) => Awaits::Key,
+                Ok(Look::Missing(header)) if fetch(*log, *index, &header) => Awaits::Envelope,
+                Ok(Look::Missing(_)) => break,
+                Ok(Look::Damaged) => Awaits::Opening,
+                // One row that cannot be read holds up no other.
+                Err(error) => {
+                    tracing::error!(%log, %index, %error, "a leaf of the inbox cannot be dealt with");
+                    Awaits::Opening
+                }
+            };
+            postpone.push((*log, *index, after(ingest, row.attempts, awaits)));
+        }
+    }
+    // First: a grant among the stored envelopes wakes what waits for its key.
+    ingest.store.put_inbox(&postpone)?;
+    take_stored(ingest, &stored, open_apart)?;
+    Ok(more)
+}
+
+/// Makes everything that awaits an envelope due: a peer has come that may have it.
+pub(crate) fn wake_missing(ingest: &Ingest) -> Result<(), StoreError> {
+    ingest.store.logs()?.iter().try_for_each(|log| ingest.store.wake_inbox(&log.id, Awaits::Envelope, ROUND))
+}
+
+/// Entries of some leaves of a log, in their order. One that cannot be read is `None` and hides no other.
+pub fn entries(ingest: &Ingest, log: &LogId, indexes: &[LeafIndex]) -> Vec<Option<Entry>> {
+    if let Ok(entries) = ingest.store.entries_at(log, indexes) {
+        return entries.into_iter().map(Some).collect();
+    }
+    let read = |index: &LeafIndex| {
+        let entry = ingest.store.entry(log, *index);
+        entry.inspect_err(|error| tracing::error!(%log, %index, %error, "a mirrored leaf cannot be read")).ok()
+    };
+    indexes.iter().map(read).collect()
+}
+
+/// Deals with envelopes that the store holds, a bounded number of bytes at a time.
+fn take_stored(
+    ingest: &Ingest,
+    leaves: &[(LogId, LeafIndex)],
+    mut open_apart: impl FnMut(Received),
+) -> Result<(), StoreError> {
+    let mut intake = Intake::new(ingest);
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for (log, index) in leaves {
+        match load(ingest, log, *index) {
+            Ok(received) if received.is_large() => open_apart(received),
+            Ok(received) => {
+                bytes += received.body.len();
+                batch.push(received);
+            }
+            Err(error) => tracing::warn!(%log, %index, %error, "an envelope was not taken"),
+        }
+        if bytes >= PENDING_BYTES_MAX {
+            take(&mut intake, std::mem::take(&mut batch));
+            bytes = 0;
+        }
+    }
+    take(&mut intake, batch);
+    intake.settle()
+}
+
+fn load(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<Received, ReceiveError> {
+    let entry = ingest.store.entry(log, index)?;
+    let wire = entry.header.as_ref().ok_or(ReceiveError::NoHeader)?;
+    let header = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).map_err(|_| ReceiveError::NoHeader)?;
+    let digest = HeaderDigest(entry.leaf.binding.0);
+    let body = Body::Kept(digest, header.terms().layout().body_bytes());
+    Ok(Received { log: *log, index, leaf: entry.leaf, header, body, arrival: Arrival::Stored })
+}
+
+fn take(intake: &mut Intake<'_>, batch: Vec<Received>) {
+    let leaves: Vec<_> = batch.iter().map(|received| (received.log, received.index)).collect();
+    for ((log, index), disposition) in leaves.into_iter().zip(intake.take(batch)) {
+        if let Err(error) = disposition {
+            tracing::warn!(%log, %index, %error, "an envelope was not taken");
+        }
+    }
+}
+
+enum Look {
+    DealtWith,
+    /// Its envelope is here, and so may be its key.
+    Stored,
+    AwaitsKey,
+    Missing(Box<EnvelopeHeader>),
+    Damaged,
+}
+
+fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<Look, StoreError> {
+    let header =
+        entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).ok());
+    let Some(header) = header else {
+        if entry.header.is_some() {
+            return defer(ingest, log, index, Retry::Inbox, "unknown envelope header").map(|()| Look::DealtWith);
+        }
+        tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "an envelope was not taken");
+        return ingest.store.remove_inbox(log, index).map(|()| Look::DealtWith);
+    };
+    let digest = HeaderDigest(entry.leaf.binding.0);
+    match ingest.store.envelope_standing(&digest)?.map(|standing| standing.holding) {
+        // What a WITHDRAW or ERASE named is never fetched again.
+        Some(EnvelopeHolding::Erased) => return ingest.store.remove_inbox(log, index).map(|()| Look::DealtWith),
+        Some(_) => {}
+        // The relay rule of a deferred leaf may not have been readable when it was mirrored.
+        None if *log != ingest.log.id && !may_fetch(&ingest.log, header.terms().relay) => {
+            return ingest.store.remove_inbox(log, index).map(|()| Look::DealtWith);
+        }
+        None => return Ok(Look::Missing(Box::new(header))),
+    }
+    // Not worth reading the envelope before its key is here.
+    let awaits_key = match header.terms().addressing {
+        Addressing::Audience { audience } => {
+            ingest.store.reopen_grant(&ingest.log.consortium, log, &audience, index)?;
+            ingest.store.audience_key(log, &audience)?.is_none() && !is_excluded(ingest, log, &audience)?
+        }
+        _ => false,
+    };
+    if awaits_key {
+        return Ok(Look::AwaitsKey);
+    }
+    // Damage can take the envelope and leave its standing.
+    Ok(if ingest.store.holds_envelope(&digest)? { Look::Stored } else { Look::Missing(Box::new(header)) })
+}
+
+/// The row of a leaf that failed or waits, one attempt later.
+pub(super) fn postponed(
+    ingest: &Ingest,
+    log: &LogId,
+    index: LeafIndex,
+    awaits: Awaits,
+) -> Result<InboxEntry, StoreError> {
+    let attempts = ingest.store.inbox_entry(log, index)?.map_or(0, |entry| entry.attempts);
+    Ok(after(ingest, attempts, awaits))
+}
+
+/// A new key: everything of this log that waits for one is due now.
+pub(super) fn wake(ingest: &Ingest, log: &LogId) -> Result<(), StoreError> {
+    ingest.store.wake_inbox(log, Awaits::Key, ROUND)
+}
+
+fn after(ingest: &Ingest, attempts: u32, awaits: Awaits) -> InboxEntry {
+    let attempts = attempts.saturating_add(1);
+    let pause = 1u64.checked_shl(attempts).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
+    InboxEntry { awaits, attempts, next_try: UnixSeconds(ingest.log.now().0.saturating_add(pause)) }
+}

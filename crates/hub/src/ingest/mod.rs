@@ -1,0 +1,432 @@
+//! Receiving: an envelope whose leaf stands under a verified checkpoint is opened, checked, decided on, stored.
+//!
+//! `Envelope` -> `OpenedEnvelope` -> admitted object: each step accepts only what the one before it produced. What opens and is
+//! not taken leaves a statement with a reason. What one batch of envelopes leaves behind is stored in one synced write.
+
+mod admit;
+mod checks;
+mod error;
+mod inbox;
+mod open;
+mod parallel;
+#[cfg(test)]
+mod tests;
+mod upgrade;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cresset_crypto::envelope::OpenError;
+use cresset_protocol::envelope::EnvelopeHeader;
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::leaf::Leaf;
+use cresset_protocol::log::slot::Outcome;
+use cresset_provenance::deferred::Retry;
+use cresset_provenance::large::{Bulk, BulkReader};
+use cresset_provenance::queues::{Awaits, InboxEntry};
+use cresset_provenance::reception::ForeignEnvelope;
+use cresset_provenance::{Reception, Store, StoreError};
+use tokio::sync::watch;
+
+use crate::catalog::Catalog;
+use crate::log::LocalLog;
+use crate::membership::Membership;
+use crate::policy::Policy;
+use crate::review::not_taken::{NotTaken, NotTakenCounts};
+use crate::review::{self, CASES_PER_LOG_MAX, ReviewQueue};
+use crate::sightings::{self, Reported};
+use open::{Opened, ReceivedContacts};
+
+pub use admit::{contradiction, refusal};
+pub use checks::format_fault;
+pub use error::ReceiveError;
+pub use inbox::entries;
+pub(crate) use inbox::{wake_missing, work_off};
+pub(crate) use open::is_held;
+pub(crate) use upgrade::{defer, resume_deferred, revisit_refusals};
+
+/// Leaves whose outcome waits for one write.
+const PENDING_MAX: usize = 1_024;
+/// Bytes of their envelopes; a larger one is written by itself.
+const PENDING_BYTES_MAX: u64 = 16 << 20;
+/// Memory for views that are opened side by side; the rest of a batch is opened one by one. A short envelope can hold a large view.
+const OPENED_BYTES_MAX: u64 = 48 << 20;
+/// Largest envelope that is opened while everything else waits.
+const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
+
+/// Opens, admits and stores the objects of other hubs.
+pub struct Ingest {
+    /// This hub.
+    pub me: HubId,
+    /// The database.
+    pub store: Arc<Store>,
+    /// Roster and groups.
+    pub membership: Arc<Membership>,
+    /// The local log.
+    pub log: Arc<LocalLog>,
+    /// The policy in force.
+    pub policy: Arc<Policy>,
+    /// The stored objects.
+    pub catalog: Arc<Catalog>,
+    /// The review queue.
+    pub review: Arc<ReviewQueue>,
+    /// How long envelopes of others are kept, in seconds.
+    pub(crate) relay_retention_s: u64,
+    /// Held while received envelopes are decided on and stored.
+    pub intake: Mutex<()>,
+    /// Objects of other hubs that were stored since the start.
+    pub arrivals: watch::Sender<u64>,
+    /// Objects of other hubs that were held or refused.
+    pub not_taken: NotTakenCounts,
+}
+
+impl Ingest {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(
+        log: Arc<LocalLog>,
+        policy: Arc<Policy>,
+        catalog: Arc<Catalog>,
+        review: Arc<ReviewQueue>,
+        relay_retention_s: u64,
+    ) -> Self {
+        Self {
+            me: log.me,
+            store: log.store.clone(),
+            membership: log.membership.clone(),
+            intake: Mutex::new(()),
+            arrivals: watch::Sender::new(0),
+            not_taken: NotTakenCounts::default(),
+            log,
+            policy,
+            catalog,
+            review,
+            relay_retention_s,
+        }
+    }
+}
+
+/// A leaf of another hub with the envelope that it binds.
+pub struct Received {
+    /// The log.
+    pub log: LogId,
+    /// The leaf's index.
+    pub index: LeafIndex,
+    /// The leaf.
+    pub leaf: Leaf,
+    /// Its header.
+    pub header: EnvelopeHeader,
+    /// The envelope's bytes.
+    pub body: Body,
+    /// How it got here.
+    pub(crate) arrival: Arrival,
+}
+
+impl Received {
+    /// Digest of the header: the leaf binds it, and the entry was checked.
+    pub fn digest(&self) -> HeaderDigest {
+        HeaderDigest(self.leaf.binding.0)
+    }
+
+    /// Whether it takes seconds to open.
+    fn is_large(&self) -> bool {
+        self.body.len() > OPENED_AT_ONCE_BYTES_MAX
+    }
+}
+
+/// The bytes of an envelope: brought, or in the store already.
+#[derive(Debug)]
+pub enum Body {
+    /// In memory, or on their way into the store.
+    Brought(Bulk),
+    /// Kept under this digest.
+    Kept(HeaderDigest, u64),
+}
+
+impl Body {
+    pub(crate) fn len(&self) -> u64 {
+        match self {
+            Self::Brought(bytes) => bytes.len(),
+            Self::Kept(_, len) => *len,
+        }
+    }
+
+    fn reader(&self, ingest: &Ingest) -> Result<BulkReader<'_>, ReceiveError> {
+        match self {
+            Self::Brought(bytes) => Ok(ingest.store.read_bulk(bytes)),
+            Self::Kept(digest, _) => ingest.store.envelope_reader(digest)?.ok_or(ReceiveError::Body),
+        }
+    }
+}
+
+impl From<Vec<u8>> for Body {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self::Brought(bytes.into())
+    }
+}
+
+/// How an envelope got here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arrival {
+    /// Fetched: its bytes are still to be compared with the header. Then it is kept for others, openable or not.
+    Fetched,
+    /// Inline in an announcement that was verified; kept for others likewise.
+    Inline,
+    /// Handed over by its origin, for this hub only: not kept.
+    Delivered,
+    /// Out of this hub's store, where it waited for its key.
+    Stored,
+}
+
+/// What became of an envelope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disposition {
+    /// Stored and served.
+    Admitted,
+    /// Stored, waiting for a person.
+    Held,
+    /// Not taken, with a logged reason.
+    Refused,
+    /// Not for this hub.
+    NotForUs,
+    /// An audience key was learnt.
+    KeyLearnt,
+    /// The audience's grant is not here yet.
+    AwaitsKey,
+    /// Stored for others; the inbox has it opened next.
+    KeptFirst,
+    /// This version cannot read it; it is tried again after the next start.
+    Deferred,
+    /// It was dealt with before.
+    Known,
+}
+
+/// A batch of envelopes being dealt with. Nothing that it says is durable before [`Intake::settle`].
+pub struct Intake<'a> {
+    ingest: &'a Ingest,
+    /// One batch at a time decides: two hubs' objects with one uuid must see each other.
+    _turn: MutexGuard<'a, ()>,
+    pending: Vec<Reception>,
+    pending_bytes: u64,
+    /// Objects in `pending`: a second version of one is decided on only when the first is stored.
+    uuids: BTreeSet<ObjectUuid>,
+    /// Whether a grant came in this batch: then what had no key may have one now.
+    learnt: bool,
+    /// Sightings out of objects in `pending`.
+    sightings: Vec<Reported>,
+    /// Objects of each log in the review queue; counted when the first one of this batch is held.
+    in_review: Option<BTreeMap<LogId, usize>>,
+}
+
+impl<'a> Intake<'a> {
+    pub fn new(ingest: &'a Ingest) -> Self {
+        let _turn = ingest.intake.lock().unwrap_or_else(PoisonError::into_inner);
+        Self {
+            ingest,
+            _turn,
+            pending: Vec::new(),
+            pending_bytes: 0,
+            uuids: BTreeSet::new(),
+            learnt: false,
+            sightings: Vec::new(),
+            in_review: None,
+        }
+    }
+
+    /// Deals with envelopes in order. Idempotent: the same envelope again changes nothing. An envelope that fails now is
+    /// tried again later, unless it can never succeed.
+    pub fn take(&mut self, batch: Vec<Received>) -> Vec<Result<Disposition, ReceiveError>> {
+        // A hub that leaves has declared, or is about to, that it holds nothing of others.
+        if self.ingest.log.leaving.is_ordered() {
+            return batch.iter().map(|_| Ok(Disposition::NotForUs)).collect();
+        }
+        let keys = open::AudienceKeys::of(self.ingest, &batch);
+        let (ingest, held) = (self.ingest, AtomicU64::new(0));
+        let open = |received: &Received| open::open(ingest, &keys, received);
+        let ahead = parallel::map(&batch, |received| {
+            let opened = (held.load(Ordering::Relaxed) < OPENED_BYTES_MAX).then(|| open(received));
+            if let Some(Ok(Opened::View(opened))) = &opened {
+                held.fetch_add(opened.view.units().octets(), Ordering::Relaxed);
+            }
+            opened
+        });
+        let taken = batch.into_iter().zip(ahead).map(|(received, ahead)| {
+            let opened = ahead.unwrap_or_else(|| open(&received));
+            self.take_one(received, opened)
+        });
+        taken.collect()
+    }
+
+    fn take_one(
+        &mut self,
+        received: Received,
+        opened: Result<Opened, ReceiveError>,
+    ) -> Result<Disposition, ReceiveError> {
+        let opened = match opened {
+            Ok(Opened::AwaitsKey) if self.learnt => open::open(
+                self.ingest,
+                &open::AudienceKeys::of(self.ingest, std::slice::from_ref(&received)),
+                &received,
+            ),
+            // The peer sent something else: the leaf still waits for its envelope.
+            Err(error @ ReceiveError::Body) => return Err(error),
+            opened => opened,
+        };
+        let is_erased = matches!(opened, Ok(Opened::Erased));
+        let mut reception = Reception::nothing(received.log, received.index);
+        let outcome = opened.and_then(|opened| self.conclude(&received, opened, &mut reception));
+        if matches!(&outcome, Err(error) if error.is_final()) {
+            self.ingest.not_taken.count(NotTaken::NotOpened);
+        }
+        let awaits = match &outcome {
+            Ok(Disposition::AwaitsKey) => Some(Awaits::Key),
+            Err(error) if !error.is_final() => Some(Awaits::Opening),
+            _ => None,
+        };
+        let is_doubtful = matches!(&outcome, Err(error) if error.is_of_bytes());
+        if received.arrival == Arrival::Stored && matches!(outcome, Err(ReceiveError::Open(OpenError::Layout(_)))) {
+            // The inbox then finds it missing, and has it fetched again.
+            self.ingest.store.drop_damaged_envelope(&received.digest())?;
+        }
+        if let Some(awaits) = awaits {
+            reception.awaits = Some(inbox::postponed(self.ingest, &received.log, received.index, awaits)?);
+        }
+        if reception.statement.is_some() && self.ingest.store.opening(&received.log, received.index)?.is_some() {
+            // It was stated, and shown to a person, when it came first: a repair has it opened again.
+            (reception.statement, reception.review) = (None, None);
+        }
+        self.pending_bytes += received.body.len();
+        // What was erased or must not be here stays away, here and for others.
+        let is_unwanted = is_erased || reception.destroyed.is_some() || is_doubtful;
+        let is_relayed = matches!(received.arrival, Arrival::Fetched | Arrival::Inline) && !is_unwanted;
+        let digest = received.digest();
+        if let (true, Body::Brought(bytes)) = (is_relayed, received.body) {
+            let expires = UnixSeconds(self.ingest.log.now().0.saturating_add(self.ingest.relay_retention_s));
+            reception.envelope = Some(ForeignEnvelope { digest, bytes, expires });
+        }
+        self.pending.push(reception);
+        let is_full = self.pending.len() >= PENDING_MAX || self.pending_bytes >= PENDING_BYTES_MAX;
+        if is_full || matches!(outcome, Ok(Disposition::KeyLearnt)) {
+            self.settle()?;
+        }
+        outcome
+    }
+
+    fn conclude(
+        &mut self,
+        received: &Received,
+        opened: Opened,
+        reception: &mut Reception,
+    ) -> Result<Disposition, ReceiveError> {
+        Ok(match opened {
+            Opened::View(opened) => self.admit(received, *opened, reception)?,
+            Opened::Invalid(reason, opening) => {
+                // It says that the envelope is dealt with: the same delivery again makes no second statement.
+                reception.opening = Some(opening);
+                admit::refuse(
+                    self.ingest,
+                    received,
+                    Outcome::RefusedInvalid,
+                    (NotTaken::NotVerified, reason),
+                    reception,
+                )
+            }
+            // No statement: the owner is told what became of the object once it can be read.
+            Opened::Unreadable(reason) => {
+                let retry = if received.arrival == Arrival::Delivered { Retry::Delivery } else { Retry::Inbox };
+                defer(self.ingest, &received.log, received.index, retry, &reason)?;
+                Disposition::Deferred
+            }
+            Opened::Contacts(ReceivedContacts { issued, card, opening }) => {
+                let origin = self.ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
+                let origin = origin.ok_or(ReceiveError::UnknownLog(received.log))?;
+                // Dated by a clock that is ahead, it would hold back every later card, and never grow old.
+                let now = self.ingest.log.now();
+                self.ingest.store.put_contacts(&origin, issued.min(now), now, &card)?;
+                reception.opening = Some(opening);
+                Disposition::Admitted
+            }
+            Opened::Grant(key, opening) => {
+                (reception.audience_key, reception.opening) = (Some(key), Some(opening));
+                self.learnt = true;
+                Disposition::KeyLearnt
+            }
+            Opened::Outside(audience) => {
+                open::exclude(self.ingest, &received.log, &audience)?;
+                Disposition::NotForUs
+            }
+            Opened::NotForUs => Disposition::NotForUs,
+            Opened::AwaitsKey => Disposition::AwaitsKey,
+            Opened::KeptFirst => {
+                let later = inbox::postponed(self.ingest, &received.log, received.index, Awaits::Opening)?;
+                reception.awaits = Some(InboxEntry { next_try: self.ingest.log.now(), ..later });
+                Disposition::KeptFirst
+            }
+            Opened::Known | Opened::Erased => Disposition::Known,
+        })
+    }
+
+    /// Whether another object of this log fits into the review queue, and takes the place.
+    pub fn has_room(&mut self, log: &LogId) -> Result<bool, StoreError> {
+        let in_review = match &mut self.in_review {
+            Some(counted) => counted,
+            none => none.insert(review::received_by_log(&self.ingest.review)?),
+        };
+        let count = in_review.entry(*log).or_default();
+        let fits = *count < CASES_PER_LOG_MAX;
+        *count += usize::from(fits);
+        Ok(fits)
+    }
+
+    /// Makes everything taken so far durable, and tells whoever waits for objects.
+    pub fn settle(&mut self) -> Result<(), StoreError> {
+        self.uuids.clear();
+        self.pending_bytes = 0;
+        let pending = std::mem::take(&mut self.pending);
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let objects = pending.iter().filter(|reception| reception.object.is_some()).count() as u64;
+        let granting: BTreeSet<LogId> = pending
+            .iter()
+            .filter(|reception| reception.audience_key.is_some())
+            .map(|reception| reception.log)
+            .collect();
+        // Before their objects: what comes again is known, and what got lost in between would not come again.
+        sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
+        self.ingest.store.receive(pending)?;
+        granting.iter().try_for_each(|log| inbox::wake(self.ingest, log))?;
+        if objects > 0 {
+            self.ingest.arrivals.send_modify(|count| *count += objects);
+        }
+        Ok(())
+    }
+}
+
+/// Deals with one envelope and makes the outcome durable.
+pub fn take(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
+    let mut intake = Intake::new(ingest);
+    let disposition = intake.take(vec![received]).pop().unwrap_or(Ok(Disposition::Known));
+    intake.settle()?;
+    disposition
+}
+
+/// The same for a large one. Others are dealt with while it is opened: no alert waits for it.
+pub(crate) fn take_large(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
+    if ingest.log.leaving.is_ordered() {
+        return Ok(Disposition::NotForUs);
+    }
+    // First: whatever goes wrong below, it is not tried again at once.
+    let later = inbox::postponed(ingest, &received.log, received.index, Awaits::Opening)?;
+    ingest.store.put_inbox(&[(received.log, received.index, later)])?;
+    let opened = open::open(ingest, &open::AudienceKeys::of(ingest, std::slice::from_ref(&received)), &received);
+    let mut intake = Intake::new(ingest);
+    // Either may have happened meanwhile.
+    if ingest.log.leaving.is_ordered() {
+        return Ok(Disposition::NotForUs);
+    }
+    let opened = if open::is_erased(ingest, &received)? { Ok(Opened::Erased) } else { opened };
+    let disposition = intake.take_one(received, opened);
+    intake.settle()?;
+    disposition
+}

@@ -1,0 +1,334 @@
+//! Opening: which key an envelope needs, whether this hub has it, and what comes out. Reads the store, writes nothing.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use cresset_crypto::EncryptionKeyPair;
+use cresset_crypto::envelope::{
+    AudienceKey, OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant,
+};
+use cresset_protocol::codec;
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, StanzaTerms};
+use cresset_protocol::ids::{AudienceId, HubId, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::limits::{CONTACTS_BYTES_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::membership::contacts::{ContactCard, ContactError, ContactsShare};
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
+use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError};
+use cresset_provenance::StoreError;
+use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::keys::AudienceKeyInfo;
+use cresset_provenance::large::{NewPayload, PayloadWriter};
+use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::reception::NewAudienceKey;
+use zeroize::Zeroizing;
+
+use super::{Arrival, Ingest, ReceiveError, Received, checks};
+use crate::catalog::stored_view;
+
+/// What opening an envelope gives.
+pub(super) enum Opened {
+    /// A view of an object, verified against its share.
+    View(Box<OpenedView>),
+    /// It opens, and is not what its share says.
+    Invalid(String, Opening),
+    /// It holds something that this version does not know, and a later one may.
+    Unreadable(String),
+    /// Contacts of the hub that sent them.
+    Contacts(ReceivedContacts),
+    /// An audience key for this hub.
+    Grant(NewAudienceKey, Opening),
+    /// A grant that leaves this hub out.
+    Outside(AudienceId),
+    /// For others.
+    NotForUs,
+    /// For an audience whose grant is not here yet.
+    AwaitsKey,
+    /// So large that opening takes seconds: hubs that get it from this one are not to wait for that.
+    KeptFirst,
+    /// It was opened before.
+    Known,
+    /// A WITHDRAW or ERASE named it.
+    Erased,
+}
+
+/// A verified view with what proves it.
+pub(super) struct OpenedView {
+    pub(super) view: VerifiedView,
+    /// Share and payload, on their way into the store.
+    pub(super) stored: NewPayload,
+    pub(super) opening: Opening,
+    /// Why this program could not give it back. Found out here, where many are opened at once.
+    pub(super) format_fault: Option<String>,
+    /// A classification mark in it.
+    pub(super) classified: Option<String>,
+}
+
+/// A card that was checked, with what proves it.
+pub(super) struct ReceivedContacts {
+    pub(super) issued: UnixSeconds,
+    pub(super) card: Zeroizing<Vec<u8>>,
+    pub(super) opening: Opening,
+}
+
+/// The keys that a batch needs, each unwrapped once.
+pub(super) struct AudienceKeys(BTreeMap<(LogId, AudienceId), Result<Option<AudienceKey>, ReceiveError>>);
+
+impl AudienceKeys {
+    pub(super) fn of(ingest: &Ingest, batch: &[Received]) -> Self {
+        let mut keys = BTreeMap::new();
+        for received in batch {
+            if let Addressing::Audience { audience } = received.header.terms().addressing {
+                let name = (received.log, audience);
+                keys.entry(name).or_insert_with(|| audience_key(ingest, &received.log, &audience));
+            }
+        }
+        Self(keys)
+    }
+}
+
+/// Opens an envelope if it is for this hub.
+pub(super) fn open(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
+    if received.arrival == Arrival::Fetched && !is_whole(ingest, received)? {
+        return Err(ReceiveError::Body);
+    }
+    if is_erased(ingest, received)? {
+        return Ok(Opened::Erased);
+    }
+    if let Some(opening) = ingest.store.opening(&received.log, received.index)? {
+        let is_dealt_with = match received.log == ingest.log.id {
+            true => is_held(ingest, received.index, &received.header, &opening),
+            // A repair puts a leaf back into the inbox when something that came out of it is gone.
+            false => ingest.store.inbox_entry(&received.log, received.index)?.is_none(),
+        };
+        if is_dealt_with {
+            return Ok(Opened::Known);
+        }
+    }
+    if received.arrival == Arrival::Fetched && received.log != ingest.log.id && received.is_large() {
+        return Ok(Opened::KeptFirst);
+    }
+    if !received.leaf.kind.is_known() {
+        return Ok(Opened::Unreadable(format!("leaf {}", received.leaf.kind)));
+    }
+    match open_addressed(ingest, keys, received) {
+        Err(ReceiveError::Open(OpenError::Header(error @ HeaderError::UnknownSuite(_)))) => {
+            Ok(Opened::Unreadable(error.to_string()))
+        }
+        opened => opened,
+    }
+}
+
+fn open_addressed(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> Result<Opened, ReceiveError> {
+    match &received.header.terms().addressing {
+        Addressing::Grant { stanzas, audience, .. } => grant(ingest, received, stanzas, audience),
+        Addressing::Audience { audience } if received.leaf.kind == LeafKind::Publish => {
+            match keys.0.get(&(received.log, *audience)) {
+                Some(Ok(Some(key))) => {
+                    let body = received.body.reader(ingest)?;
+                    verified(ingest, received, open_for_audience(&received.header, &received.leaf, body, key)?)
+                }
+                Some(Err(_)) => Err(ReceiveError::AudienceKey),
+                Some(Ok(None)) | None if is_excluded(ingest, &received.log, audience)? => Ok(Opened::NotForUs),
+                Some(Ok(None)) | None => Ok(Opened::AwaitsKey),
+            }
+        }
+        Addressing::Audience { .. } => Err(ReceiveError::LeafKind(received.leaf.kind)),
+        Addressing::Direct { stanzas } => direct(ingest, received, stanzas),
+    }
+}
+
+/// Whether a WITHDRAW or ERASE named it.
+pub(super) fn is_erased(ingest: &Ingest, received: &Received) -> Result<bool, StoreError> {
+    let standing = ingest.store.envelope_standing(&received.digest())?;
+    Ok(standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased))
+}
+
+/// Whether what an own leaf binds is here: its opening may have come back alone, out of a backup, or have outlived damage.
+pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader, opening: &Opening) -> bool {
+    let held = match &header.terms().addressing {
+        Addressing::Grant { audience, .. } => ingest
+            .store
+            .audience_key(&ingest.log.id, audience)
+            .and_then(|key| Ok(key.is_some() || ingest.store.has_audience_expired(&ingest.log.id, audience)?)),
+        _ => own_object(ingest, index, opening),
+    };
+    // What cannot be read is stored anew.
+    held.unwrap_or(false)
+}
+
+/// The complete object, or this view of it.
+fn own_object(ingest: &Ingest, index: LeafIndex, opening: &Opening) -> Result<bool, StoreError> {
+    let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(false) };
+    for record in ingest.store.object_versions(&share.uuid)? {
+        let of_this_log = record.object.log == ingest.log.id && record.object.version == share.version;
+        let is_it = of_this_log && (record.header.is_none() || record.object.index == index);
+        if is_it && !ingest.store.has_lost_payload(&record)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the body is the one that the header names.
+fn is_whole(ingest: &Ingest, received: &Received) -> Result<bool, ReceiveError> {
+    let mut digester = received.header.terms().layout().digester();
+    io::copy(&mut received.body.reader(ingest)?, &mut digester).map_err(StoreError::of_stream)?;
+    Ok(received.header.check_digested(digester).is_ok())
+}
+
+/// Reads the payload once: what is verified goes to the store at the same time, and is gone again if it is not taken.
+fn verified(ingest: &Ingest, received: &Received, opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
+    let OpenedEnvelope { opening, payload } = opened;
+    let share = match PublishShare::from_bytes(&opening.share) {
+        Ok(share) => share,
+        Err(PublishShareError::Codec(error)) if error.is_unknown_content() => return Ok(unreadable("record")),
+        Err(PublishShareError::Kind(_)) => return Ok(unreadable("record")),
+        Err(error) => return Ok(Opened::Invalid(format!("does not verify: {error}"), opening)),
+    };
+    let name = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+    let mut stored = ingest.store.payload_writer(&name)?;
+    stored_view::write_front(&opening.share, payload.len(), &mut stored).map_err(StoreError::of_stream)?;
+    let mut copied = Copied { from: payload, to: &mut stored, fault: None };
+    let view = ingest.catalog.proven.read_new(&mut copied, &share);
+    if let Some(fault) = copied.fault {
+        return Err(fault.into());
+    }
+    Ok(match view {
+        Ok(view) => {
+            let (format_fault, classified) = (checks::format_fault(&view), checks::classification(&view));
+            let stored = stored.finish()?;
+            Opened::View(Box::new(OpenedView { view, stored, opening, format_fault, classified }))
+        }
+        Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),
+        Err(ReadError::View(error)) => Opened::Invalid(format!("does not verify: {error}"), opening),
+        Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
+    })
+}
+
+fn unreadable(part: &str) -> Opened {
+    Opened::Unreadable(format!("unknown kind or field in its {part}"))
+}
+
+/// Copies what is read. A disk that does not take it is no fault of the payload.
+struct Copied<'w, R> {
+    from: R,
+    to: &'w mut PayloadWriter,
+    fault: Option<StoreError>,
+}
+
+impl<R: Read> Read for Copied<'_, R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(out)?;
+        if let Err(error) = self.to.write_all(out.get(..read).unwrap_or_default()) {
+            self.fault = Some(StoreError::of_stream(error));
+            return Err(io::ErrorKind::Other.into());
+        }
+        Ok(read)
+    }
+}
+
+fn grant(
+    ingest: &Ingest,
+    received: &Received,
+    stanzas: &StanzaTerms,
+    audience: &AudienceId,
+) -> Result<Opened, ReceiveError> {
+    let roster = roster_of(ingest, stanzas)?;
+    let hubs = active_ids(&roster);
+    let Some(pair) = own_key(ingest, &roster, received.leaf.time)? else { return Ok(Opened::Outside(*audience)) };
+    match open_grant(&received.header, &received.leaf, received.body.reader(ingest)?, &hubs, &ingest.me, &pair) {
+        Ok(granted) => {
+            let key = &granted.audience;
+            let info = AudienceKeyInfo { serial: key.serial(), granted: received.leaf.time, destroy_after: None };
+            let secret = Zeroizing::new(*key.secret_bytes());
+            Ok(Opened::Grant(NewAudienceKey { audience: *key.id(), secret, info }, granted.opening))
+        }
+        Err(OpenError::NotAddressed) => Ok(Opened::Outside(*audience)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn direct(ingest: &Ingest, received: &Received, stanzas: &StanzaTerms) -> Result<Opened, ReceiveError> {
+    let roster = roster_of(ingest, stanzas)?;
+    let Some(pair) = own_key(ingest, &roster, received.leaf.time)? else { return Ok(Opened::NotForUs) };
+    let hubs = active_ids(&roster);
+    // An announced envelope has one stanza per hub; only a delivery goes to named keys, whose order tells nothing.
+    let choice = match received.leaf.kind {
+        LeafKind::Private => StanzaChoice::Search,
+        _ => StanzaChoice::Roster { hubs: &hubs, me: &ingest.me },
+    };
+    match open_direct(&received.header, &received.leaf, received.body.reader(ingest)?, choice, &pair) {
+        Ok(opened) if is_contacts(&received.leaf, &opened.opening) => contacts(opened),
+        Ok(opened) => verified(ingest, received, opened),
+        Err(OpenError::NotAddressed) => Ok(Opened::NotForUs),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Behind any other leaf a card would be announced and relayed: there it is no object that verifies.
+fn is_contacts(leaf: &Leaf, opening: &Opening) -> bool {
+    leaf.kind == LeafKind::Private && RecordKind::of_share(&opening.share) == Some(RecordKind::Contacts)
+}
+
+/// What is wrong with a card is said without its texts.
+fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
+    if opened.payload.len() > CONTACTS_BYTES_MAX as u64 {
+        return Ok(Opened::Invalid(format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"), opened.opening));
+    }
+    let (opening, card) = (opened.opening, opened.payload.into_vec()?);
+    let share = codec::decode::<ContactsShare>(&opening.share, SHARE_BYTES_MAX).map_err(ContactError::from);
+    Ok(match share.and_then(|share| ContactCard::from_bytes(&card).map(|_| share.issued)) {
+        Ok(issued) => Opened::Contacts(ReceivedContacts { issued, card, opening }),
+        Err(ContactError::Codec(error)) if error.is_unknown_content() => unreadable("contact card"),
+        Err(error) => Opened::Invalid(error.to_string(), opening),
+    })
+}
+
+fn audience_key(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<Option<AudienceKey>, ReceiveError> {
+    let Some((secret, info)) = ingest.store.audience_key(log, audience)? else { return Ok(None) };
+    let key = AudienceKey::from_secret_bytes(secret.as_slice(), &ingest.log.consortium, log, info.serial);
+    Ok(Some(key.map_err(|_| ReceiveError::AudienceKey)?))
+}
+
+/// Remembers that this hub is outside an audience, so that its envelopes do not wait for a key.
+pub(super) fn exclude(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<(), StoreError> {
+    ingest.store.set_cursor(&exclusion(log, audience), &[1])
+}
+
+pub(super) fn is_excluded(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<bool, StoreError> {
+    Ok(ingest.store.cursor(&exclusion(log, audience))?.is_some())
+}
+
+fn exclusion(log: &LogId, audience: &AudienceId) -> String {
+    format!("outside/{log}/{audience}")
+}
+
+fn roster_of(ingest: &Ingest, stanzas: &StanzaTerms) -> Result<Arc<VerifiedRoster>, ReceiveError> {
+    let roster = ingest.membership.by_digest(&stanzas.roster_digest);
+    roster.filter(|roster| roster.version() == stanzas.roster_version).ok_or(ReceiveError::UnknownRoster)
+}
+
+fn active_ids(roster: &VerifiedRoster) -> Vec<HubId> {
+    let mut ids: Vec<HubId> = roster.active_hubs().map(|hub| hub.id).collect();
+    ids.sort();
+    ids
+}
+
+/// The own key that was in force at a time under a roster; none if this hub was not in it.
+fn own_key(
+    ingest: &Ingest,
+    roster: &VerifiedRoster,
+    at: UnixSeconds,
+) -> Result<Option<Arc<EncryptionKeyPair>>, ReceiveError> {
+    match roster.encryption_key_at(&ingest.me, at) {
+        Some(entry) => {
+            ingest.membership.encryption_key(entry.period).map(Some).ok_or(ReceiveError::KeyNotHeld(entry.period))
+        }
+        None => Ok(None),
+    }
+}

@@ -1,0 +1,90 @@
+//! Receiving with a whole node: what another hub published is made here, byte for byte.
+
+use std::io::Read;
+
+use cresset_crypto::envelope::{AudienceKey, Draft, encrypt_for_audience};
+use cresset_protocol::envelope::Relay;
+use cresset_protocol::ids::GrantSerial;
+use cresset_protocol::log::leaf::{LeafFlags, LeafKind};
+use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
+use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::keys::AudienceKeyInfo;
+
+use super::*;
+use crate::startup::fixture::{TestHub, view_of};
+
+/// An event with this title in an envelope for all, as Estonia's hub would publish it if it had no detectors.
+fn published(ingest: &Ingest, index: u64, title: &str) -> Received {
+    published_with(ingest, index, title, |_, _| ())
+}
+
+/// The same, after `change` has edited its share and payload.
+pub(super) fn published_with(
+    ingest: &Ingest,
+    index: u64,
+    title: &str,
+    change: fn(&mut Vec<u8>, &mut Vec<u8>),
+) -> Received {
+    let snapshot = ingest.membership.snapshot();
+    let of_hub = &snapshot.roster.find("EE").unwrap().logs[0];
+    let log = of_hub.id;
+    ingest.store.register_log(&log, &of_hub.origin, b"manifest").unwrap();
+    let event = format!(
+        r#"{{"Event":{{"uuid":"00000000-0000-4000-8000-{index:012x}","info":"{title}","timestamp":"1","Tag":[{{"name":"tlp:green"}}]}}}}"#
+    );
+    let (mut share, mut payload) = view_of(event.as_bytes());
+    change(&mut share, &mut payload);
+    let inner_mac = empty_audit(Blinding::new([4; 32])).inner_mac();
+    let opening = Opening { r: Blinding::new([3; 32]), share, inner_mac };
+    let serial = GrantSerial(index);
+    let key = AudienceKey::generate(&ingest.log.consortium, &log, serial).unwrap();
+    let info = AudienceKeyInfo { serial, granted: UnixSeconds(1), destroy_after: None };
+    ingest.store.put_audience_key(&log, key.id(), key.secret_bytes(), info).unwrap();
+    let draft = Draft {
+        consortium: &ingest.log.consortium,
+        log: &log,
+        relay: Relay::Europe,
+        opening: &opening,
+        payload: &payload,
+    };
+    let mut body = Vec::new();
+    let header = encrypt_for_audience(&draft, &key, &mut body).unwrap();
+    let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
+    let leaf = Leaf {
+        kind: LeafKind::Publish,
+        flags,
+        time: ingest.log.now(),
+        commitment: opening.commitment(&ingest.log.consortium, &log, LeafKind::Publish, flags),
+        binding: cresset_protocol::ids::Binding(header.digest().0),
+    };
+    Received { log, index: LeafIndex(index), leaf, header, body: body.into(), arrival: Arrival::Fetched }
+}
+
+/// Neither stored, nor kept for others to fetch, nor taken when it comes again; and what is written down repeats nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn of_something_classified_only_the_refusal_stays() {
+    let alone = TestHub::start(|_| ()).await;
+    let ingest = &alone.services.ingest;
+    let (ordinary, classified) =
+        (published(ingest, 1, "Lage am Montag"), published(ingest, 2, "VS-NfD: Lage am Montag"));
+    let (kept, gone, log) = (ordinary.digest(), classified.digest(), ordinary.log);
+    let mut body = Vec::new();
+    classified.body.reader(ingest).unwrap().read_to_end(&mut body).unwrap();
+    let again = Received { header: classified.header.clone(), body: body.into(), ..classified };
+    assert_eq!(take(ingest, ordinary).unwrap(), Disposition::Admitted);
+    assert!(ingest.store.envelope(&kept).unwrap().is_some());
+
+    let before = ingest.store.statements(99).unwrap().len();
+    assert_eq!(take(ingest, classified).unwrap(), Disposition::Refused);
+    assert!(ingest.store.envelope(&gone).unwrap().is_none());
+    assert_eq!(ingest.store.envelope_standing(&gone).unwrap().unwrap().holding, EnvelopeHolding::Erased);
+    assert!(ingest.store.opening(&log, LeafIndex(2)).unwrap().is_none());
+    assert_eq!(take(ingest, again).unwrap(), Disposition::Known);
+    assert!(ingest.store.envelope(&gone).unwrap().is_none());
+
+    let statements = ingest.store.statements(99).unwrap();
+    assert_eq!(statements.len(), before + 1);
+    let holds =
+        |text: &str| statements.iter().any(|(_, bytes)| bytes.windows(text.len()).any(|part| part == text.as_bytes()));
+    assert!(holds("classified") && !holds("Lage"));
+}

@@ -1,0 +1,128 @@
+//! Objects that this version cannot read wait for an upgrade: every start tries them again.
+
+use std::sync::Arc;
+
+use cresset_protocol::codec;
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
+use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId};
+use cresset_protocol::limits::SLOT_AUDIT_BYTES_MAX;
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::slot::{Outcome, SlotAudit, Statement};
+use cresset_provenance::StoreError;
+use cresset_provenance::deferred::Retry;
+use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::queues::{Awaits, InboxEntry};
+use tokio::task::{block_in_place, yield_now};
+
+use super::Ingest;
+use super::open::is_excluded;
+
+/// Cursor that says that [`revisit_refusals`] is done.
+const REVISITED: &str = "receive/refusals-revisited";
+/// Rows handled at a time.
+const PAGE: usize = 1_024;
+
+/// Sets a leaf aside whose envelope this version cannot read.
+pub(crate) fn defer(
+    ingest: &Ingest,
+    log: &LogId,
+    index: LeafIndex,
+    retry: Retry,
+    reason: &str,
+) -> Result<(), StoreError> {
+    tracing::warn!(%log, %index, reason, "an object cannot be read by this version and waits for an upgrade");
+    ingest.store.defer(log, index, retry)
+}
+
+/// Queues everything that was set aside. Called at start, before anything is received.
+pub(crate) fn resume_deferred(ingest: &Ingest) -> Result<(), StoreError> {
+    while ingest.store.resume_deferred(PAGE)? == PAGE {}
+    Ok(())
+}
+
+/// Once per data directory, queues what a release of wire version 1 dropped because it could not read it. Those releases kept no
+/// list, so the logs are searched.
+pub(crate) async fn revisit_refusals(ingest: Arc<Ingest>) {
+    let once = async {
+        if ingest.store.cursor(REVISITED)?.is_none() {
+            revisit(&ingest).await?;
+            ingest.store.set_cursor(REVISITED, &[1])?;
+        }
+        Ok::<(), StoreError>(())
+    };
+    if let Err(error) = once.await {
+        tracing::error!(%error, "objects that an earlier version refused cannot be listed; the next start tries again");
+    }
+}
+
+async fn revisit(ingest: &Ingest) -> Result<(), StoreError> {
+    // First those that no slot leaf has taken yet: one that moves into a slot meanwhile is found there.
+    block_in_place(|| {
+        let queued = ingest.store.statements(usize::MAX)?;
+        let mut queued = queued.iter().filter_map(|(_, bytes)| codec::decode(bytes, SLOT_AUDIT_BYTES_MAX).ok());
+        queued.try_for_each(|statement| reopen_if_invalid(ingest, &statement))
+    })?;
+    let roster = ingest.membership.snapshot().roster.clone();
+    for log in ingest.store.logs()?.into_iter().map(|log| log.id) {
+        let is_own = roster.hub_by_log(&log).is_some_and(|hub| hub.id == ingest.me);
+        let size = ingest.store.log_size(&log)?.0;
+        for first in (0..size).step_by(PAGE) {
+            block_in_place(|| {
+                let entries = ingest.store.entries(&log, first..size.min(first + PAGE as u64))?;
+                (first..).map(LeafIndex).zip(&entries).try_for_each(|(index, entry)| match is_own {
+                    true => revisit_slot(ingest, &log, index),
+                    false => queue_if_unopened(ingest, &log, index, entry),
+                })
+            })?;
+            // Lets a stopping node cancel the search.
+            yield_now().await;
+        }
+    }
+    Ok(())
+}
+
+fn revisit_slot(ingest: &Ingest, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+    let kind = ingest.store.opening(log, index)?.and_then(|opening| RecordKind::of_share(&opening.share));
+    if kind != Some(RecordKind::Slot) {
+        return Ok(());
+    }
+    let slot = ingest.store.audit_part(log, index)?.and_then(|part| SlotAudit::decode(&part.audit).ok());
+    slot.iter().flat_map(|slot| &slot.statements).try_for_each(|statement| reopen_if_invalid(ingest, statement))
+}
+
+/// An unknown unit kind or marking field was refused as invalid. What policy or a person refused stays refused.
+fn reopen_if_invalid(ingest: &Ingest, statement: &Statement) -> Result<(), StoreError> {
+    let Statement::Receive { target, outcome: Outcome::RefusedInvalid, .. } = statement else { return Ok(()) };
+    // A direct delivery has no header in the log and cannot be fetched again.
+    match ingest.store.entry(&target.log, target.index) {
+        Ok(entry) if entry.header.is_some() && !is_erased(ingest, &entry)? => {
+            ingest.store.reopen_refused(&target.log, target.index)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// An unknown header or suite left no trace at all.
+fn queue_if_unopened(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: &Entry) -> Result<(), StoreError> {
+    let Some(wire) = &entry.header else { return Ok(()) };
+    let store = &ingest.store;
+    if store.inbox_entry(log, index)?.is_some() || store.opening(log, index)?.is_some() || is_erased(ingest, entry)? {
+        return Ok(());
+    }
+    if let Ok(header) = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log)
+        && let Addressing::Audience { audience } | Addressing::Grant { audience, .. } = &header.terms().addressing
+        && is_excluded(ingest, log, audience)?
+    {
+        return Ok(());
+    }
+    store.put_inbox(&[(*log, index, InboxEntry::new(Awaits::Envelope))])
+}
+
+fn is_erased(ingest: &Ingest, entry: &Entry) -> Result<bool, StoreError> {
+    let standing = ingest.store.envelope_standing(&HeaderDigest(entry.leaf.binding.0))?;
+    Ok(standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased))
+}
+
+#[cfg(test)]
+mod tests;

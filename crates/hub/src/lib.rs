@@ -1,0 +1,44 @@
+//! The services of a hub: publishing, ingest, replication and authorised reads. This crate is internal to the node.
+//!
+//! A module imports only those before it in this list, and a test holds it to that:
+//!
+//! | Module | Job |
+//! |---|---|
+//! | [`text`], [`duration`], [`http`], [`error`], [`order`] | Small shared types |
+//! | [`config`] | The hub's sections of the configuration file |
+//! | [`state`] | The data directory and the clock |
+//! | [`membership`] | Roster, suspensions, revocation list |
+//! | [`log`] | Appending to the local log |
+//! | [`policy`] | The policy bundles in force |
+//! | [`catalog`] | Stored objects: versions, search, changes |
+//! | [`review`] | Review queue and quality checks |
+//! | [`publish`] | Plan, hold, release |
+//! | [`access`] | Reads for one principal |
+//! | [`sightings`] | Recording and forwarding sightings |
+//! | [`ingest`] | Open, admit, store |
+//! | [`sync`] | Replication |
+//! | [`lifecycle`] | Enrol, rotate, recover, leave |
+//! | [`startup`] | Builds the services and lists their background tasks |
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+pub mod access;
+pub mod catalog;
+pub mod config;
+pub mod duration;
+pub mod error;
+pub mod http;
+pub mod ingest;
+pub mod lifecycle;
+pub mod log;
+pub mod membership;
+pub mod order;
+pub mod policy;
+pub mod publish;
+pub mod review;
+pub mod sightings;
+pub mod startup;
+pub mod state;
+pub mod sync;
+pub mod text;

@@ -1,0 +1,67 @@
+//! How much of this log a peer has in common with this disk.
+
+use std::sync::Arc;
+
+use cresset_network::PathRequest;
+use cresset_protocol::ids::{HubId, LeafIndex, NodeHash, TreeSize};
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_provenance::StoreError;
+use thiserror::Error;
+
+use super::Lifecycle;
+
+/// How many of the first `size` leaves here a peer does not contradict. Leaves that it lacks do not count against it.
+pub(crate) async fn common_with(
+    lifecycle: &Arc<Lifecycle>,
+    hub: HubId,
+    head: &SignedCheckpoint,
+    size: TreeSize,
+) -> Result<TreeSize, CommonPrefixError> {
+    let both_have = size.min(head.checkpoint.size);
+    if agrees(lifecycle, hub, head, both_have).await? {
+        return Ok(size);
+    }
+    // Prefixes of a common prefix are common: halve the range.
+    let (mut common, mut other) = (0, both_have.0);
+    while other - common > 1 {
+        let middle = common + (other - common) / 2;
+        if agrees(lifecycle, hub, head, TreeSize(middle)).await? { common = middle } else { other = middle }
+    }
+    Ok(TreeSize(common))
+}
+
+/// Whether the first `size` leaves here are a prefix of a peer's verified head, which is not smaller.
+pub(super) async fn agrees(
+    lifecycle: &Arc<Lifecycle>,
+    hub: HubId,
+    head: &SignedCheckpoint,
+    size: TreeSize,
+) -> Result<bool, CommonPrefixError> {
+    let checkpoint = &head.checkpoint;
+    let here = lifecycle.store.tree(&lifecycle.log.id)?.frontier_at(size)?;
+    if size == TreeSize(0) || size == checkpoint.size {
+        return Ok(size == TreeSize(0) || here.root() == checkpoint.root);
+    }
+    // The path of the next leaf shows what stands before it.
+    let index = LeafIndex(size.0);
+    let request = PathRequest { log: lifecycle.log.id, index, size: checkpoint.size, root: checkpoint.root };
+    let path = lifecycle.network.request_path(hub, request).await.map_err(|_| CommonPrefixError::NoAnswer(hub))?;
+    let there = path.frontier_before(index, checkpoint).map_err(|_| CommonPrefixError::NoAnswer(hub))?;
+    Ok(there == here)
+}
+
+/// Root over the first `size` leaves here.
+pub(crate) fn root_at(lifecycle: &Lifecycle, size: TreeSize) -> Result<NodeHash, StoreError> {
+    Ok(lifecycle.store.tree(&lifecycle.log.id)?.frontier_at(size)?.root())
+}
+
+/// Why it cannot be told.
+#[derive(Debug, Error)]
+pub enum CommonPrefixError {
+    /// The peer gives no proof.
+    #[error("hub `{0}` does not say how much of this log it shares")]
+    NoAnswer(HubId),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

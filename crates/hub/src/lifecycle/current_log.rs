@@ -1,0 +1,91 @@
+//! Which log this hub writes now: recovery file and welcome may be older than the last generation, and peers know both the
+//! newest roster and the log's first leaf, which holds its manifest.
+
+use std::time::Duration;
+
+use cresset_network::transport::Clock;
+use cresset_network::{EntriesRequest, NetworkHandle, RosterRequest, RosterResponse};
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, TreeSize};
+use cresset_protocol::log::manifest::{LogManifest, log_id_of};
+use cresset_protocol::log::package::Package;
+use cresset_protocol::log::public::PublicShare;
+
+use super::Lifecycle;
+use crate::membership::Membership;
+use crate::state::data_dir::{DataDir, DataDirError};
+
+/// How often the peers are looked at.
+const LOOK_PERIOD: Duration = Duration::from_millis(500);
+
+/// Asks peers until one has told, and leaves the manifest where the next start adopts it. Nothing of the log may be open.
+pub async fn find(
+    data_dir: &DataDir,
+    membership: &Membership,
+    network: &NetworkHandle,
+    clock: &Clock,
+) -> Result<(), DataDirError> {
+    loop {
+        for peer in network.peers() {
+            let Some(log) = listed(membership, network, peer.hub, clock).await else { continue };
+            let known = data_dir.manifest()?;
+            if LogManifest::log_id(&known) == log {
+                return data_dir.mark_log_begun(&known.value().origin);
+            }
+            if let Some(manifest) = manifest(network, peer.hub, &membership.snapshot().consortium(), log).await {
+                // Its first leaf is out: whatever this disk holds, the log is not a new one.
+                data_dir.mark_log_begun(&manifest.value().origin)?;
+                return data_dir.add_next_manifest(&manifest);
+            }
+        }
+        tokio::time::sleep(LOOK_PERIOD).await;
+    }
+}
+
+/// Ends when a roster lists another log for this hub than the one that this node writes.
+pub async fn superseded(lifecycle: &Lifecycle) {
+    let mut changes = lifecycle.membership.changes();
+    while lifecycle.membership.own_log().is_none_or(|log| log == lifecycle.log.id) {
+        changes.mark_unchanged();
+        if changes.changed().await.is_err() {
+            // The node is stopping.
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// The log that the newest roster lists for this hub, once a peer has given the versions that are missing here.
+async fn listed(membership: &Membership, network: &NetworkHandle, peer: HubId, clock: &Clock) -> Option<LogId> {
+    loop {
+        let before = membership.snapshot().roster.version();
+        let answer = network.roster(peer, RosterRequest::After(before)).await.ok()?;
+        let RosterResponse::Rosters(rosters) = answer else { return None };
+        let accepted = tokio::task::block_in_place(|| membership.accept(&rosters, clock()));
+        match accepted {
+            // An answer holds a few versions only.
+            Ok(true) => continue,
+            Ok(false) => return membership.own_log(),
+            Err(error) => {
+                tracing::warn!(hub = %peer, %error, "a peer's roster is refused");
+                return None;
+            }
+        }
+    }
+}
+
+/// The manifest in the first leaf of a log, as a peer holds it. The log's id is its digest.
+async fn manifest(
+    network: &NetworkHandle,
+    hub: HubId,
+    consortium: &ConsortiumId,
+    log: LogId,
+) -> Option<Canonical<LogManifest>> {
+    let request = EntriesRequest { log, from: LeafIndex(0), to: LeafIndex(1), head: TreeSize(1) };
+    let package = network.fetch_entries(hub, request).await.ok()?.next().await.ok()??;
+    let genesis =
+        Package::decode(&package).ok()?.entries.into_iter().next()?.check(consortium, &log).ok()?.into_entry();
+    match PublicShare::decode(&genesis.leaf, &log, &genesis.opening?.share).ok()? {
+        PublicShare::Genesis(share) if log_id_of(&share.manifest) == log => LogManifest::decode(&share.manifest).ok(),
+        _ => None,
+    }
+}

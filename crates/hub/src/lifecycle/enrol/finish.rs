@@ -1,0 +1,113 @@
+//! Takes in the welcome bundle. Nothing is stored before everything in it has been verified.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_crypto::{Verifier, encryption_key_id, hpke_open};
+use cresset_network::transport::{self, judge_certificate};
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::{HubEntry, HubStatus};
+use cresset_protocol::membership::snapshot::{Validity, VerifiedRoster};
+use cresset_protocol::membership::welcome::{CertificateDer, Welcome, WelcomeContent};
+use cresset_protocol::suite::Suite;
+use cresset_token::KeyStore;
+use cresset_token::csr::HubKeyNames;
+use rustls::pki_types::UnixTime;
+use tokio::sync::watch;
+
+use super::EnrolError;
+use crate::lifecycle::renewal::listing::{Holdings, LOG};
+use crate::state::data_dir::{DataDir, DataDirError};
+
+/// Why a bundle is taken in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// The hub is new, or has new keys.
+    Enrolment,
+    /// Its files are lost. The bundle may be as old as the hub, and the log that it lists may have ended: peers are asked for the one
+    /// that this hub writes now, and a running node raises an alarm if its keys are foreign.
+    Recovery,
+}
+
+/// Opens, verifies and stores; returns the roster that lists this hub.
+pub fn finish(
+    data_dir: &DataDir,
+    keys: &dyn KeyStore,
+    bundle: &[u8],
+    now: UnixSeconds,
+    occasion: Occasion,
+) -> Result<Arc<VerifiedRoster>, EnrolError> {
+    let (consortium, manifest) = (data_dir.consortium()?, data_dir.manifest()?);
+    let me = manifest.value().hub;
+    let welcome = Welcome::from_bytes(bundle)?;
+    if welcome.consortium != consortium {
+        return Err(EnrolError::OtherConsortium { expected: consortium, found: welcome.consortium });
+    }
+    if welcome.hub != me {
+        return Err(EnrolError::OtherHub { expected: me, found: welcome.hub });
+    }
+    let names = HubKeyNames::standard()?;
+    let pairs = data_dir.encryption_keys(keys, &names.wrapping)?;
+    let pair = pairs.iter().map(|(_, pair)| pair).find(|pair| encryption_key_id(pair.public()) == welcome.key);
+    let pair = pair.ok_or(EnrolError::NoSuchKey(welcome.key))?;
+    let info = Welcome::info(Suite::Hybrid2026, &consortium, &me, &welcome.key);
+    let content = WelcomeContent::from_bytes(&hpke_open(pair, &info, &[], &welcome.sealed)?)?;
+
+    let arrived = RosterChain::verify_file(&consortium, &content.rosters, now, &Verifier)?;
+    let chain = join(data_dir, arrived, now)?;
+    let roster = chain.effective();
+    if roster.validity(now) == Validity::Expired {
+        return Err(EnrolError::Expired(roster.version()));
+    }
+    let entry = roster.hub(&me).filter(|hub| hub.status == HubStatus::Active);
+    let entry = entry.ok_or(EnrolError::NotActive(roster.version()))?;
+    let encryption: Vec<_> = pairs.iter().map(|(_, pair)| pair.public().clone()).collect();
+    let holdings = Holdings { keys, manifest: &manifest, encryption: &encryption };
+    let foreign = holdings.foreign(entry, now)?;
+    if let Some(what) = foreign.iter().find(|what| occasion == Occasion::Enrolment || **what != LOG) {
+        return Err(EnrolError::Mismatch(what));
+    }
+    check_certificates(&roster, entry, &content.certificates, now)?;
+
+    data_dir.set_certificates(&content.certificates)?;
+    if matches!(data_dir.chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
+        data_dir.begin_first_contact()?;
+    }
+    data_dir.set_chain(&chain)?;
+    Ok(roster)
+}
+
+/// A hub that was enrolled before may know more than the bundle: nothing that it knows is forgotten.
+fn join(data_dir: &DataDir, arrived: RosterChain, now: UnixSeconds) -> Result<RosterChain, EnrolError> {
+    let mut known = match data_dir.chain(now, &Verifier) {
+        Ok(known) => known,
+        Err(DataDirError::Missing { .. }) => return Ok(arrived),
+        Err(error) => return Err(error.into()),
+    };
+    for roster in arrived.iter() {
+        known.accept(roster.signed(), now, &Verifier)?;
+    }
+    Ok(known)
+}
+
+/// Judges our own certificate exactly as a peer will.
+fn check_certificates(
+    roster: &VerifiedRoster,
+    entry: &HubEntry,
+    certificates: &[CertificateDer],
+    now: UnixSeconds,
+) -> Result<(), EnrolError> {
+    let der = |certificate: &CertificateDer| rustls::pki_types::CertificateDer::from(certificate.0.clone());
+    let [leaf, issuing, root] = certificates else {
+        return Err(EnrolError::CertificateCount(certificates.len()));
+    };
+    let (leaf, issuing, root) = (der(leaf), der(issuing), der(root));
+    if !transport::spki_digest(&leaf).is_ok_and(|key| entry.tls_keys.contains(&key)) {
+        return Err(EnrolError::Mismatch("TLS key in the certificate"));
+    }
+    let membership = transport::Membership::new(roster.consortium(), roster.digest(), roster.body(), &root)?;
+    let (_keep, reader) = watch::channel(Arc::new(membership));
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(now.0));
+    judge_certificate(reader, &leaf, &[issuing], now).map_err(EnrolError::Certificate)
+}

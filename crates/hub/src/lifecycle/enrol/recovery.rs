@@ -1,0 +1,167 @@
+//! The recovery file: made once, kept offline, never needed by the running hub.
+//!
+//! It holds what a hub could not get back from anybody after its data directory is gone: the recovery key, which opens the
+//! backups of private openings, the encryption keys, without which nothing that was sent to this hub opens, and the manifest,
+//! which names hub and log. The token has all other keys, except that a token without ML-DSA only wraps those: the file has them wrapped.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use cresset_crypto::{EncryptionKeyPair, HpkeError};
+use cresset_protocol::codec::{self, Canonical};
+use cresset_protocol::ids::KeyPeriod;
+use cresset_protocol::log::manifest::LogManifest;
+use data_encoding::HEXLOWER;
+use thiserror::Error;
+use zeroize::Zeroizing;
+
+use crate::state::software_keys::KeySnapshot;
+
+const TITLE: &str = "cresset recovery key, keep offline: ";
+const ENCRYPTION_KEY: &str = "encryption key of period ";
+const MANIFEST: &str = "log manifest: ";
+const SOFTWARE_KEYS: &str = "software keys, wrapped by the token: ";
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// What the file holds.
+pub struct RecoveryFile {
+    /// Opens the backups.
+    pub pair: EncryptionKeyPair,
+    /// The hub's encryption keys.
+    pub encryption_keys: Vec<(KeyPeriod, EncryptionKeyPair)>,
+    /// Manifest of the hub's log; absent while a request is being made.
+    pub manifest: Option<Canonical<LogManifest>>,
+    /// The hub's `software_keys`, if it has any.
+    pub software_keys: Option<KeySnapshot>,
+}
+
+/// Reads the key pair that an earlier run left, or makes one and writes it, readable by its owner only.
+pub fn read_or_create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
+    match read(path) {
+        Err(RecoveryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => create(path),
+        read => read.map(|file| file.pair),
+    }
+}
+
+/// Reads the whole file.
+pub fn read(path: &Path) -> Result<RecoveryFile, RecoveryError> {
+    let at = |source| RecoveryError::Io { path: path.to_owned(), source };
+    let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX as usize));
+    fs::File::open(path).map_err(at)?.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(at)?;
+    parse(&text).ok_or_else(|| RecoveryError::NoKey(path.to_owned()))
+}
+
+/// Adds keys and manifest once they exist. What is there already stays as it is.
+pub fn complete(
+    path: &Path,
+    encryption_keys: &[(KeyPeriod, EncryptionKeyPair)],
+    manifest: &Canonical<LogManifest>,
+    software_keys: Option<&KeySnapshot>,
+) -> Result<(), RecoveryError> {
+    let known = read(path)?;
+    let mut lines = Zeroizing::new(String::with_capacity(FILE_BYTES_MAX as usize));
+    for (period, pair) in encryption_keys {
+        if known.encryption_keys.iter().all(|(held, _)| held != period) {
+            let hex = Zeroizing::new(HEXLOWER.encode(&*pair.to_secret_bytes()));
+            lines.push_str(&format!("{ENCRYPTION_KEY}{period}: {}\n", *hex));
+        }
+    }
+    if known.manifest.is_none() {
+        lines.push_str(&format!("{MANIFEST}{}\n", HEXLOWER.encode(manifest.bytes())));
+    }
+    if let Some(snapshot) = software_keys.filter(|_| known.software_keys.is_none()) {
+        lines.push_str(&format!("{SOFTWARE_KEYS}{}\n", HEXLOWER.encode(&codec::encode(snapshot))));
+    }
+    let at = |source| RecoveryError::Io { path: path.to_owned(), source };
+    let mut file = OpenOptions::new().append(true).open(path).map_err(at)?;
+    file.write_all(lines.as_bytes()).and_then(|()| file.sync_all()).map_err(at)
+}
+
+fn parse(text: &str) -> Option<RecoveryFile> {
+    let pair = |hex: &str| {
+        let secret = Zeroizing::new(HEXLOWER.decode(hex.as_bytes()).ok()?);
+        EncryptionKeyPair::from_secret_bytes(&secret).ok()
+    };
+    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let recovery = pair(lines.next()?.strip_prefix(TITLE)?)?;
+    let mut file = RecoveryFile { pair: recovery, encryption_keys: Vec::new(), manifest: None, software_keys: None };
+    for line in lines {
+        if let Some((period, hex)) = line.strip_prefix(ENCRYPTION_KEY).and_then(|rest| rest.split_once(": ")) {
+            file.encryption_keys.push((KeyPeriod(period.parse().ok()?), pair(hex)?));
+        } else if let Some(hex) = line.strip_prefix(SOFTWARE_KEYS) {
+            let snapshot = HEXLOWER.decode(hex.as_bytes()).ok()?;
+            file.software_keys = Some(codec::decode(&snapshot, snapshot.len()).ok()?);
+        } else {
+            let manifest = HEXLOWER.decode(line.strip_prefix(MANIFEST)?.as_bytes()).ok()?;
+            file.manifest = Some(LogManifest::decode(&manifest).ok()?);
+        }
+    }
+    Some(file)
+}
+
+fn create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
+    let at = |source| RecoveryError::Io { path: path.to_owned(), source };
+    let pair = EncryptionKeyPair::generate()?;
+    let hex = Zeroizing::new(HEXLOWER.encode(&*pair.to_secret_bytes()));
+    let mut options = OpenOptions::new();
+    let mut file = options.write(true).create_new(true).mode(0o600).open(path).map_err(at)?;
+    let line = Zeroizing::new(format!("{TITLE}{}\n", *hex));
+    file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(at)?;
+    Ok(pair)
+}
+
+/// Why there is no recovery key.
+#[derive(Debug, Error)]
+pub enum RecoveryError {
+    /// The file cannot be read or written.
+    #[error("cannot use `{}`", path.display())]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// Something else is in the file.
+    #[error("`{}` is there and holds no recovery key", .0.display())]
+    NoKey(PathBuf),
+    /// No key could be made.
+    #[error(transparent)]
+    Hpke(#[from] HpkeError),
+}
+
+impl RecoveryError {
+    /// What to do next.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::NoKey(_) => "choose a new path with --recovery-key-out; nothing is overwritten",
+            Self::Io { .. } | Self::Hpke(_) => "--recovery-key-out needs a path that this user may write",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn a_second_run_finds_the_same_key_and_others_cannot_read_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("recovery");
+        let first = read_or_create(&path).unwrap();
+        assert!(read_or_create(&path).unwrap().public() == first.public());
+        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn another_file_is_not_overwritten() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("recovery");
+        fs::write(&path, "shopping list").unwrap();
+        assert!(matches!(read_or_create(&path), Err(RecoveryError::NoKey(_))));
+        assert_eq!(fs::read_to_string(&path).unwrap(), "shopping list");
+    }
+}

@@ -1,0 +1,161 @@
+//! Makes the hub's keys and the request. May be run again: what exists already is used again.
+
+use aws_lc_rs::digest;
+use cresset_crypto::{EncryptionKeyPair, Verifier, random_bytes};
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::ids::{Country, HubId, KeyPeriod, UnixSeconds};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::membership::enrolment::{CheckedRequest, DESIGNATION, EnrolmentBody, EnrolmentRequest, Evidence};
+use cresset_protocol::membership::roster::{EncryptionKeyEntry, Endpoint};
+use cresset_protocol::signing::{EncryptionPublicKey, LogKeys, MlDsa65PublicKey, P384PublicKey};
+use cresset_token::csr::{HubKeyNames, certificate_request, prove_possession};
+use cresset_token::{KeyName, KeyStore, KeyStoreError};
+
+use super::EnrolError;
+use crate::state::data_dir::{DataDir, DataDirError};
+
+/// The first log of a hub.
+const FIRST_GENERATION: u32 = 1;
+const FIRST_PERIOD: KeyPeriod = KeyPeriod(0);
+
+/// What the operator decides.
+#[derive(Clone, Debug)]
+pub struct Order {
+    /// The state that designated the hub.
+    pub country: Country,
+    /// The state whose law applies to it.
+    pub jurisdiction: Country,
+    /// Its DNS name.
+    pub domain: String,
+    /// Where other hubs reach it.
+    pub endpoints: Vec<Endpoint>,
+    /// The digest of the act that designates it.
+    pub designation: Evidence,
+    /// The public half of its offline recovery key.
+    pub recovery_key: EncryptionPublicKey,
+}
+
+/// Makes what is missing, signs the request with every key, and checks it as an officer will.
+pub fn make(
+    data_dir: &DataDir,
+    keys: &dyn KeyStore,
+    order: Order,
+    now: UnixSeconds,
+) -> Result<(EnrolmentRequest, CheckedRequest), EnrolError> {
+    let consortium = data_dir.consortium()?;
+    let origin = Origin::new(&order.domain, FIRST_GENERATION)?;
+    let names = HubKeyNames::standard()?;
+    let manifest = match data_dir.manifest() {
+        Ok(manifest) => manifest,
+        Err(DataDirError::Missing { .. }) => {
+            let log_keys = LogKeys { p384: p384(keys, &names.log_p384)?, ml_dsa_65: ml_dsa(keys, &names.log_ml_dsa)? };
+            let hub = HubId(random_bytes()?);
+            let log = LogManifest { consortium, hub, origin, keys: log_keys, prologue: None, created: now };
+            let manifest = Canonical::new(log);
+            data_dir.set_manifest(&manifest)?;
+            manifest
+        }
+        Err(error) => return Err(error.into()),
+    };
+    check_manifest(&manifest, keys, &names, &order)?;
+    let log = manifest.value();
+    let tls_key = p384(keys, &names.tls)?;
+    let authentication_key = ml_dsa(keys, &names.authentication)?;
+    let body = EnrolmentBody {
+        consortium,
+        hub: log.hub,
+        country: order.country,
+        jurisdiction: order.jurisdiction,
+        csr: certificate_request(keys, &names.tls, &order.domain)?,
+        domain: order.domain,
+        endpoints: order.endpoints,
+        created: now,
+        tls_key,
+        authentication_key,
+        log_manifest: manifest.bytes().to_vec(),
+        encryption_keys: encryption_keys(data_dir, keys, &names.wrapping, log.created)?,
+        recovery_key: order.recovery_key,
+        pq: keys.pq_custody(),
+        evidence: vec![order.designation],
+    };
+    let request = prove_possession(keys, &names, &body)?;
+    let checked = request.check(&consortium, now, &Verifier)?;
+    Ok((request, checked))
+}
+
+/// The designation act by its digest.
+pub fn designation(document: &[u8]) -> Evidence {
+    let mut sha256 = [0; 32];
+    sha256.copy_from_slice(digest::digest(&digest::SHA256, document).as_ref());
+    Evidence { kind: DESIGNATION.to_owned(), digest: sha256 }
+}
+
+/// Two letters in either case.
+pub fn country(text: &str) -> Result<Country, EnrolError> {
+    let wrong = |_| EnrolError::Argument { value: text.to_owned(), what: "country of two letters" };
+    Country::parse(&text.to_ascii_uppercase()).map_err(wrong)
+}
+
+fn check_manifest(
+    manifest: &Canonical<LogManifest>,
+    keys: &dyn KeyStore,
+    names: &HubKeyNames,
+    order: &Order,
+) -> Result<(), EnrolError> {
+    let log = manifest.value();
+    if log.origin.domain() != order.domain {
+        return Err(EnrolError::OtherDomain { held: log.origin.domain().to_owned(), asked: order.domain.clone() });
+    }
+    let held = keys.p384(&names.log_p384)? == log.keys.p384 && keys.ml_dsa_65(&names.log_ml_dsa)? == log.keys.ml_dsa_65;
+    if held { Ok(()) } else { Err(EnrolError::OtherLogKeys(log.origin.as_str().to_owned())) }
+}
+
+/// The key pair of the first period. It is in force since the log was made, whichever request carries it.
+fn encryption_keys(
+    data_dir: &DataDir,
+    keys: &dyn KeyStore,
+    wrapping: &KeyName,
+    active_from: UnixSeconds,
+) -> Result<Vec<EncryptionKeyEntry>, EnrolError> {
+    match keys.generate_wrapping(wrapping) {
+        Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let held = data_dir.encryption_keys(keys, wrapping)?;
+    let first = held.into_iter().next();
+    let (period, pair) = match first {
+        Some(first) => first,
+        None => {
+            let pair = EncryptionKeyPair::generate()?;
+            data_dir.add_encryption_key(keys, wrapping, FIRST_PERIOD, &pair)?;
+            (FIRST_PERIOD, pair)
+        }
+    };
+    Ok(vec![EncryptionKeyEntry { period, active_from, key: pair.public().clone() }])
+}
+
+fn p384(keys: &dyn KeyStore, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
+    match keys.p384(name) {
+        Err(KeyStoreError::NotFound { .. }) => keys.generate_p384(name),
+        found => found,
+    }
+}
+
+fn ml_dsa(keys: &dyn KeyStore, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
+    match keys.ml_dsa_65(name) {
+        Err(KeyStoreError::NotFound { .. }) => keys.generate_ml_dsa_65(name),
+        found => found,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn countries_are_two_letters() {
+        assert_eq!(country("at").unwrap().as_str(), "AT");
+        assert!(country("AUT").is_err() && country("").is_err());
+    }
+}

@@ -1,0 +1,196 @@
+//! Leaving the consortium in order: what this hub holds of others is destroyed, its log says so, and ends with CLOSE.
+//!
+//! The order lies on disk before anything else happens, and every step can be repeated: after a crash it begins again and states nothing twice.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use cresset_protocol::ids::{Binding, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::manifest::EndReason;
+use cresset_protocol::log::public::{CloseShare, Destruction, EraseCause, ErasedExtent, PublicShare};
+use cresset_protocol::log::slot::{LeafRef, Statement};
+use cresset_protocol::suite::Suite;
+use cresset_protocol::sync::heartbeat::SLOT_S;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::foreign::Fate;
+use cresset_provenance::log_writer::Lane;
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use thiserror::Error;
+
+use super::Lifecycle;
+use crate::log::records::LeafMaker;
+use crate::state::data_dir::DataDirError;
+use crate::state::orders::LeavingOrder;
+use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
+
+/// Pause before a step that failed is tried again.
+const RETRY: Duration = Duration::from_secs(2);
+/// Statements dropped at a time where no slot takes them any more.
+const STATEMENTS_PER_READ: usize = 1_024;
+/// Row that says that what is kept was stated.
+const STATED: &str = "leaving/stated";
+
+/// Waits for an order and carries it out.
+pub async fn run(lifecycle: Arc<Lifecycle>) {
+    let Some(order) = lifecycle.log.leaving.ordered().await else { return };
+    loop {
+        let (work, order) = (lifecycle.clone(), order.clone());
+        let left = tokio::task::spawn_blocking(move || leave(&work, &order)).await;
+        let trouble = match left {
+            Ok(Ok(())) => {
+                lifecycle.log.leaving.note(None);
+                return tracing::warn!(origin = %lifecycle.log.origin, "this hub has left; its log is closed");
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "leaving stopped unexpectedly".to_owned(),
+        };
+        tracing::warn!(trouble, "leaving waits, and is tried again");
+        lifecycle.log.leaving.note(Some(trouble));
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// Index of the CLOSE leaf, once it is under a signed checkpoint.
+pub fn closed_at(lifecycle: &Lifecycle) -> Result<Option<LeafIndex>, StoreError> {
+    let size = lifecycle.store.log_size(&lifecycle.log.id)?;
+    let is_signed = lifecycle.store.head(&lifecycle.log.id)?.is_some_and(|head| head.head.size == size);
+    Ok((is_signed && lifecycle.store.is_closed(&lifecycle.log.id)?).then(|| LeafIndex(size.0.saturating_sub(1))))
+}
+
+/// The logs that this hub has written.
+pub fn own_logs(lifecycle: &Lifecycle) -> BTreeSet<LogId> {
+    let roster = lifecycle.membership.snapshot().roster.clone();
+    let listed = roster.hub(&lifecycle.me).map_or(&[][..], |hub| &hub.logs);
+    listed.iter().map(|log| log.id).chain([lifecycle.log.id]).collect()
+}
+
+fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), LeavingError> {
+    // Whoever was taking something in has stored it when this is free; nobody begins anew.
+    drop(lifecycle.sync.ingest.intake.lock().unwrap_or_else(PoisonError::into_inner));
+    let destruction = destroy(lifecycle, leaving)?;
+    if closed_at(lifecycle)?.is_some() {
+        return Ok(drop_statements(lifecycle)?);
+    }
+    // Behind a closed gate nothing is signed, and this disk may not even hold the end of its log.
+    if !lifecycle.log.writer.status().gate_open {
+        return Err(LeavingError::GateClosed);
+    }
+    if !lifecycle.store.is_closed(&lifecycle.log.id)? {
+        state(lifecycle)?;
+    }
+    close(lifecycle, destruction)?;
+    closed_at(lifecycle)?.map(drop).ok_or(LeavingError::Unsigned)
+}
+
+/// Writes slots until every statement stands in one.
+fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
+    let pulse = HeartbeatWriter::resume(lifecycle.sync.clone());
+    let next = || Ok::<_, StoreError>(lifecycle.store.statements(1)?.first().map(|(number, _)| *number));
+    while let Some(waiting) = next()? {
+        pulse.slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
+        // The leaf is queued, and takes its statements when it is written: another one would only repeat them.
+        if next()? == Some(waiting) {
+            return Err(LeavingError::Unwritten);
+        }
+    }
+    Ok(())
+}
+
+/// Destroys what is held of others, keys last: with them a relay's copies could still be opened.
+fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction, LeavingError> {
+    let (at, mut destruction) = (lifecycle.log.now(), Destruction::Complete);
+    let is_stated = lifecycle.store.cursor(STATED)?.is_some();
+    lifecycle.store.destroy_foreign_objects(&lifecycle.me, |record, leaf| {
+        let hold = leaving.holds.iter().find(|hold| hold.object == record.object.uuid);
+        if hold.is_some() {
+            destruction = Destruction::SomeKept;
+        }
+        if hold.is_some() && is_stated {
+            return Fate::Stated;
+        }
+        let statement = Statement::Erase {
+            target: LeafRef { log: record.object.log, index: record.object.index, leaf },
+            extent: ErasedExtent::PayloadAndOpening,
+            cause: EraseCause::Leaving,
+            at,
+            kept_on: hold.map(|hold| hold.ground.clone()),
+        };
+        let statement = codec::encode(&statement);
+        if hold.is_some() { Fate::Kept(statement) } else { Fate::Destroyed(statement) }
+    })?;
+    lifecycle.store.set_cursor(STATED, &[])?;
+    lifecycle.store.remove_sightings()?;
+    for held in lifecycle.store.contacts()?.iter().filter(|held| held.hub != lifecycle.me) {
+        lifecycle.store.erase_contacts(&held.hub)?;
+    }
+    lifecycle.store.destroy_foreign_envelopes(&lifecycle.me, &own_logs(lifecycle))?;
+    lifecycle.log.data_dir.remove_group_documents()?;
+    for period in lifecycle.membership.encryption_keys().into_keys() {
+        lifecycle.log.data_dir.remove_encryption_key(period)?;
+        lifecycle.membership.forget_encryption_key(period);
+    }
+    Ok(destruction)
+}
+
+/// A backup from before the end was brought back: what it held is destroyed once more, and the log says so already.
+fn drop_statements(lifecycle: &Lifecycle) -> Result<(), StoreError> {
+    loop {
+        let queued = lifecycle.store.statements(STATEMENTS_PER_READ)?;
+        if queued.is_empty() {
+            return Ok(());
+        }
+        let numbers: Vec<QueueNumber> = queued.into_iter().map(|(number, _)| number).collect();
+        lifecycle.store.remove_statements(&numbers)?;
+    }
+}
+
+fn close(lifecycle: &Lifecycle, destruction: Destruction) -> Result<(), LeavingError> {
+    let share = PublicShare::Close(CloseShare {
+        kind: KindTag,
+        suite: Suite::Hybrid2026,
+        reason: EndReason::Planned,
+        successor: None,
+        destruction: Some(destruction),
+    });
+    let maker = LeafMaker {
+        consortium: &lifecycle.log.consortium,
+        log: &lifecycle.log.id,
+        time: lifecycle.log.now(),
+        urgent: false,
+    };
+    let leaf = maker.public(&share, Binding([0; 32]))?;
+    let key = PublishKey(domain::LOG.digest(&[b"close", lifecycle.log.id.as_bytes()]));
+    // In the lane in which everything that was appended before it is written before it.
+    match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Normal) {
+        AppendAnswer::Signed { .. }
+        | AppendAnswer::Pending { .. }
+        | AppendAnswer::Queued
+        | AppendAnswer::Repeated { .. } => Ok(()),
+        answer => Err(LeavingError::NotWritten(format!("{answer:?}"))),
+    }
+}
+
+/// Why the hub has not left yet.
+#[derive(Debug, Error)]
+enum LeavingError {
+    #[error("the log's gate is closed; `cresset status` says why")]
+    GateClosed,
+    #[error("what became of each object waits to be written into the log")]
+    Unwritten,
+    #[error("the end of the log waits for its signature")]
+    Unsigned,
+    #[error("the writer says {0}")]
+    NotWritten(String),
+    #[error(transparent)]
+    Slot(#[from] HeartbeatError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    #[error(transparent)]
+    Randomness(#[from] cresset_crypto::RandomnessError),
+}

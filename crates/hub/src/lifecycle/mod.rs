@@ -1,0 +1,71 @@
+//! The life of a hub: enrolment, key rotation, recovery after a loss, and leaving.
+
+use std::sync::Arc;
+
+use cresset_network::NetworkHandle;
+use cresset_protocol::ids::HubId;
+use cresset_provenance::Store;
+use cresset_token::KeyStore;
+
+use self::renewal::Renewals;
+use crate::log::LocalLog;
+use crate::membership::Membership;
+use crate::publish::Publisher;
+use crate::sync::Replicator;
+
+/// Rotates keys, recovers the local log, and leaves the consortium.
+pub struct Lifecycle {
+    /// This hub.
+    pub me: HubId,
+    /// The database.
+    pub store: Arc<Store>,
+    /// Roster and groups.
+    pub membership: Arc<Membership>,
+    /// The local log.
+    pub log: Arc<LocalLog>,
+    /// The keys of this hub.
+    pub keys: Arc<dyn KeyStore>,
+    /// The peers.
+    pub network: NetworkHandle,
+    /// Publishes objects of this hub.
+    pub publisher: Arc<Publisher>,
+    /// Fetches from peers what was lost here.
+    pub sync: Arc<Replicator>,
+    /// The state of key renewal.
+    pub renewal: Renewals,
+}
+
+impl Lifecycle {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(
+        log: Arc<LocalLog>,
+        keys: Arc<dyn KeyStore>,
+        network: NetworkHandle,
+        publisher: Arc<Publisher>,
+        sync: Arc<Replicator>,
+    ) -> Self {
+        Self {
+            me: log.me,
+            store: log.store.clone(),
+            membership: log.membership.clone(),
+            renewal: Renewals::default(),
+            log,
+            keys,
+            network,
+            publisher,
+            sync,
+        }
+    }
+}
+
+mod common_prefix;
+pub mod current_log;
+pub mod enrol;
+pub mod leaving;
+pub mod own_envelopes;
+pub mod pull;
+pub mod recover;
+pub mod renewal;
+pub mod repair;
+pub mod republish;
+pub mod succession;

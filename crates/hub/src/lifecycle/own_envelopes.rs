@@ -1,0 +1,174 @@
+//! What was published and is not here any more comes back from hubs that still keep the envelopes: after a restore for the
+//! recovered leaves, after a repair wherever something is missing.
+//!
+//! Keys of audiences open first, since grants stand in front of what they grant. What no hub keeps any more stays away: the
+//! log proves that it was published, not what it was.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::envelope::EnvelopeHeader;
+use cresset_protocol::ids::{HubId, LeafIndex, TreeSize};
+use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::{Store, StoreError};
+
+use super::Lifecycle;
+use crate::ingest::{self, Arrival, Body, Received};
+use crate::log::status::Envelopes;
+use crate::sync::envelopes::fetch_envelope;
+
+/// Name of the cursor that holds the range of leaves still to be looked at.
+const RANGE: &str = "own-log/envelopes";
+/// How often it is looked whether a hub came back that may keep what is missing.
+const LOOK_PERIOD: Duration = Duration::from_secs(3);
+/// Leaves read at a time.
+const ENTRIES_PER_READ: u64 = 256;
+
+/// Asks for the envelopes of recovered leaves.
+pub(crate) fn want(lifecycle: &Lifecycle, from: TreeSize, to: TreeSize) -> Result<(), StoreError> {
+    note(&lifecycle.store, from.0..to.0)?;
+    lifecycle.log.state.envelopes.notify_one();
+    Ok(())
+}
+
+/// Notes leaves whose envelopes the node looks for while it runs.
+pub fn note(store: &Store, leaves: Range<u64>) -> Result<(), StoreError> {
+    // A range that was looked through is empty, and says nothing about what was lost since.
+    let (first, end) = range(store)?.filter(|(first, end)| first < end).unwrap_or((leaves.start, leaves.end));
+    set_range(store, first.min(leaves.start), end.max(leaves.end))
+}
+
+/// What the last look found, once there was one. Where no leaves came back there is nothing to look for.
+pub fn found(lifecycle: &Lifecycle) -> Result<Option<Envelopes>, StoreError> {
+    let is_over = range(&lifecycle.store)?.is_none_or(|(first, end)| first >= end);
+    Ok(lifecycle.log.state.envelopes_found().or_else(|| is_over.then(Envelopes::default)))
+}
+
+/// Fetches for as long as the node runs. A hub is asked once for a range; whoever was away is asked when it is back.
+pub async fn run(lifecycle: Arc<Lifecycle>) {
+    let mut asked = BTreeSet::new();
+    loop {
+        if tokio::time::timeout(LOOK_PERIOD, lifecycle.log.state.envelopes.notified()).await.is_ok() {
+            asked.clear();
+        }
+        let connected: BTreeSet<HubId> = lifecycle.network.peers().iter().map(|peer| peer.hub).collect();
+        if connected.is_subset(&asked) {
+            continue;
+        }
+        match range(&lifecycle.store) {
+            Ok(Some((first, end))) if first < end => {
+                asked.extend(connected);
+                if let Err(error) = pass(&lifecycle, first..end, &asked).await {
+                    tracing::error!(%error, "published objects cannot be taken back yet");
+                    // A gap among the leaves is filled meanwhile.
+                    asked.clear();
+                }
+            }
+            Ok(_) => {}
+            Err(error) => tracing::error!(%error, "the range of recovered leaves cannot be read"),
+        }
+    }
+}
+
+/// Looks through a range once. What is missing is looked for again as long as some active hub was not asked.
+async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<HubId>) -> Result<(), StoreError> {
+    let (mut back, mut missing) = (0, Vec::new());
+    let mut at = leaves.start;
+    while at < leaves.end {
+        let entries = lifecycle.store.entries(&lifecycle.log.id, at..leaves.end.min(at + ENTRIES_PER_READ))?;
+        if entries.is_empty() {
+            break;
+        }
+        for (index, entry) in (at..).map(LeafIndex).zip(&entries) {
+            let wire = entry.header.as_deref();
+            let header = wire
+                .and_then(|wire| EnvelopeHeader::from_wire(wire, &lifecycle.log.consortium, &lifecycle.log.id).ok());
+            let Some(header) = header else { continue };
+            if is_whole(lifecycle, index, &header)? {
+                back += 1;
+                continue;
+            }
+            if !take_back(lifecycle, &header).await? {
+                missing.push(index);
+                continue;
+            }
+            let body = Body::Kept(header.digest(), header.terms().layout().body_bytes());
+            let received =
+                Received { log: lifecycle.log.id, index, leaf: entry.leaf, header, body, arrival: Arrival::Stored };
+            match tokio::task::block_in_place(|| ingest::take(&lifecycle.sync.ingest, received)) {
+                Err(error) if error.is_of_bytes() => {
+                    tracing::warn!(%index, %error, "an envelope of this log is damaged here");
+                    missing.push(index);
+                }
+                Err(error) => {
+                    tracing::warn!(%index, %error, "an envelope of this log does not open here");
+                    back += 1;
+                }
+                Ok(_) => back += 1,
+            }
+        }
+        at += entries.len() as u64;
+    }
+    let others_may_have_it =
+        lifecycle.membership.snapshot().active().iter().any(|hub| hub.id != lifecycle.me && !asked.contains(&hub.id));
+    let next = missing.first().filter(|_| others_may_have_it).map_or(leaves.end, |index| index.0);
+    // More may have been asked for meanwhile.
+    let end = range(&lifecycle.store)?.map_or(leaves.end, |(_, end)| end.max(leaves.end));
+    let found = Envelopes { back, missing: missing.len() as u64 };
+    tracing::info!(?found, "envelopes of recovered leaves were looked for");
+    // Before the range: whoever sees that nothing is left to look at finds the result.
+    lifecycle.log.state.set_envelopes(found);
+    set_range(&lifecycle.store, next, end)
+}
+
+/// Whether everything that belongs to a leaf is here: envelope, opening, and the object or key that came out of it.
+fn is_whole(lifecycle: &Lifecycle, index: LeafIndex, header: &EnvelopeHeader) -> Result<bool, StoreError> {
+    let digest = header.digest();
+    match lifecycle.store.envelope_standing(&digest)?.map(|standing| standing.holding) {
+        // It is gone on purpose.
+        Some(EnvelopeHolding::Erased) => return Ok(true),
+        Some(_) if lifecycle.store.holds_envelope(&digest)? => {}
+        _ => return Ok(false),
+    }
+    let opening = lifecycle.store.opening(&lifecycle.log.id, index)?;
+    Ok(opening.is_some_and(|opening| ingest::is_held(&lifecycle.sync.ingest, index, header, &opening)))
+}
+
+/// Whether an envelope is on this disk, or came back from the first hub that gives it.
+async fn take_back(lifecycle: &Arc<Lifecycle>, header: &EnvelopeHeader) -> Result<bool, StoreError> {
+    let digest = header.digest();
+    if lifecycle.store.holds_envelope(&digest)? {
+        if lifecycle.store.envelope_standing(&digest)?.is_none()
+            && let Some(body) = lifecycle.store.envelope(&digest)?
+        {
+            lifecycle.store.take_back_envelope(&digest, body.into())?;
+        }
+        return Ok(true);
+    }
+    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+        match fetch_envelope(&lifecycle.sync, peer.hub, header).await {
+            Ok(Some(body)) => {
+                return match tokio::task::block_in_place(|| lifecycle.store.take_back_envelope(&digest, body)) {
+                    Ok(()) => Ok(true),
+                    Err(StoreError::Erased) => Ok(false),
+                    Err(error) => Err(error),
+                };
+            }
+            Ok(None) => tracing::warn!(hub = %peer.hub, "a hub gave another envelope than it was asked for"),
+            Err(error) => tracing::debug!(hub = %peer.hub, %error, "an envelope was not given"),
+        }
+    }
+    Ok(false)
+}
+
+fn range(store: &Store) -> Result<Option<(u64, u64)>, StoreError> {
+    let bytes = store.cursor(RANGE)?;
+    let halves = bytes.as_deref().and_then(|bytes| Some((bytes.first_chunk::<8>()?, bytes.last_chunk::<8>()?)));
+    Ok(halves.map(|(first, end)| (u64::from_be_bytes(*first), u64::from_be_bytes(*end))))
+}
+
+fn set_range(store: &Store, first: u64, end: u64) -> Result<(), StoreError> {
+    store.set_cursor(RANGE, &[first.to_be_bytes(), end.to_be_bytes()].concat())
+}

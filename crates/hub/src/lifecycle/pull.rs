@@ -1,0 +1,288 @@
+//! Pulls this hub's own log back from its peers after its disk was restored, without a restart.
+//!
+//! The writer is paused, what it never signed is queued again, the missing leaves are fetched in packages and verified
+//! against a head with both signatures, and a new writer starts from there. Its gate asks the peers again: if the log grew
+//! meanwhile, all of this repeats.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_network::{EntriesRequest, RequestError};
+use cresset_protocol::ids::{HubId, LeafIndex, TreeSize};
+use cresset_protocol::limits::ENTRIES_REQUEST_LEAVES_MAX;
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::package::{Package, PackageError};
+use cresset_protocol::log::writer::{Head, answers_needed};
+use cresset_provenance::logs::StoredHead;
+use cresset_provenance::restored::OWN_LOG_LOST as LOST;
+use cresset_provenance::{Store, StoreError};
+use thiserror::Error;
+
+use super::Lifecycle;
+use crate::lifecycle::common_prefix::{self, CommonPrefixError};
+use crate::lifecycle::own_envelopes;
+use crate::log::erasures;
+use crate::log::status::LogStatus;
+use crate::policy;
+use crate::sync::gate;
+
+/// A hub that takes longer for the leaves of one request is left for the next one.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
+/// Pause after an attempt that did not complete the log.
+const RETRY: Duration = Duration::from_secs(3);
+/// Clocks of two machines may differ by this much before a head counts as signed while this node ran.
+const CLOCK_SKEW_S: u64 = 5;
+
+/// Notes that this disk lost the log altogether: it is complete only once enough hubs were asked.
+pub(crate) fn mark_lost(store: &Store) -> Result<(), StoreError> {
+    store.set_cursor(LOST, &[1])
+}
+
+/// Whether the log has to come back before anything is signed.
+pub fn is_wanted(lifecycle: &Lifecycle) -> Result<bool, StoreError> {
+    Ok(is_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
+}
+
+/// Waits for the gate to find a peer ahead, for as long as the node runs.
+pub async fn run(lifecycle: Arc<Lifecycle>) {
+    loop {
+        lifecycle.log.state.behind.notified().await;
+        tokio::task::block_in_place(|| lifecycle.log.writer.pause());
+        if !recover(&lifecycle).await {
+            return;
+        }
+        // Several peers told the same; the new writer asks them all again.
+        let _ = tokio::time::timeout(Duration::ZERO, lifecycle.log.state.behind.notified()).await;
+        match lifecycle.log.data_dir.awaits_next_generation() {
+            Ok(false) => {}
+            Ok(true) => {
+                lifecycle.log.state.set(LogStatus::Ending);
+                continue;
+            }
+            Err(error) => {
+                tracing::error!(%error, "it cannot be told whether this log has ended; nothing is signed");
+                continue;
+            }
+        }
+        match tokio::task::block_in_place(|| lifecycle.log.writer.resume()) {
+            Ok(()) => lifecycle.log.state.set(LogStatus::Writer),
+            Err(error) => {
+                tracing::error!(%error, "the log is back, but its writer does not start; trying again");
+                tokio::time::sleep(RETRY).await;
+                lifecycle.log.state.behind.notify_one();
+            }
+        }
+    }
+}
+
+/// Tries until the log is complete, or has ended; false if another node signs it, which only people can end.
+async fn recover(lifecycle: &Arc<Lifecycle>) -> bool {
+    while !matches!(lifecycle.log.data_dir.awaits_next_generation(), Ok(true)) {
+        match attempt(lifecycle).await {
+            Ok(()) => return true,
+            Err(PullError::SecondNode(size)) => {
+                tracing::error!(
+                    size = size.0,
+                    "another node signs this log with the same keys; this one signs no more"
+                );
+                lifecycle.log.state.set(LogStatus::SecondNode { size });
+                return false;
+            }
+            Err(PullError::Diverged { hub, size }) => {
+                tracing::error!(%hub, size = size.0, "a peer holds another history of this log; nothing is signed");
+                lifecycle.log.state.set(LogStatus::Diverged { hub, size });
+            }
+            Err(error) => {
+                tracing::warn!(%error, "this log is not complete yet; trying again");
+                progress(lifecycle, Some(error.to_string()));
+            }
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+    true
+}
+
+async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
+    let aside = tokio::task::block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
+    if aside > 0 {
+        tracing::info!(leaves = aside, "what was never signed is queued again");
+    }
+    let first = lifecycle.store.log_size(&lifecycle.log.id)?;
+    erasures::look_again_from(&lifecycle.log, first)?;
+    let (answers, heads) = heads(lifecycle).await;
+    if is_lost(lifecycle)? {
+        let needed = answers_needed(lifecycle.membership.snapshot().active().len());
+        match heads.first() {
+            _ if answers < needed => return Err(PullError::TooFewAnswers { answers, needed }),
+            None => return Err(PullError::Gone),
+            Some(_) => {}
+        }
+    }
+    if let Some((_, newest)) = heads.first().filter(|(_, head)| head.checkpoint.size > known(lifecycle)) {
+        if newest.timestamp.0 > lifecycle.log.state.since().0.saturating_add(CLOCK_SKEW_S) {
+            return Err(PullError::SecondNode(newest.checkpoint.size));
+        }
+        let holders = heads.iter().filter(|(_, head)| head.checkpoint == newest.checkpoint).map(|(hub, _)| *hub);
+        if let Some(hub) = contradicted(lifecycle, holders, newest, known(lifecycle).min(first)).await? {
+            return Err(PullError::Diverged { hub, size: newest.checkpoint.size });
+        }
+        // Stored before it is used: whoever is connected later, no smaller log is complete.
+        let head = stored_head(lifecycle, newest).ok_or(PullError::NobodyAhead)?;
+        tokio::task::block_in_place(|| lifecycle.store.commit_head(&lifecycle.log.id, &head))?;
+    }
+    progress(lifecycle, None);
+    let mut fault = PullError::NobodyAhead;
+    for (hub, head) in heads {
+        match fetch(lifecycle, hub, &head).await {
+            Ok(()) if lifecycle.store.log_size(&lifecycle.log.id)? >= known(lifecycle) => break,
+            Ok(()) => {}
+            Err(error) => fault = error,
+        }
+    }
+    if tokio::task::block_in_place(|| lifecycle.store.is_incomplete(&lifecycle.log.id))? {
+        return Err(fault);
+    }
+    lifecycle.store.set_cursor(LOST, &[])?;
+    tokio::task::block_in_place(|| erasures::apply(&lifecycle.log))?;
+    let settled = tokio::task::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
+    tokio::task::block_in_place(|| policy::log_is_back(&lifecycle.publisher.policy))?;
+    let held = lifecycle.store.log_size(&lifecycle.log.id)?;
+    tracing::info!(from = first.0, to = held.0, ?settled, "this log is back from peers");
+    own_envelopes::want(lifecycle, first, held)?;
+    Ok(())
+}
+
+/// Who holds a head that the first `size` leaves here are no part of, if anybody does. One holder that proves nothing keeps no other
+/// from doing so.
+async fn contradicted(
+    lifecycle: &Arc<Lifecycle>,
+    holders: impl Iterator<Item = HubId>,
+    head: &SignedCheckpoint,
+    size: TreeSize,
+) -> Result<Option<HubId>, PullError> {
+    let mut refused = PullError::NobodyAhead;
+    for hub in holders {
+        match common_prefix::agrees(lifecycle, hub, head, size).await {
+            Ok(agrees) => return Ok((!agrees).then_some(hub)),
+            Err(error) => refused = error.into(),
+        }
+    }
+    Err(refused)
+}
+
+fn is_lost(lifecycle: &Lifecycle) -> Result<bool, StoreError> {
+    Ok(lifecycle.store.cursor(LOST)?.is_some_and(|mark| !mark.is_empty()))
+}
+
+/// How many connected peers answered, and their verified heads of this log, largest first.
+async fn heads(lifecycle: &Arc<Lifecycle>) -> (usize, Vec<(HubId, SignedCheckpoint)>) {
+    let (mut answers, mut heads) = (0, Vec::new());
+    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+        match gate::head_at(&lifecycle.sync, peer.hub).await {
+            Ok(head) => {
+                answers += 1;
+                heads.extend(head.map(|head| (peer.hub, head)));
+            }
+            Err(error) => tracing::debug!(hub = %peer.hub, %error, "a peer did not tell its head of this log"),
+        }
+    }
+    // The newest keys first: what somebody signed with old ones does not count against them.
+    let since = |head: &SignedCheckpoint| {
+        let directory = lifecycle.membership.snapshot().directory.clone();
+        let periods = directory.log(&lifecycle.log.id)?.key_periods().iter();
+        periods.rev().find(|period| period.covers(head.timestamp)).map(|period| period.from)
+    };
+    heads.sort_by_key(|(_, head)| std::cmp::Reverse((since(head), head.checkpoint.size)));
+    (answers, heads)
+}
+
+/// Fetches everything that a peer has beyond this disk.
+async fn fetch(lifecycle: &Arc<Lifecycle>, hub: HubId, head: &SignedCheckpoint) -> Result<(), PullError> {
+    loop {
+        let from = lifecycle.store.log_size(&lifecycle.log.id)?;
+        if from >= head.checkpoint.size {
+            return Ok(());
+        }
+        let to = head.checkpoint.size.0.min(from.0.saturating_add(ENTRIES_REQUEST_LEAVES_MAX));
+        let request = EntriesRequest {
+            log: lifecycle.log.id,
+            from: LeafIndex(from.0),
+            to: LeafIndex(to),
+            head: head.checkpoint.size,
+        };
+        let mut packages = lifecycle.network.fetch_entries(hub, request).await?;
+        let given = async {
+            while let Some(bytes) = packages.next().await? {
+                tokio::task::block_in_place(|| commit(lifecycle, hub, head, &bytes))?;
+                progress(lifecycle, None);
+            }
+            Ok::<_, PullError>(())
+        };
+        tokio::time::timeout(REQUEST_TIMEOUT, given).await.unwrap_or(Err(PullError::Slow(hub)))?;
+        if lifecycle.store.log_size(&lifecycle.log.id)? == from {
+            return Err(PullError::GaveNothing(hub));
+        }
+    }
+}
+
+/// Verifies one package against the leaves here and the head, and stores it.
+fn commit(lifecycle: &Lifecycle, hub: HubId, head: &SignedCheckpoint, bytes: &[u8]) -> Result<(), PullError> {
+    let frontier = lifecycle.store.frontier(&lifecycle.log.id)?;
+    let package = Package::decode(bytes)?;
+    let verified =
+        package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint).map_err(|error| {
+            match error {
+                // Leaves that do not lead to a signed head: either they are not the log's, or what is here is not.
+                PackageError::Merkle(_) => PullError::Diverged { hub, size: head.checkpoint.size },
+                error => error.into(),
+            }
+        })?;
+    let entries: Vec<Entry> = verified.entries.into_iter().map(|entry| entry.into_entry()).collect();
+    lifecycle.store.commit_mirror(&lifecycle.log.id, LeafIndex(frontier.size().0), &entries, None, &[])?;
+    Ok(())
+}
+
+fn stored_head(lifecycle: &Lifecycle, checkpoint: &SignedCheckpoint) -> Option<StoredHead> {
+    let directory = lifecycle.membership.snapshot().directory.clone();
+    let keys = directory.log(&lifecycle.log.id)?.keys_at(checkpoint.timestamp)?.clone();
+    let head = Head { size: checkpoint.checkpoint.size, root: checkpoint.checkpoint.root };
+    Some(StoredHead { head, timestamp: checkpoint.timestamp, note: checkpoint.to_note(&keys) })
+}
+
+/// Size of the newest verified head, whether its leaves are here or not.
+fn known(lifecycle: &Lifecycle) -> TreeSize {
+    lifecycle.store.head(&lifecycle.log.id).ok().flatten().map_or(TreeSize(0), |head| head.head.size)
+}
+
+fn progress(lifecycle: &Lifecycle, trouble: Option<String>) {
+    let held = lifecycle.store.log_size(&lifecycle.log.id).unwrap_or_default();
+    lifecycle.log.state.set(LogStatus::PullingBack { held, of: known(lifecycle).max(held), trouble });
+}
+
+/// Why the log is not complete yet.
+#[derive(Debug, Error)]
+enum PullError {
+    #[error("hub `{0}` gives leaves too slowly")]
+    Slow(HubId),
+    #[error("no connected hub holds the missing leaves")]
+    NobodyAhead,
+    #[error("{answers} of {needed} hubs have said how large it was")]
+    TooFewAnswers { answers: usize, needed: usize },
+    #[error("no hub has any of it; it needs a new generation")]
+    Gone,
+    #[error("hub `{0}` gave no leaves")]
+    GaveNothing(HubId),
+    #[error("hub `{hub}` holds another history at size {size}")]
+    Diverged { hub: HubId, size: TreeSize },
+    #[error("another node signed size {0} while this one ran")]
+    SecondNode(TreeSize),
+    #[error("a package of this log is refused")]
+    Package(#[from] PackageError),
+    #[error(transparent)]
+    Shared(#[from] CommonPrefixError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

@@ -1,0 +1,223 @@
+//! After the data directory is gone: private openings come back from the backups that other hubs keep.
+
+use std::io::Cursor;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_crypto::EncryptionKeyPair;
+use cresset_crypto::envelope::{StanzaChoice, open_direct};
+use cresset_network::{EnvelopeRange, RequestError};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, TreeSize};
+use cresset_protocol::limits::{DELIVERY_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX, HEADER_BYTES_MAX};
+use cresset_protocol::log::backup::{BackedUpLeaf, Backup};
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_provenance::StoreError;
+use serde::Serialize;
+
+use super::Lifecycle;
+use crate::lifecycle::own_envelopes;
+use crate::log::status::{self, Envelopes};
+use crate::log::{erasures, opening_backup};
+
+/// Leaves read at a time.
+const ENTRIES_PER_READ: u64 = 1_024;
+/// How often progress is looked at.
+const LOOK_PERIOD: Duration = Duration::from_millis(200);
+
+/// What came back of a log's openings, and what did not.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Openings {
+    /// Backups found at other hubs.
+    pub backups: u64,
+    /// Leaves whose opening is private.
+    pub private: u64,
+    /// Those of them whose opening is here.
+    pub held: u64,
+    /// The others, as ranges of indexes, first and last.
+    pub missing: Vec<(u64, u64)>,
+}
+
+/// The whole account of a recovery.
+#[derive(Debug, Serialize)]
+pub struct Recovered {
+    /// Origin of the log.
+    pub origin: String,
+    /// Its leaves.
+    pub leaves: u64,
+    /// Private openings.
+    pub openings: Openings,
+    /// Envelopes of published views.
+    pub envelopes: Envelopes,
+}
+
+/// Waits until the log is back and may be signed, then brings back what else can be had. `say` hears what goes on.
+pub async fn run(
+    lifecycle: &Arc<Lifecycle>,
+    recovery: &EncryptionKeyPair,
+    say: impl Fn(&str),
+) -> Result<Recovered, StoreError> {
+    let mut said = String::new();
+    while !lifecycle.log.writer.status().gate_open {
+        let words = status::words(&lifecycle.log);
+        if words != said {
+            say(&words);
+            said = words;
+        }
+        tokio::time::sleep(LOOK_PERIOD).await;
+    }
+    say("the log is back; looking for published objects");
+    let envelopes = loop {
+        match own_envelopes::found(lifecycle)? {
+            Some(found) => break found,
+            None => tokio::time::sleep(LOOK_PERIOD).await,
+        }
+    };
+    say("looking for backups of private openings");
+    let openings = openings(lifecycle, recovery).await?;
+    let leaves = lifecycle.store.log_size(&lifecycle.log.id)?.0;
+    Ok(Recovered { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes })
+}
+
+/// A PRIVATE leaf: one of many binds a backup, and only keepers know which.
+struct Candidate {
+    index: LeafIndex,
+    leaf: Leaf,
+    header: HeaderDigest,
+}
+
+/// Asks every connected hub for the backups of this log and takes in what opens and fits.
+async fn openings(lifecycle: &Arc<Lifecycle>, recovery: &EncryptionKeyPair) -> Result<Openings, StoreError> {
+    let mut found = Openings::default();
+    let mut candidates = candidates(lifecycle)?;
+    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+        let mut left = Vec::new();
+        while !candidates.is_empty() {
+            let rest = candidates.split_off(candidates.len().min(ENVELOPE_RANGES_PER_REQUEST_MAX));
+            let asked = std::mem::replace(&mut candidates, rest);
+            let kept = match kept(lifecycle, peer.hub, &asked).await {
+                Ok(kept) => kept,
+                Err(error) => {
+                    tracing::warn!(hub = %peer.hub, %error, "a hub did not say which backups it keeps");
+                    vec![false; asked.len()]
+                }
+            };
+            for (candidate, kept) in asked.into_iter().zip(kept) {
+                match kept {
+                    true if take(lifecycle, peer.hub, &candidate, recovery).await? => found.backups += 1,
+                    _ => left.push(candidate),
+                }
+            }
+        }
+        candidates = left;
+    }
+    // A backup may hold what was erased after it was made.
+    erasures::look_again_from(&lifecycle.log, TreeSize(0))?;
+    erasures::apply(&lifecycle.log)?;
+    account(lifecycle, &mut found)?;
+    Ok(found)
+}
+
+fn candidates(lifecycle: &Lifecycle) -> Result<Vec<Candidate>, StoreError> {
+    let mut out = Vec::new();
+    for_each_leaf(lifecycle, |index, leaf| {
+        if leaf.kind == LeafKind::Private {
+            out.push(Candidate { index, leaf, header: HeaderDigest(leaf.binding.0) });
+        }
+        Ok(())
+    })?;
+    Ok(out)
+}
+
+/// Which of these a hub keeps: one octet of each is asked for.
+async fn kept(lifecycle: &Lifecycle, hub: HubId, candidates: &[Candidate]) -> Result<Vec<bool>, RequestError> {
+    let range = |candidate: &Candidate| EnvelopeRange { header: candidate.header, offset: 0, length: 1 };
+    let answers = lifecycle.network.fetch_envelopes(hub, candidates.iter().map(range).collect()).await?;
+    Ok(answers.iter().map(Result::is_ok).collect())
+}
+
+/// Fetches one backup and stores the openings in it that are their leaves'.
+async fn take(
+    lifecycle: &Arc<Lifecycle>,
+    hub: HubId,
+    candidate: &Candidate,
+    recovery: &EncryptionKeyPair,
+) -> Result<bool, StoreError> {
+    let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
+    let mut kept = Vec::new();
+    if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut kept).await {
+        tracing::warn!(%hub, index = %candidate.index, %error, "a hub did not give a backup that it keeps");
+        return Ok(false);
+    }
+    let Some((header, body)) = opening_backup::from_kept(&lifecycle.log, &candidate.header, &kept) else {
+        tracing::warn!(%hub, index = %candidate.index, "a hub gave something else than the backup");
+        return Ok(false);
+    };
+    let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery);
+    let (opening, payload) = match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
+        Ok(opened) => opened,
+        Err(error) => {
+            tracing::warn!(index = %candidate.index, %error, "a backup does not open with this recovery key");
+            return Ok(false);
+        }
+    };
+    let backup = match Backup::from_payload(&payload) {
+        Ok(backup) => backup,
+        Err(error) => {
+            tracing::warn!(index = %candidate.index, %error, "a backup is damaged");
+            return Ok(false);
+        }
+    };
+    let mut leaves = Vec::with_capacity(backup.leaves.len() + 1);
+    for leaf in backup.leaves {
+        let stands = lifecycle.store.entry(&lifecycle.log.id, leaf.index).map(|entry| entry.leaf);
+        match stands {
+            Ok(stands) if fits(lifecycle, &stands, &leaf) => leaves.push(leaf),
+            _ => tracing::warn!(index = %leaf.index, "an opening in a backup is not its leaf's"),
+        }
+    }
+    leaves.push(BackedUpLeaf { index: candidate.index, opening, audit: None });
+    lifecycle.store.put_backed_up(&lifecycle.log.id, &leaves)?;
+    Ok(true)
+}
+
+fn fits(lifecycle: &Lifecycle, stands: &Leaf, leaf: &BackedUpLeaf) -> bool {
+    let opening = leaf.opening.check(&lifecycle.log.consortium, &lifecycle.log.id, stands).is_ok();
+    opening && leaf.audit.as_ref().is_none_or(|audit| audit.check(&leaf.opening).is_ok())
+}
+
+/// Counts what is here and names what is not.
+fn account(lifecycle: &Lifecycle, found: &mut Openings) -> Result<(), StoreError> {
+    for_each_leaf(lifecycle, |index, leaf| {
+        if leaf.kind.opening_is_public() {
+            return Ok(());
+        }
+        found.private += 1;
+        if lifecycle.store.opening(&lifecycle.log.id, index)?.is_some() {
+            found.held += 1;
+        } else {
+            match found.missing.last_mut() {
+                Some((_, last)) if *last + 1 == index.0 => *last = index.0,
+                _ => found.missing.push((index.0, index.0)),
+            }
+        }
+        Ok(())
+    })
+}
+
+fn for_each_leaf(
+    lifecycle: &Lifecycle,
+    mut look: impl FnMut(LeafIndex, Leaf) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let (mut at, size) = (0, lifecycle.store.log_size(&lifecycle.log.id)?.0);
+    while at < size {
+        let entries = lifecycle.store.entries(&lifecycle.log.id, at..(at + ENTRIES_PER_READ).min(size))?;
+        if entries.is_empty() {
+            break;
+        }
+        for entry in entries {
+            look(LeafIndex(at), entry.leaf)?;
+            at += 1;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! The certificate of a running hub: a new one is taken up without a restart, and asked for in time where the configuration names
+//! an issuing desk. Without a certificate nobody can be called, and without the desk nothing else changes.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use cresset_network::transport::judge_certificate;
+use cresset_protocol::ids::{RosterDigest, UnixSeconds};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use x509_cert::Certificate;
+use x509_cert::der::Decode;
+
+use super::RenewalError;
+use super::connection_keys::identity;
+use crate::lifecycle::Lifecycle;
+use crate::lifecycle::renewal::issuing_service::Desk;
+use crate::membership::revocation;
+use crate::text::{span, time};
+
+/// How often it is looked whether there is a new certificate.
+const LOOK_PERIOD: Duration = Duration::from_secs(5);
+const DAY_S: u64 = 86_400;
+/// From when on people are told that a certificate ends.
+pub const WARN_SECONDS: u64 = 30 * DAY_S;
+
+/// From when until when a certificate is good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Life {
+    from: UnixSeconds,
+    /// Its end.
+    pub until: UnixSeconds,
+}
+
+impl Life {
+    /// Of a certificate in DER; `None` if it is none.
+    pub fn read(certificate: &[u8]) -> Option<Self> {
+        let certificate = Certificate::from_der(certificate).ok()?;
+        let validity = certificate.tbs_certificate().validity();
+        let seconds = |at: x509_cert::time::Time| UnixSeconds(at.to_unix_duration().as_secs());
+        Some(Self { from: seconds(validity.not_before), until: seconds(validity.not_after) })
+    }
+
+    /// Whether two thirds are over: 60 days of 90.
+    pub(super) fn is_to_renew(&self, now: UnixSeconds) -> bool {
+        now.0 >= self.from.0.saturating_add(self.until.0.saturating_sub(self.from.0) / 3 * 2)
+    }
+}
+
+/// Follows the hub's files, the roster and the clock for as long as the node runs.
+pub async fn run(lifecycle: Arc<Lifecycle>, desk: Option<String>) {
+    let mut changes = lifecycle.membership.changes();
+    let mut shown = Shown::default();
+    let mut desk = desk.map(Desk::new);
+    loop {
+        changes.borrow_and_update();
+        tokio::task::block_in_place(|| shown.follow(&lifecycle));
+        if let Some(desk) = &mut desk {
+            desk.visit(&lifecycle).await;
+        }
+        tokio::select! {
+            changed = changes.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(LOOK_PERIOD) => {}
+        }
+    }
+}
+
+/// What the hub shows to its peers, as far as this task has looked.
+#[derive(Default)]
+struct Shown {
+    /// Certificate, roster and number of key changes that were taken up last. What fails is tried again: it may be the token's fault.
+    seen: Option<(Vec<u8>, RosterDigest, u64)>,
+    /// Why the last try failed, so that it is said once.
+    fault: Option<String>,
+    leaf: Vec<u8>,
+    warned: u64,
+}
+
+impl Shown {
+    fn follow(&mut self, lifecycle: &Lifecycle) {
+        let fault = self.take_up(lifecycle).err().map(|error| error.to_string());
+        if let Some(error) = fault.as_ref().filter(|_| fault != self.fault) {
+            tracing::warn!(error, "the certificate in the hub's files is not taken up");
+        }
+        self.fault = fault;
+        self.warn(lifecycle.log.now());
+    }
+
+    fn take_up(&mut self, lifecycle: &Lifecycle) -> Result<(), RenewalError> {
+        let certificates = lifecycle.log.data_dir.certificates()?;
+        let Some(leaf) = certificates.chain.first().cloned() else { return Ok(()) };
+        let seen =
+            Some((leaf.clone(), lifecycle.membership.snapshot().roster.digest(), lifecycle.renewal.key_changes()));
+        if self.seen == seen {
+            return Ok(());
+        }
+        let chain: Vec<_> = certificates.chain.into_iter().map(CertificateDer::from).collect();
+        judge(lifecycle, &chain)?;
+        lifecycle.network.present(&identity(lifecycle.me, &lifecycle.keys, chain)?)?;
+        self.seen = seen;
+        if self.leaf != leaf {
+            let until = Life::read(&leaf).map_or(0, |life| life.until.0);
+            lifecycle.renewal.shown_until.store(until, Ordering::Relaxed);
+            tracing::info!(until = time(until), "the certificate is in use");
+            self.leaf = leaf;
+        }
+        Ok(())
+    }
+
+    /// Once a day.
+    fn warn(&mut self, now: UnixSeconds) {
+        let left = Life::read(&self.leaf).map(|life| life.until.0.saturating_sub(now.0));
+        if let Some(left) = left.filter(|left| *left < WARN_SECONDS && self.warned != now.0 / DAY_S) {
+            self.warned = now.0 / DAY_S;
+            tracing::warn!(left = span(left), "the certificate ends soon; `cresset renew --certificate-only`");
+        }
+    }
+}
+
+/// Judges a certificate of this hub as peers will.
+pub(super) fn judge(lifecycle: &Lifecycle, chain: &[CertificateDer<'_>]) -> Result<(), RenewalError> {
+    let (leaf, issuers) = chain.split_first().ok_or(RenewalError::KeyMissing("the certificate"))?;
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(lifecycle.log.now().0));
+    Ok(judge_certificate(lifecycle.membership.transport(), leaf, issuers, now)?)
+}
+
+/// When the certificate ends that peers are shown, which may be older than the one in the hub's files; 0 if there is none.
+pub fn expires(lifecycle: &Lifecycle) -> UnixSeconds {
+    let shown = lifecycle.renewal.shown_until.load(Ordering::Relaxed);
+    if shown != 0 {
+        return UnixSeconds(shown);
+    }
+    let certificates = lifecycle.log.data_dir.certificates().ok();
+    let life = certificates.and_then(|certificates| Life::read(certificates.chain.first()?));
+    life.map_or(UnixSeconds(0), |life| life.until)
+}
+
+/// What people should know of certificates: this hub's own, and those that the issuing CA has revoked.
+pub fn warnings(lifecycle: &Lifecycle, now: UnixSeconds) -> Vec<String> {
+    let mut warnings = Vec::new();
+    match expires(lifecycle).0.checked_sub(now.0) {
+        None => warnings.push("the certificate has expired: no hub can be called, and none can call".to_owned()),
+        Some(left) if left < WARN_SECONDS => {
+            warnings.push(format!("the certificate ends in {}: `cresset renew --certificate-only`", span(left)));
+        }
+        Some(_) => {}
+    }
+    let snapshot = lifecycle.membership.snapshot();
+    for hub in lifecycle.membership.revocations().refused(snapshot.roster.version()) {
+        let domain = snapshot.roster.hub(&hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
+        warnings.push(format!(
+            "{domain} gets rosters only: the issuing CA has revoked its certificate; ask the officers, whose next roster decides"
+        ));
+    }
+    if let Some(due) = revocation::next_update(&lifecycle.log.data_dir, now).filter(|due| *due < now) {
+        warnings.push(format!("the revocation list is out of date since {}; nothing stops for that", time(due.0)));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_renewed_after_60_of_its_90_days() {
+        let day = |day: u64| UnixSeconds(1_800_000_000 + day * DAY_S);
+        let life = Life { from: day(0), until: day(90) };
+        assert_eq!([59, 60, 100].map(|at| life.is_to_renew(day(at))), [false, true, true]);
+    }
+}

@@ -1,0 +1,201 @@
+//! The keys of connections in the key store: TLS and authentication.
+//!
+//! Of a kind, one key is in use, one may follow, and one may have had its time and still be listed. So each kind has three places,
+//! which are used again.
+
+use std::sync::Arc;
+
+use cresset_network::transport::{Identity, TlsIdentity, spki_digest};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::signing::{MlDsa65PublicKey, P384PublicKey};
+use cresset_token::csr::HubKeyNames;
+use cresset_token::{KeyName, KeyStore, KeyStoreError};
+use rustls::pki_types::CertificateDer;
+
+use super::RenewalError;
+use crate::lifecycle::Lifecycle;
+
+/// A key of this hub and its name in the key store.
+pub type Held<K> = (KeyName, K);
+
+/// The keys that connections are made with now.
+pub struct ConnectionKeys {
+    /// The key that the certificate is for; if the roster does not list that one, another that it does.
+    pub tls: Held<P384PublicKey>,
+    /// Whether the certificate is for that key. Not after two requests that crossed, one of which ended the other's key.
+    pub(crate) is_certified: bool,
+    /// The key that the officers listed after that one, and that waits for its certificate.
+    pub(crate) next_tls: Option<Held<P384PublicKey>>,
+    /// The key that the roster lists.
+    pub authentication: Held<MlDsa65PublicKey>,
+}
+
+impl ConnectionKeys {
+    /// Compares key store, certificate and roster.
+    pub fn read(lifecycle: &Lifecycle, hub: &HubEntry) -> Result<Self, RenewalError> {
+        let certificates = lifecycle.log.data_dir.certificates()?;
+        let leaf = certificates.chain.first().map(|leaf| CertificateDer::from(leaf.as_slice()));
+        let certified = leaf.and_then(|leaf| spki_digest(&leaf).ok());
+        let held = tls_keys(&*lifecycle.keys)?;
+        let is_certified = |(_, key): &&Held<P384PublicKey>| Some(p384_spki_digest(key)) == certified;
+        let is_listed = |(_, key): &&Held<P384PublicKey>| hub.tls_keys.contains(&p384_spki_digest(key));
+        let in_use = held.iter().find(is_certified);
+        let tls = in_use.filter(is_listed).or_else(|| held.iter().find(is_listed)).or(in_use);
+        let tls = tls.cloned().ok_or(RenewalError::KeyMissing("the certificate's TLS key"))?;
+        let since = |key: &P384PublicKey| {
+            let digest = p384_spki_digest(key);
+            lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&digest))
+        };
+        let follows = |key: &P384PublicKey| hub.tls_keys.contains(&p384_spki_digest(key)) && since(key) > since(&tls.1);
+        let next_tls = held.iter().find(|(name, key)| *name != tls.0 && follows(key)).cloned();
+        let authentication = authentication_keys(&*lifecycle.keys)?;
+        let listed = authentication.into_iter().find(|(_, key)| *key == hub.authentication_key);
+        let authentication = listed.ok_or(RenewalError::KeyMissing("the roster's authentication key"))?;
+        Ok(Self { is_certified: is_certified(&&tls), tls, next_tls, authentication })
+    }
+}
+
+/// The TLS keys that are here.
+pub fn tls_keys(keys: &dyn KeyStore) -> Result<Vec<Held<P384PublicKey>>, KeyStoreError> {
+    held(&HubKeyNames::standard()?.tls, |name| keys.p384(name))
+}
+
+/// The authentication keys that are here.
+pub fn authentication_keys(keys: &dyn KeyStore) -> Result<Vec<Held<MlDsa65PublicKey>>, KeyStoreError> {
+    held(&HubKeyNames::standard()?.authentication, |name| keys.ml_dsa_65(name))
+}
+
+/// Name of the authentication key that the roster lists; where it is not here, of one that officers will refuse.
+pub(crate) fn authentication_name(lifecycle: &Lifecycle, keys: &dyn KeyStore) -> Result<KeyName, KeyStoreError> {
+    let snapshot = lifecycle.membership.snapshot();
+    let listed = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
+    let held = authentication_keys(keys)?.into_iter().find(|(_, key)| Some(key) == listed);
+    held.map_or_else(|| Ok(HubKeyNames::standard()?.authentication), |(name, _)| Ok(name))
+}
+
+/// What peers recognise this hub by, with the key that the certificate is for.
+pub fn identity(
+    hub: HubId,
+    keys: &Arc<dyn KeyStore>,
+    chain: Vec<CertificateDer<'static>>,
+) -> Result<Identity, KeyStoreError> {
+    let standard = HubKeyNames::standard()?;
+    let certified = chain.first().and_then(|leaf| spki_digest(leaf).ok());
+    let held = tls_keys(&**keys)?.into_iter().find(|(_, key)| Some(p384_spki_digest(key)) == certified);
+    // Where nothing fits, the transport says what is wrong with the standard key.
+    let key = held.map_or(standard.tls, |(name, _)| name);
+    let mut authentication: Vec<_> = authentication_keys(&**keys)?.into_iter().map(|(name, _)| name).collect();
+    if authentication.is_empty() {
+        authentication.push(standard.authentication);
+    }
+    let tls = TlsIdentity { chain, keys: keys.clone(), key };
+    Ok(Identity { hub, tls, keys: keys.clone(), authentication_keys: authentication })
+}
+
+/// The key that is to follow the TLS key in use.
+pub(super) fn next_tls_key(lifecycle: &Lifecycle, now: &ConnectionKeys) -> Result<Held<P384PublicKey>, KeyStoreError> {
+    if let Some(waiting) = &now.next_tls {
+        return Ok(waiting.clone());
+    }
+    let was_listed = |key: &P384PublicKey| {
+        let digest = p384_spki_digest(key);
+        lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&digest)).is_some()
+    };
+    let snapshot = lifecycle.membership.snapshot();
+    let is_listed = |key: &P384PublicKey| snapshot.roster.hub_by_spki(&p384_spki_digest(key)).is_some();
+    let (keys, standard) = (&*lifecycle.keys, HubKeyNames::standard()?.tls);
+    let in_use = |(name, key): &Held<P384PublicKey>| *name == now.tls.0 || is_listed(key);
+    next(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
+}
+
+/// The key that is to follow the authentication key that the roster lists.
+pub(super) fn next_authentication_key(
+    lifecycle: &Lifecycle,
+    now: &ConnectionKeys,
+) -> Result<Held<MlDsa65PublicKey>, KeyStoreError> {
+    let was_listed =
+        |key: &MlDsa65PublicKey| lifecycle.membership.listed_since(|hub| hub.authentication_key == *key).is_some();
+    let (keys, standard) = (&*lifecycle.keys, HubKeyNames::standard()?.authentication);
+    let in_use = |(name, _): &Held<MlDsa65PublicKey>| *name == now.authentication.0;
+    next(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| keys.generate_ml_dsa_65(name))
+}
+
+/// The key that waits to be listed, or a new one: in a free place, else in that of a key that has had its time.
+fn next<K>(
+    keys: &dyn KeyStore,
+    standard: &KeyName,
+    mut held: Vec<Held<K>>,
+    in_use: impl Fn(&Held<K>) -> bool,
+    was_listed: impl Fn(&K) -> bool,
+    generate: impl Fn(&KeyName) -> Result<K, KeyStoreError>,
+) -> Result<Held<K>, KeyStoreError> {
+    if let Some(waiting) = held.iter().position(|(_, key)| !was_listed(key)) {
+        return Ok(held.swap_remove(waiting));
+    }
+    let free = places(standard)?.into_iter().find(|place| held.iter().all(|(name, _)| name != place));
+    let name = match (free, held.iter().find(|key| !in_use(key))) {
+        (Some(free), _) => free,
+        (None, Some((former, _))) => {
+            keys.destroy(former)?;
+            former.clone()
+        }
+        // The key store says that the name is taken.
+        (None, None) => standard.clone(),
+    };
+    let key = generate(&name)?;
+    Ok((name, key))
+}
+
+fn held<K>(
+    standard: &KeyName,
+    public: impl Fn(&KeyName) -> Result<K, KeyStoreError>,
+) -> Result<Vec<Held<K>>, KeyStoreError> {
+    let mut held = Vec::new();
+    for name in places(standard)? {
+        match public(&name) {
+            Ok(key) => held.push((name, key)),
+            Err(KeyStoreError::NotFound { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(held)
+}
+
+fn places(standard: &KeyName) -> Result<[KeyName; 3], KeyStoreError> {
+    let further = |number| KeyName::new(format!("{}-{number}", standard.as_str()));
+    Ok([standard.clone(), further(2)?, further(3)?])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use cresset_token::FileKeyStore;
+
+    use super::*;
+
+    #[test]
+    fn places_take_turns() {
+        let directory = tempfile::tempdir().unwrap();
+        let keys = FileKeyStore::open(directory.path().join("keys")).unwrap();
+        let [first, second, third] = places(&KeyName::new("tls").unwrap()).unwrap();
+        let listed = RefCell::new(vec![keys.generate_p384(&first).unwrap()]);
+        // The last two that were listed are in use.
+        let follow = || {
+            let held = held(&first, |name| keys.p384(name)).unwrap();
+            let in_use = |(_, key): &Held<P384PublicKey>| listed.borrow().iter().rev().take(2).any(|one| one == key);
+            let was_listed = |key: &P384PublicKey| listed.borrow().contains(key);
+            next(&keys, &first, held, in_use, was_listed, |name| keys.generate_p384(name)).unwrap()
+        };
+        for expected in [second, third, first.clone()] {
+            let (name, key) = follow();
+            assert_eq!(name, expected);
+            // Asked again before the officers decide: the same key.
+            assert!(follow() == (name, key.clone()));
+            assert!(!listed.borrow().contains(&key));
+            listed.borrow_mut().push(key);
+        }
+    }
+}

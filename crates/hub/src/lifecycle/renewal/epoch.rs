@@ -1,0 +1,85 @@
+//! KEY_EPOCH leaves: the moment at which a listed key came into use, in the log of the hub that uses it.
+
+use cresset_protocol::domain;
+use cresset_protocol::ids::{Binding, KeyPeriod, UnixSeconds};
+use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::public::{KeyEpochShare, PublicShare};
+use cresset_protocol::signing::LogKeys;
+use cresset_protocol::suite::Suite;
+use cresset_provenance::log_writer::Lane;
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::{AppendAnswer, NewLeaf};
+
+use super::{RenewalError, listing};
+use crate::lifecycle::Lifecycle;
+use crate::log::records::LeafMaker;
+use crate::log::{mark, set_mark};
+use crate::membership::Snapshot;
+
+/// Name of the mark that holds the number of the log-key period in use. GENESIS tells of the first.
+const LOG_KEYS: &str = "key-epoch/log";
+/// The same for the encryption key.
+const ENCRYPTION_KEY: &str = "key-epoch/encryption";
+
+/// Logs every change that has taken place since the last look.
+pub(super) fn record(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
+    // While the gate is closed nothing is signed with any key.
+    if !lifecycle.log.writer.status().gate_open {
+        return Ok(());
+    }
+    let Some((hub, log)) = snapshot.roster.log(&lifecycle.log.id) else { return Ok(()) };
+    let now = lifecycle.log.now();
+    let foreign = lifecycle.renewal.foreign();
+    if let Some((number, period)) = in_use(&log.keys, now).filter(|_| !foreign.contains(&listing::LOG)) {
+        note(lifecycle, snapshot, LOG_KEYS, number, Some(period.keys.clone()), None)?;
+    }
+    if let Some(key) = hub.encryption_key_at(now).filter(|_| !foreign.contains(&listing::ENCRYPTION_KEY)) {
+        note(lifecycle, snapshot, ENCRYPTION_KEY, key.period.0, None, Some(key.period))?;
+    }
+    Ok(())
+}
+
+fn in_use(periods: &[LogKeyPeriod], now: UnixSeconds) -> Option<(u64, &LogKeyPeriod)> {
+    (0u64..).zip(periods).find(|(_, period)| period.covers(now))
+}
+
+fn note(
+    lifecycle: &Lifecycle,
+    snapshot: &Snapshot,
+    name: &str,
+    number: u64,
+    log_keys: Option<LogKeys>,
+    encryption_period: Option<KeyPeriod>,
+) -> Result<(), RenewalError> {
+    let noted = mark(&lifecycle.log, name)?.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes);
+    if noted >= number {
+        return Ok(());
+    }
+    let share = PublicShare::KeyEpoch(KeyEpochShare {
+        kind: KindTag,
+        suite: Suite::Hybrid2026,
+        roster_version: snapshot.roster.version(),
+        roster_digest: snapshot.roster.digest(),
+        log_keys,
+        encryption_period,
+    });
+    let maker = LeafMaker {
+        consortium: &lifecycle.log.consortium,
+        log: &lifecycle.log.id,
+        time: lifecycle.log.now(),
+        urgent: false,
+    };
+    let leaf = maker.public(&share, Binding([0; 32]))?;
+    // A crash between leaf and mark repeats the leaf: the key keeps it from being written twice.
+    let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
+    match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
+        AppendAnswer::Signed { .. }
+        | AppendAnswer::Pending { .. }
+        | AppendAnswer::Queued
+        | AppendAnswer::Repeated { .. } => {}
+        answer => return Err(RenewalError::NotWritten(format!("{answer:?}"))),
+    }
+    tracing::info!(name, number, "new keys are in use");
+    Ok(set_mark(&lifecycle.log, name, &number.to_be_bytes())?)
+}

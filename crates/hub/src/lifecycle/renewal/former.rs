@@ -1,0 +1,71 @@
+//! Destroying former keys of connections.
+//!
+//! A TLS key goes when the roster lists it no more and the certificate is for another. An authentication key goes when every active
+//! hub has the roster that replaced it: until then one of them may know this hub by the old key alone. While twins are unresolved nothing
+//! goes: the version that resolves them may list either key.
+
+use cresset_protocol::ids::RosterDigest;
+use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::roster::HubEntry;
+
+use super::RenewalError;
+use super::connection_keys::{ConnectionKeys, authentication_keys, tls_keys};
+use crate::lifecycle::Lifecycle;
+use crate::membership::Snapshot;
+
+/// The roster under which nothing was left to destroy.
+#[derive(Default)]
+pub(super) struct Former(Option<RosterDigest>);
+
+impl Former {
+    /// Destroys what is due now.
+    pub(super) fn advance(
+        &mut self,
+        lifecycle: &Lifecycle,
+        snapshot: &Snapshot,
+        hub: &HubEntry,
+    ) -> Result<(), RenewalError> {
+        let digest = snapshot.roster.digest();
+        if self.0 == Some(digest) || lifecycle.membership.has_twins() {
+            return Ok(());
+        }
+        let current = ConnectionKeys::read(lifecycle, hub)?;
+        if !current.is_certified {
+            return Ok(());
+        }
+        let mut left = !hub.tls_keys.contains(&p384_spki_digest(&current.tls.1));
+        for (name, key) in tls_keys(&*lifecycle.keys)? {
+            let key = p384_spki_digest(&key);
+            let was_listed = || lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&key)).is_some();
+            if name != current.tls.0 && !hub.tls_keys.contains(&key) && was_listed() {
+                lifecycle.keys.destroy(&name)?;
+                tracing::info!(key = name.as_str(), "the former TLS key is destroyed");
+            }
+        }
+        for (name, key) in authentication_keys(&*lifecycle.keys)? {
+            let was_listed = || lifecycle.membership.listed_since(|hub| hub.authentication_key == key).is_some();
+            if key == hub.authentication_key || !was_listed() {
+                continue;
+            }
+            if is_known_everywhere(lifecycle, snapshot, hub) {
+                lifecycle.keys.destroy(&name)?;
+                lifecycle.renewal.note_key_change();
+                tracing::info!(key = name.as_str(), "the former authentication key is destroyed");
+            } else {
+                left = true;
+            }
+        }
+        self.0 = (!left).then_some(digest);
+        Ok(())
+    }
+}
+
+/// Whether every other active hub is connected and has shown a roster that lists the authentication key.
+fn is_known_everywhere(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -> bool {
+    let since = lifecycle.membership.listed_since(|entry| entry.authentication_key == hub.authentication_key);
+    let peers = lifecycle.network.peers();
+    let knows = |other: &HubEntry| {
+        peers.iter().any(|peer| peer.hub == other.id && !peer.limited && Some(peer.roster_version) >= since)
+    };
+    snapshot.active().into_iter().filter(|other| other.id != lifecycle.me).all(knows)
+}

@@ -1,0 +1,94 @@
+//! The roster's entry for this hub against what the hub holds. One key more could be somebody else's, who would then speak or
+//! read in its name.
+
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::roster::{HubEntry, PqCustody};
+use cresset_protocol::signing::EncryptionPublicKey;
+use cresset_token::{KeyStore, KeyStoreError};
+
+use super::RenewalError;
+use super::connection_keys::{authentication_keys, tls_keys};
+use crate::lifecycle::Lifecycle;
+use crate::log::log_keys;
+use crate::membership::Snapshot;
+
+/// How the log and its keys are called among what is foreign.
+pub const LOG: &str = "log";
+/// How an encryption key is called there.
+pub(crate) const ENCRYPTION_KEY: &str = "encryption key";
+
+/// What a hub has.
+pub struct Holdings<'a> {
+    /// Its key store.
+    pub keys: &'a dyn KeyStore,
+    /// The manifest of its log.
+    pub manifest: &'a Canonical<LogManifest>,
+    /// Its encryption keys.
+    pub encryption: &'a [EncryptionPublicKey],
+}
+
+impl Holdings<'_> {
+    /// What the entry lists from now on and this hub does not have. What has ended may be destroyed.
+    pub fn foreign(&self, entry: &HubEntry, now: UnixSeconds) -> Result<Vec<&'static str>, KeyStoreError> {
+        let tls: Vec<_> = tls_keys(self.keys)?.iter().map(|(_, key)| p384_spki_digest(key)).collect();
+        let authentication = authentication_keys(self.keys)?;
+        let rules = [
+            ("domain", entry.domain == self.manifest.value().origin.domain()),
+            ("TLS key", entry.tls_keys.iter().all(|key| tls.contains(key))),
+            ("authentication key", authentication.iter().any(|(_, key)| *key == entry.authentication_key)),
+            (LOG, self.holds_log(entry, now)?),
+            (ENCRYPTION_KEY, self.holds_encryption_keys(entry, now)),
+            ("custody of post-quantum keys", keeps(entry.pq, self.keys)),
+        ];
+        Ok(rules.into_iter().filter(|(_, holds)| !holds).map(|(what, _)| what).collect())
+    }
+
+    /// The log of the manifest is listed, and every key that signs it from now on is here.
+    fn holds_log(&self, entry: &HubEntry, now: UnixSeconds) -> Result<bool, KeyStoreError> {
+        let (log, id) = (self.manifest.value(), LogManifest::log_id(self.manifest));
+        let Some(listed) = entry.logs.iter().find(|listed| listed.id == id) else { return Ok(false) };
+        let is_it =
+            listed.origin == log.origin.as_str() && listed.keys.first().is_some_and(|period| period.keys == log.keys);
+        // A hub that lost its files may know an earlier generation only, whose keys may be destroyed by now.
+        if entry.current_log().is_some_and(|current| current.id != id) {
+            return Ok(is_it);
+        }
+        let held = log_keys::held(self.keys, listed)?;
+        let mut to_come = listed.keys.iter().filter(|period| period.until.is_none_or(|until| now < until));
+        Ok(is_it && to_come.all(|period| held.iter().any(|held| held.period == *period)))
+    }
+
+    fn holds_encryption_keys(&self, entry: &HubEntry, now: UnixSeconds) -> bool {
+        let in_force = entry.encryption_key_at(now).map(|key| key.period);
+        let mut to_come = entry.encryption_keys.iter().filter(|key| Some(key.period) >= in_force);
+        to_come.all(|key| self.encryption.contains(&key.key))
+    }
+}
+
+/// The same for a running node, which also remembers the recovery key that it was enrolled with.
+pub(super) fn foreign_to_node(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<Vec<&'static str>, RenewalError> {
+    let entry = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
+    let next = entry.current_log().map(|log| lifecycle.log.data_dir.next_manifest(&log.id)).transpose()?.flatten();
+    let manifest = next.map_or_else(|| lifecycle.log.data_dir.manifest(), Ok)?;
+    let held = lifecycle.membership.encryption_keys();
+    let encryption: Vec<_> = held.values().map(|pair| pair.public().clone()).collect();
+    let holdings = Holdings { keys: &*lifecycle.keys, manifest: &manifest, encryption: &encryption };
+    let mut foreign = holdings.foreign(entry, lifecycle.log.now())?;
+    let is_ours = entry.current_log().is_some_and(|log| log.id == LogManifest::log_id(&manifest));
+    if !is_ours && !foreign.contains(&LOG) {
+        foreign.push(LOG);
+    }
+    let enrolled = lifecycle.membership.first_listing(&lifecycle.me);
+    if enrolled.is_some_and(|first| first.recovery_key != entry.recovery_key) {
+        foreign.push("recovery key");
+    }
+    Ok(foreign)
+}
+
+/// Whether post-quantum keys live as the roster says, or better: a hub that has moved from software to a token stays listed as it was.
+pub(super) fn keeps(listed: PqCustody, keys: &dyn KeyStore) -> bool {
+    listed == PqCustody::Software || keys.pq_custody() == PqCustody::Token
+}

@@ -1,0 +1,157 @@
+//! New keys for an enrolled hub: asking the officers for them, changing over, destroying the old ones.
+//!
+//! All keys change through the roster alone (`protocol-spec/05-membership.md` section 13). So a change that
+//! nobody here asked for shows at once, and every hub is told of it.
+
+pub mod certificate;
+pub mod connection_keys;
+mod epoch;
+mod former;
+mod issuing_service;
+pub mod listing;
+pub mod request;
+mod retire;
+pub mod supplement;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use cresset_token::KeyStoreError;
+use thiserror::Error;
+
+use crate::lifecycle::Lifecycle;
+use crate::log::log_keys;
+use crate::membership::Snapshot;
+use crate::state::data_dir::DataDirError;
+
+/// How often it is looked whether a key's time has come or gone.
+const LOOK_PERIOD: Duration = Duration::from_secs(5);
+
+/// Shared by the task that follows the roster and whoever asks for keys or how they stand.
+#[derive(Debug, Default)]
+pub struct Renewals {
+    foreign: Mutex<Vec<&'static str>>,
+    /// Held while keys are made: two requests at once would overwrite each other's.
+    making: Mutex<()>,
+    /// When the certificate that peers are shown ends, in POSIX seconds; 0 until it was looked at.
+    shown_until: AtomicU64,
+    /// Counts changes of the keys of connections in the key store, so that those who use them look again.
+    key_changes: AtomicU64,
+}
+
+impl Renewals {
+    /// What the roster lists for this hub and this hub does not have, in words.
+    pub fn foreign(&self) -> Vec<&'static str> {
+        self.foreign.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn key_changes(&self) -> u64 {
+        self.key_changes.load(Ordering::Relaxed)
+    }
+
+    fn note_key_change(&self) {
+        self.key_changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn set_foreign(&self, names: Vec<&'static str>) {
+        *self.foreign.lock().unwrap_or_else(PoisonError::into_inner) = names;
+    }
+}
+
+/// Follows the roster and the clock for as long as the node runs.
+pub async fn run(lifecycle: Arc<Lifecycle>) {
+    let mut changes = lifecycle.membership.changes();
+    let mut retired = retire::Retired::default();
+    let mut told_of = None;
+    loop {
+        let snapshot = changes.borrow_and_update().clone();
+        tokio::task::block_in_place(|| {
+            let newest = Some(snapshot.roster.digest());
+            if told_of != newest && told(&lifecycle, &snapshot) {
+                told_of = newest;
+            }
+            // A hub that leaves has destroyed keys that the roster lists, and begins with no others.
+            if lifecycle.log.leaving.is_ordered() {
+                return;
+            }
+            if let Err(error) = epoch::record(&lifecycle, &snapshot) {
+                tracing::warn!(%error, "a change of keys is not logged yet");
+            }
+            if let Err(error) = retired.advance(&lifecycle, &snapshot) {
+                tracing::warn!(%error, "old keys cannot be destroyed yet");
+            }
+        });
+        tokio::select! {
+            changed = changes.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(LOOK_PERIOD) => {}
+        }
+    }
+}
+
+/// Gives the writer the roster's keys and raises the alarm about those that are not this hub's. False if the token failed.
+fn told(lifecycle: &Lifecycle, snapshot: &Snapshot) -> bool {
+    match tell(lifecycle, snapshot) {
+        Ok(()) => true,
+        Err(error) => {
+            tracing::warn!(%error, "the roster's keys cannot be compared with the token's");
+            false
+        }
+    }
+}
+
+fn tell(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
+    if let Some((_, log)) = snapshot.roster.log(&lifecycle.log.id) {
+        lifecycle.log.writer.roster_changed(log_keys::held(&*lifecycle.keys, log)?, snapshot.active().len());
+    }
+    if lifecycle.log.leaving.is_ordered() {
+        return Ok(());
+    }
+    let foreign = listing::foreign_to_node(lifecycle, snapshot)?;
+    if !foreign.is_empty() {
+        tracing::error!(
+            keys = foreign.join(", "),
+            "the roster lists keys for this hub that it does not have; if nobody here asked for them, call the officers"
+        );
+    }
+    lifecycle.renewal.set_foreign(foreign);
+    Ok(())
+}
+
+/// Why keys cannot be changed.
+#[derive(Debug, Error)]
+pub enum RenewalError {
+    /// The roster does not list the hub.
+    #[error("the roster does not list this hub")]
+    NotListed,
+    /// The writer did not take the leaf.
+    #[error("the writer says {0}")]
+    NotWritten(String),
+    /// The roster promises more than the key store gives.
+    #[error("the roster says that this hub's post-quantum keys are on a token, and this one has no ML-DSA")]
+    WeakerCustody,
+    /// The key store lacks a key that is in use.
+    #[error("the key store lacks {0}")]
+    KeyMissing(&'static str),
+    /// Peers would refuse the certificate.
+    #[error("peers would refuse it: {0}")]
+    Refused(#[from] rustls::Error),
+    /// Certificate and key store do not fit.
+    #[error(transparent)]
+    Tls(#[from] cresset_network::transport::TlsError),
+    /// The token.
+    #[error(transparent)]
+    KeyStore(#[from] KeyStoreError),
+    /// The hub's files.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] cresset_provenance::StoreError),
+    /// Encryption.
+    #[error(transparent)]
+    Hpke(#[from] cresset_crypto::HpkeError),
+    /// No randomness.
+    #[error(transparent)]
+    Randomness(#[from] cresset_crypto::RandomnessError),
+}

@@ -1,0 +1,272 @@
+//! Makes the request for new keys and a new certificate. May be made again: keys that wait for the officers are used again.
+
+use std::sync::{Arc, PoisonError};
+
+use cresset_crypto::EncryptionKeyPair;
+use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, UnixSeconds};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::membership::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
+use cresset_protocol::membership::roster::{EncryptionKeyEntry, HubEntry};
+use cresset_protocol::signing::LogSignatures;
+use cresset_provenance::log_writer::LogKeyNames;
+use cresset_token::{KeyName, KeyStore, KeyStoreError};
+
+use super::RenewalError;
+use super::connection_keys::{ConnectionKeys, authentication_keys, next_authentication_key, next_tls_key, tls_keys};
+use super::listing::keeps;
+use super::supplement::Supplement;
+use crate::lifecycle::Lifecycle;
+use crate::log::log_keys;
+use crate::state::data_dir::wrapping_key;
+
+const DAY_S: u64 = 86_400;
+/// How long one encryption key is in force.
+const PERIOD_S: u64 = 31 * DAY_S;
+/// How far ahead encryption keys are listed.
+const AHEAD_S: u64 = 366 * DAY_S;
+
+/// What the operator wants.
+#[derive(Clone, Debug, Default)]
+pub struct Order {
+    /// Asks for new log keys.
+    pub log: bool,
+    /// Asks for new encryption keys.
+    pub encryption: bool,
+    /// Asks for new TLS keys.
+    pub tls: bool,
+    /// Asks for new authentication keys.
+    pub authentication: bool,
+    /// Let the next encryption key begin as soon as the officers list it, not when the current one's time is over.
+    pub at_once: bool,
+}
+
+/// A request for the officers, and what goes with it.
+pub struct Renewal {
+    /// Bytes of the request file.
+    pub request: Vec<u8>,
+    /// What the officers are told over a second channel.
+    pub digest: [u8; 32],
+    /// Whether it has new log keys.
+    pub log_keys: bool,
+    /// Whether it has a new TLS key.
+    pub tls_key: bool,
+    /// Whether it has a new authentication key.
+    pub authentication_key: bool,
+    /// Periods of the new encryption keys.
+    pub periods: Vec<KeyPeriod>,
+    /// The new encryption keys and the software keys for the recovery file, if there are any.
+    pub supplement: Option<Vec<u8>>,
+}
+
+/// Who signs a request, by name in the key store: one for each key that it names.
+struct Signers<'a> {
+    tls: &'a KeyName,
+    authentication: &'a KeyName,
+    log: Option<&'a LogKeyNames>,
+    next_tls: Option<&'a KeyName>,
+    next_authentication: Option<&'a KeyName>,
+}
+
+/// Makes the request for a certificate alone. It needs nothing but the token, so that a hub without its disk can make it too: of
+/// two keys it names both, and the roster says which one counts.
+pub fn certificate(
+    keys: &dyn KeyStore,
+    consortium: ConsortiumId,
+    hub: HubId,
+    now: UnixSeconds,
+) -> Result<RenewalRequest, KeyStoreError> {
+    let (tls, authentication) = (tls_keys(keys)?, authentication_keys(keys)?);
+    let (Some((tls_name, tls_key)), Some((authentication_name, _))) = (tls.first(), authentication.first()) else {
+        return Err(KeyStoreError::NotFound { name: "tls or auth".into() });
+    };
+    let (next_tls, next_authentication) = (tls.get(1), authentication.get(1));
+    let body = RenewalBody {
+        consortium,
+        hub,
+        created: now,
+        tls_key: tls_key.clone(),
+        log: None,
+        encryption_keys: Vec::new(),
+        next_tls_key: next_tls.map(|(_, key)| key.clone()),
+        next_authentication_key: next_authentication.map(|(_, key)| key.clone()),
+    };
+    let signers = Signers {
+        tls: tls_name,
+        authentication: authentication_name,
+        log: None,
+        next_tls: next_tls.map(|(name, _)| name),
+        next_authentication: next_authentication.map(|(name, _)| name),
+    };
+    sign(keys, &body, &signers)
+}
+
+/// The same for a hub that has its files: for the next TLS key if one waits, else for the one in use.
+pub(super) fn certificate_for(lifecycle: &Lifecycle, keys: &ConnectionKeys) -> Result<RenewalRequest, RenewalError> {
+    let body = RenewalBody {
+        consortium: lifecycle.log.consortium,
+        hub: lifecycle.me,
+        created: lifecycle.log.now(),
+        tls_key: keys.tls.1.clone(),
+        log: None,
+        encryption_keys: Vec::new(),
+        next_tls_key: keys.next_tls.as_ref().map(|(_, key)| key.clone()),
+        next_authentication_key: None,
+    };
+    let signers = Signers {
+        tls: &keys.tls.0,
+        authentication: &keys.authentication.0,
+        log: None,
+        next_tls: keys.next_tls.as_ref().map(|(name, _)| name),
+        next_authentication: None,
+    };
+    Ok(sign(&*lifecycle.keys, &body, &signers)?)
+}
+
+/// Makes keys and request. Blocks on the token.
+pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalError> {
+    let _alone = lifecycle.renewal.making.lock().unwrap_or_else(PoisonError::into_inner);
+    let snapshot = lifecycle.membership.snapshot();
+    let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
+    if !keeps(hub.pq, &*lifecycle.keys) {
+        return Err(RenewalError::WeakerCustody);
+    }
+    let current = ConnectionKeys::read(lifecycle, hub)?;
+    let log = if order.log { next_log_keys(lifecycle, hub)? } else { None };
+    let encryption = if order.encryption { encryption_keys(lifecycle, hub, order.at_once)? } else { Vec::new() };
+    // A key that waits for its certificate stays listed, whatever else is asked for.
+    let next_tls = match order.tls {
+        true => Some(next_tls_key(lifecycle, &current)?),
+        false => current.next_tls.clone(),
+    };
+    let next_authentication = match order.authentication {
+        true => Some(next_authentication_key(lifecycle, &current)?),
+        false => None,
+    };
+    lifecycle.renewal.note_key_change();
+    let entry = |(key, pair): &(EncryptionKeyEntry, Arc<EncryptionKeyPair>)| (key.period, pair.clone());
+    let pairs: Vec<_> = encryption.iter().map(entry).collect();
+    let body = RenewalBody {
+        consortium: lifecycle.log.consortium,
+        hub: lifecycle.me,
+        created: lifecycle.log.now(),
+        tls_key: current.tls.1.clone(),
+        log: log.as_ref().map(|(next, _)| next.clone()),
+        encryption_keys: encryption.into_iter().map(|(key, _)| key).collect(),
+        next_tls_key: next_tls.as_ref().map(|(_, key)| key.clone()),
+        next_authentication_key: next_authentication.as_ref().map(|(_, key)| key.clone()),
+    };
+    let signers = Signers {
+        tls: &current.tls.0,
+        authentication: &current.authentication.0,
+        log: log.as_ref().map(|(_, names)| names),
+        next_tls: next_tls.as_ref().map(|(name, _)| name),
+        next_authentication: next_authentication.as_ref().map(|(name, _)| name),
+    };
+    let request = sign(&*lifecycle.keys, &body, &signers)?;
+    let software_keys = lifecycle.log.data_dir.software_keys().snapshot(lifecycle.log.now())?;
+    let supplement = if pairs.is_empty() && software_keys.is_none() {
+        None
+    } else {
+        let keys = pairs.iter().map(|(period, pair)| (*period, &**pair));
+        let sealed = Supplement::seal(lifecycle.log.consortium, lifecycle.me, &hub.recovery_key, keys)?;
+        Some(Supplement { software_keys, ..sealed }.to_bytes())
+    };
+    Ok(Renewal {
+        digest: request.digest(),
+        request: request.to_bytes(),
+        log_keys: body.log.is_some(),
+        tls_key: order.tls,
+        authentication_key: order.authentication,
+        periods: pairs.into_iter().map(|(period, _)| period).collect(),
+        supplement,
+    })
+}
+
+/// Every key that the request names signs it.
+fn sign(keys: &dyn KeyStore, body: &RenewalBody, signers: &Signers<'_>) -> Result<RenewalRequest, KeyStoreError> {
+    let message = body.signing_bytes();
+    let sign_log = |names: &LogKeyNames| -> Result<LogSignatures, KeyStoreError> {
+        Ok(LogSignatures {
+            p384: keys.sign_p384(&names.p384, &message)?,
+            ml_dsa_65: keys.sign_ml_dsa_65(&names.ml_dsa_65, &message)?,
+        })
+    };
+    Ok(body.with_possession(RenewalPossession {
+        tls: keys.sign_p384(signers.tls, &message)?,
+        authentication: keys.sign_ml_dsa_65(signers.authentication, &message)?,
+        log: signers.log.map(sign_log).transpose()?,
+        next_tls: signers.next_tls.map(|name| keys.sign_p384(name, &message)).transpose()?,
+        next_authentication: signers.next_authentication.map(|name| keys.sign_ml_dsa_65(name, &message)).transpose()?,
+    }))
+}
+
+/// The pair that follows those which the roster lists. None once the log has ended.
+fn next_log_keys(lifecycle: &Lifecycle, hub: &HubEntry) -> Result<Option<(NextLogKeys, LogKeyNames)>, RenewalError> {
+    let log = hub.current_log().filter(|log| log.keys.last().is_some_and(|period| period.until.is_none()));
+    let Some((log, origin)) = log.and_then(|log| Some((log, Origin::parse(&log.origin).ok()?))) else {
+        return Ok(None);
+    };
+    let names = log_keys::names(&origin, log.keys.len())?;
+    let keys = log_keys::make(&*lifecycle.keys, &names)?;
+    Ok(Some((NextLogKeys { log: log.id, keys }, names)))
+}
+
+/// Keys for the periods that the roster lacks until a year from now.
+fn encryption_keys(
+    lifecycle: &Lifecycle,
+    hub: &HubEntry,
+    at_once: bool,
+) -> Result<Vec<(EncryptionKeyEntry, Arc<EncryptionKeyPair>)>, RenewalError> {
+    let Some(last) = hub.encryption_keys.last() else { return Ok(Vec::new()) };
+    let held = lifecycle.membership.encryption_keys();
+    let mut keys = Vec::new();
+    for (period, active_from) in periods_after(last.period, last.active_from, lifecycle.log.now(), at_once) {
+        let pair = match held.get(&period) {
+            Some(pair) => pair.clone(),
+            None => {
+                let pair = EncryptionKeyPair::generate()?;
+                lifecycle.log.data_dir.add_encryption_key(&*lifecycle.keys, &wrapping_key()?, period, &pair)?;
+                Arc::new(pair)
+            }
+        };
+        keys.push((EncryptionKeyEntry { period, active_from, key: pair.public().clone() }, pair));
+    }
+    lifecycle.membership.add_encryption_keys(keys.iter().map(|(key, pair)| (key.period, pair.clone())));
+    Ok(keys)
+}
+
+/// Numbers and beginnings of the periods after the last one listed, up to a year from now.
+fn periods_after(
+    last: KeyPeriod,
+    last_from: UnixSeconds,
+    now: UnixSeconds,
+    at_once: bool,
+) -> impl Iterator<Item = (KeyPeriod, UnixSeconds)> {
+    // What begins at once replaces everything that is listed for later.
+    let first = if at_once { now.0 } else { last_from.0.saturating_add(PERIOD_S).max(now.0) };
+    let end = now.0.saturating_add(AHEAD_S);
+    let numbers = last.0.saturating_add(1)..;
+    numbers.zip((first..end).step_by(PERIOD_S as usize)).map(|(number, from)| (KeyPeriod(number), UnixSeconds(from)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn periods(last_from: u64, now: u64, at_once: bool) -> Vec<(u64, u64)> {
+        let periods = periods_after(KeyPeriod(4), UnixSeconds(last_from * DAY_S), UnixSeconds(now * DAY_S), at_once);
+        periods.map(|(period, from)| (period.0, from.0 / DAY_S)).collect()
+    }
+
+    #[test]
+    fn a_year_of_encryption_keys_follows_the_last_one() {
+        let year = periods(100, 110, false);
+        assert_eq!((year.len(), year[0], year[11]), (12, (5, 131), (16, 472)));
+        // Long forgotten: the next one begins now.
+        assert_eq!(periods(100, 300, false)[0], (5, 300));
+        let at_once = periods(470, 110, true);
+        assert_eq!((at_once.len(), at_once[0]), (12, (5, 110)));
+        // Everything is listed already.
+        assert_eq!(periods(470, 110, false), []);
+    }
+}

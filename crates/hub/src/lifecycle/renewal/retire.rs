@@ -1,0 +1,109 @@
+//! Destroying keys whose time is over.
+//!
+//! A log key goes once its successor has signed. An encryption key goes two weeks after every hub that may have used it was
+//! followed past the beginning of its successor: until then something that was encrypted to it may still arrive.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{KeyPeriod, LogId, UnixSeconds};
+use cresset_protocol::limits::ENCRYPTION_KEY_OVERLAP_SECONDS;
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_provenance::StoreError;
+
+use super::RenewalError;
+use super::former::Former;
+use crate::lifecycle::Lifecycle;
+use crate::log::log_keys;
+use crate::membership::Snapshot;
+
+/// Name of the cursors that hold when all hubs were first followed past a key's successor.
+const FOLLOWED: &str = "renewal/followed";
+
+/// What this run has destroyed, so that the token is not asked again and again.
+#[derive(Default)]
+pub(super) struct Retired {
+    log_keys: BTreeSet<(LogId, usize)>,
+    connection_keys: Former,
+}
+
+impl Retired {
+    /// Destroys what is due now.
+    pub(super) fn advance(&mut self, lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
+        let Some(hub) = snapshot.roster.hub(&lifecycle.me) else { return Ok(()) };
+        self.log_keys(lifecycle, snapshot, hub)?;
+        encryption_keys(lifecycle, snapshot, hub)?;
+        self.connection_keys.advance(lifecycle, snapshot, hub)
+    }
+
+    fn log_keys(&mut self, lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -> Result<(), RenewalError> {
+        let newest = lifecycle.store.head(&lifecycle.log.id)?;
+        // Signed with the keys of its time: a hub that hears late of a change goes on with the old ones until then.
+        let known = snapshot.directory.log(&lifecycle.log.id);
+        let in_time = newest.filter(|head| known.is_some_and(|known| known.parse_note(&head.note).is_ok()));
+        let Some(newest) = in_time else { return Ok(()) };
+        for log in &hub.logs {
+            let Ok(origin) = Origin::parse(&log.origin) else { continue };
+            for (number, period) in log.keys.iter().enumerate() {
+                // A head of a later time is signed with later keys, whichever generation they belong to.
+                let is_over = period.until.is_some_and(|until| until <= newest.timestamp);
+                if is_over && !self.log_keys.contains(&(log.id, number)) {
+                    log_keys::destroy(&*lifecycle.keys, &log_keys::names(&origin, number)?)?;
+                    tracing::info!(log = %log.origin, period = number, "old log keys are destroyed");
+                    self.log_keys.insert((log.id, number));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn encryption_keys(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -> Result<(), RenewalError> {
+    let held = lifecycle.membership.encryption_keys();
+    if held.keys().all(|period| !is_succeeded(hub, *period, lifecycle.log.now())) {
+        return Ok(());
+    }
+    let everywhere = followed_until(lifecycle, snapshot)?;
+    for period in held.into_keys().filter(|period| is_succeeded(hub, *period, everywhere)) {
+        // Grants and deliveries that were made with it may still be on their way.
+        let name = format!("{FOLLOWED}/{period}");
+        let since = lifecycle.store.cursor(&name)?.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
+        match since {
+            None => lifecycle.store.set_cursor(&name, &everywhere.0.to_be_bytes())?,
+            Some(since) if everywhere.0.saturating_sub(since) < ENCRYPTION_KEY_OVERLAP_SECONDS => {}
+            Some(_) => destroy(lifecycle, snapshot, period)?,
+        }
+    }
+    Ok(())
+}
+
+fn destroy(lifecycle: &Lifecycle, snapshot: &Snapshot, period: KeyPeriod) -> Result<(), RenewalError> {
+    // The documents of sharing groups may be encrypted to it for as long as the roster lives.
+    let groups: Vec<_> = snapshot.groups.values().cloned().collect();
+    lifecycle.log.data_dir.set_group_documents(&*lifecycle.keys, &groups)?;
+    lifecycle.log.data_dir.remove_encryption_key(period)?;
+    lifecycle.membership.forget_encryption_key(period);
+    tracing::info!(%period, "an old encryption key is destroyed");
+    Ok(())
+}
+
+/// The time up to which this hub has followed every other hub that writes, by their clocks: one's own may be wrong.
+fn followed_until(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<UnixSeconds, RenewalError> {
+    let mut until = None;
+    for (id, _) in snapshot.directory.logs().filter(|(id, log)| log.live && **id != lifecycle.log.id) {
+        let head = match lifecycle.store.head(id) {
+            // Whoever never wrote has used no key.
+            Ok(None) | Err(StoreError::UnknownLog { .. }) => continue,
+            head => head?,
+        };
+        let size = lifecycle.store.log_size(id)?;
+        let followed = head.filter(|head| size >= head.head.size).map_or(UnixSeconds(0), |head| head.timestamp);
+        until = Some(until.map_or(followed, |until: UnixSeconds| until.min(followed)));
+    }
+    Ok(until.unwrap_or(lifecycle.log.now()))
+}
+
+/// Whether the key's successor was in force at some time.
+fn is_succeeded(hub: &HubEntry, period: KeyPeriod, at: UnixSeconds) -> bool {
+    hub.encryption_keys.iter().find(|key| key.period > period).is_some_and(|next| next.active_from <= at)
+}

@@ -1,0 +1,115 @@
+//! Brings the store back to what it should be while the node runs: asks peers for the leaves that a repair could not
+//! save, and notices when a disk that was full or broken takes writes again.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_network::{EntriesRequest, RequestError};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
+use cresset_protocol::log::entry::{Entry, EntryError};
+use cresset_protocol::log::package::{Package, PackageError};
+use cresset_provenance::{DiskTrouble, StoreError};
+use thiserror::Error;
+
+use super::Lifecycle;
+use crate::log::erasures;
+
+/// How often it is looked whether there is something to do. Mostly that is the read of an empty family.
+const PERIOD: Duration = Duration::from_secs(5);
+/// A hub that gives a range more slowly is left for the next one.
+const FILL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs for as long as the node does.
+pub async fn run(lifecycle: Arc<Lifecycle>) {
+    let mut tick = tokio::time::interval(PERIOD);
+    loop {
+        tick.tick().await;
+        if lifecycle.store.trouble() == Some(DiskTrouble::Full) {
+            match tokio::task::block_in_place(|| lifecycle.store.try_writing()) {
+                Ok(()) => tracing::info!("there is room on the disk again"),
+                Err(error) => tracing::error!(%error, "the disk takes no writes"),
+            }
+        }
+        match tokio::task::block_in_place(|| lifecycle.store.gaps()) {
+            Ok(gaps) => {
+                for (log, range) in gaps {
+                    fill(&lifecycle, log, range).await;
+                }
+            }
+            Err(error) => tracing::error!(%error, "gaps cannot be looked for"),
+        }
+    }
+}
+
+/// Ends once the disk works again after an error that made the database give up: it has to be opened anew then. `pause` is
+/// waited first.
+pub async fn disk_is_back(lifecycle: &Lifecycle, pause: Duration) {
+    let refused = || matches!(lifecycle.store.trouble(), Some(DiskTrouble::Refused { .. }));
+    let mut tick = tokio::time::interval(PERIOD);
+    while !refused() {
+        tick.tick().await;
+    }
+    tokio::time::sleep(pause).await;
+    loop {
+        tick.tick().await;
+        if refused() {
+            match tokio::task::block_in_place(|| lifecycle.store.try_disk()) {
+                Ok(()) => return,
+                Err(error) => tracing::error!(error = error.with_causes(), "the disk takes no writes"),
+            }
+        }
+    }
+}
+
+/// Asks one connected hub after the other until one has the right leaves.
+async fn fill(lifecycle: &Lifecycle, log: LogId, range: Range<u64>) {
+    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+        let filled = tokio::time::timeout(FILL_TIMEOUT, fill_from(lifecycle, peer.hub, log, range.clone())).await;
+        match filled.unwrap_or(Err(RepairError::Slow)) {
+            Ok(()) => return tracing::info!(%log, ?range, hub = %peer.hub, "damaged leaves came back"),
+            Err(error) => tracing::debug!(%log, ?range, hub = %peer.hub, %error, "damaged leaves were not given back"),
+        }
+    }
+}
+
+async fn fill_from(lifecycle: &Lifecycle, hub: HubId, log: LogId, range: Range<u64>) -> Result<(), RepairError> {
+    // Under a head that ends with the gap no proof is needed: the store compares every leaf with the tree that it has.
+    let request =
+        EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };
+    let mut packages = lifecycle.network.fetch_entries(hub, request).await?;
+    let mut entries: Vec<Entry> = Vec::new();
+    while let Some(bytes) = packages.next().await? {
+        let package = Package::decode(&bytes)?;
+        let (start, count) = (range.start + entries.len() as u64, package.entries.len() as u64);
+        if package.start.0 != start || count == 0 || count > range.end.saturating_sub(start) {
+            return Err(RepairError::OtherRange);
+        }
+        for entry in package.entries {
+            entries.push(entry.check(&lifecycle.log.consortium, &log)?.into_entry());
+        }
+    }
+    tokio::task::block_in_place(|| {
+        lifecycle.store.fill_gap(&log, range, &entries)?;
+        // A WITHDRAW or ERASE may have been among them.
+        if log == lifecycle.log.id { erasures::apply(&lifecycle.log) } else { Ok(()) }
+    })?;
+    Ok(())
+}
+
+/// Why a hub's answer did not fill a gap.
+#[derive(Debug, Error)]
+enum RepairError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Package(#[from] PackageError),
+    #[error(transparent)]
+    Entry(#[from] EntryError),
+    #[error("the hub took too long")]
+    Slow,
+    #[error("the hub sent another range")]
+    OtherRange,
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

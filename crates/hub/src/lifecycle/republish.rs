@@ -1,0 +1,145 @@
+//! Publishes that a closed generation did not keep, or that a restored disk decided on under an old policy, are made again.
+//!
+//! Their leaves are bound to the old log or policy and cannot stay. The object and what was asked for are still here, so that each is
+//! decided on anew, under the roster and policy in force, with the same idempotency keys.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_interop::Parsed;
+use cresset_interop::misp::source_of;
+use cresset_policy::plan::approval::Approval;
+use cresset_policy::release::ReleaseAudit;
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_provenance::StoreError;
+use cresset_provenance::restored::ClosedPublish;
+
+use super::Lifecycle;
+use crate::catalog::stored_view;
+use crate::log::is_kept;
+use crate::order::PublishOrder;
+use crate::publish::{self, Outcome, PublishError};
+
+/// How often it is looked whether the gate is open.
+const GATE_PERIOD: Duration = Duration::from_secs(1);
+/// Pause before what was refused is tried again.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// Makes all of them, whenever there are some.
+pub async fn run(lifecycle: Arc<Lifecycle>) {
+    loop {
+        if !lifecycle.log.writer.status().gate_open {
+            tokio::time::sleep(GATE_PERIOD).await;
+            continue;
+        }
+        match tokio::task::block_in_place(|| pass(&lifecycle)) {
+            Ok(0) => {
+                tokio::time::sleep(GATE_PERIOD).await;
+                continue;
+            }
+            Ok(left) => tracing::warn!(left, "publishes wait to be made again"),
+            Err(error) => tracing::error!(%error, "the publishes to be made again cannot be read"),
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// Why a publish was not made again.
+enum Refused {
+    /// Another try would end the same: something newer was published since, or the object is damaged.
+    ForGood(String),
+    /// The roster, the policy, a key or the writer may allow it later. It was acknowledged, so it stays.
+    ForNow(String),
+}
+
+/// Tries each of them once; returns how many are left.
+fn pass(lifecycle: &Lifecycle) -> Result<usize, StoreError> {
+    let mut left = 0;
+    for number in lifecycle.store.closed_publishes()? {
+        let closed = lifecycle.store.closed_publish(number).map_err(|error| match error {
+            StoreError::Inconsistent { .. } => Refused::ForGood(error.to_string()),
+            error => Refused::ForNow(error.to_string()),
+        });
+        match closed.and_then(|closed| again(lifecycle, &closed)) {
+            Ok(()) => {}
+            Err(Refused::ForGood(reason)) => {
+                tracing::error!(%reason, "a publish is not made again");
+            }
+            Err(Refused::ForNow(reason)) => {
+                tracing::info!(%reason, "a publish waits to be made again");
+                left += 1;
+                continue;
+            }
+        }
+        lifecycle.store.finish_closed_publish(number)?;
+    }
+    Ok(left)
+}
+
+fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
+    let Asked { mut object, order, seed, approval, was_kept_at_home } =
+        read(lifecycle, closed).map_err(Refused::ForGood)?;
+    // Another TLP may have been agreed since for what nobody labelled.
+    lifecycle.publisher.policy.current().label(&mut object);
+    let parsed = Parsed { object, warnings: Vec::new() };
+    let mut plans = publish::plan_as_marked(&lifecycle.publisher, parsed, &order).map_err(refused)?;
+    plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
+    // With another seed, who took it from the closed generation would hold it for review as a version with two contents.
+    for planned in &mut plans {
+        planned.seed = seed.clone();
+        planned.keep_at_home = was_kept_at_home;
+        // It counts only if the same would go to the same hubs.
+        planned.plan.audit.approval = approval.clone();
+        if planned.plan.audit.check_approval().is_err() {
+            planned.plan.audit.approval = None;
+        }
+    }
+    match publish::execute(&lifecycle.publisher, plans, &order).into_iter().next() {
+        Some(Outcome::Published(published)) if is_kept(&published.answer) => Ok(()),
+        Some(Outcome::Published(_)) => Err(Refused::ForNow("the log takes nothing more at the moment".to_owned())),
+        Some(Outcome::Refused(_, error)) => Err(refused(error)),
+        Some(Outcome::Unreleased(_)) | None => {
+            Err(Refused::ForNow("nobody may have it under the roster and policy in force".to_owned()))
+        }
+    }
+}
+
+fn refused(error: PublishError) -> Refused {
+    match error {
+        PublishError::OldVersion { .. } | PublishError::ForeignObject { .. } | PublishError::OtherContent { .. } => {
+            Refused::ForGood(error.to_string())
+        }
+        error => Refused::ForNow(error.to_string()),
+    }
+}
+
+/// A publish as it was.
+struct Asked {
+    object: CtiObject,
+    order: PublishOrder,
+    /// Seed of the object's attribute tree.
+    seed: Option<AttributeSeed>,
+    approval: Option<Approval>,
+    /// No other hub got it.
+    was_kept_at_home: bool,
+}
+
+fn read(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<Asked, String> {
+    let words = |error: &dyn std::error::Error| error.to_string();
+    let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(|error| words(&error))?;
+    let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| words(&error))?;
+    let container = view.units().first().ok_or("the object has no container")?;
+    let object = CtiObject {
+        uuid: view.share().uuid,
+        version: view.share().version,
+        media_type: view.share().media_type.clone(),
+        kind: asked.situation.object.kind,
+        source: source_of(view.units()),
+        marking: container.marking.clone(),
+        units: view.units().clone(),
+        native_digest: *view.native_digest().ok_or("the object is not complete")?,
+    };
+    let (order, was_kept_at_home) = (PublishOrder::of(&asked), asked.groups_of_recipients().is_empty());
+    Ok(Asked { object, order, seed: view.seed().cloned(), approval: asked.approval, was_kept_at_home })
+}

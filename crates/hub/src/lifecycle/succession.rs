@@ -1,0 +1,162 @@
+//! The next generation of this hub's log, after the current one was lost or forked.
+//!
+//! The hub asks with new keys; the officers list the log in a roster; this node then starts anew with it.
+
+use std::sync::Arc;
+
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::ids::{HubId, NodeHash, TreeSize};
+use cresset_protocol::log::manifest::{EndReason, LogManifest, Prologue};
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::succession::SuccessionRequest;
+use cresset_protocol::signing::LogSignatures;
+use cresset_provenance::StoreError;
+use cresset_token::{KeyStore, KeyStoreError};
+use thiserror::Error;
+
+use super::Lifecycle;
+use crate::lifecycle::common_prefix::{self, CommonPrefixError};
+use crate::lifecycle::renewal::connection_keys::authentication_name;
+use crate::log::log_keys;
+use crate::log::status::LogStatus;
+use crate::state::data_dir::{DataDir, DataDirError};
+use crate::sync::gate;
+
+/// A request for the officers, and what it says.
+pub struct NextGeneration {
+    /// Bytes of the request file.
+    pub request: Vec<u8>,
+    /// The new log.
+    pub manifest: Canonical<LogManifest>,
+    /// Where the current one ends.
+    pub before: Prologue,
+}
+
+/// Makes keys, manifest and request. May be called again: the officers list whichever they like.
+///
+/// The request says where the log ends, so nothing more is signed from here on: publishes are queued for the next generation.
+pub async fn request(
+    lifecycle: &Arc<Lifecycle>,
+    keys: &dyn KeyStore,
+    reason: EndReason,
+) -> Result<NextGeneration, SuccessionError> {
+    let before = lifecycle.log.state.standing();
+    let signs = before == LogStatus::Writer && !lifecycle.log.writer.status().halted;
+    // First: nobody resumes the writer of a log that ends.
+    lifecycle.log.state.set(LogStatus::Ending);
+    tokio::task::block_in_place(|| lifecycle.log.writer.pause());
+    let made = make(lifecycle, keys, reason).await;
+    if !lifecycle.log.data_dir.awaits_next_generation()? {
+        lifecycle.log.state.set(before);
+        if signs {
+            tokio::task::block_in_place(|| lifecycle.log.writer.resume())?;
+        }
+    }
+    made
+}
+
+async fn make(
+    lifecycle: &Arc<Lifecycle>,
+    keys: &dyn KeyStore,
+    reason: EndReason,
+) -> Result<NextGeneration, SuccessionError> {
+    let (size, root) = last_common(lifecycle).await?;
+    let origin = lifecycle.log.origin.next_generation().map_err(|_| SuccessionError::Generations)?;
+    let names = log_keys::names(&origin, 0)?;
+    let new_keys = tokio::task::block_in_place(|| log_keys::make(keys, &names))?;
+    let before = Prologue { log: lifecycle.log.id, origin: lifecycle.log.origin.clone(), size, root, reason };
+    let manifest = Canonical::new(LogManifest {
+        consortium: lifecycle.log.consortium,
+        hub: lifecycle.me,
+        origin,
+        keys: new_keys,
+        prologue: Some(before.clone()),
+        created: lifecycle.log.now(),
+    });
+    let message = SuccessionRequest::signing_bytes(manifest.bytes());
+    let authentication = tokio::task::block_in_place(|| authentication_name(lifecycle, keys))?;
+    let request = tokio::task::block_in_place(|| -> Result<SuccessionRequest, KeyStoreError> {
+        Ok(SuccessionRequest {
+            manifest: manifest.bytes().to_vec(),
+            authentication: keys.sign_ml_dsa_65(&authentication, &message)?,
+            log: LogSignatures {
+                p384: keys.sign_p384(&names.p384, &message)?,
+                ml_dsa_65: keys.sign_ml_dsa_65(&names.ml_dsa_65, &message)?,
+            },
+        })
+    })?;
+    lifecycle.log.data_dir.add_next_manifest(&manifest)?;
+    Ok(NextGeneration { request: request.to_bytes(), manifest, before })
+}
+
+/// Ends once the roster lists the next generation that this hub asked for.
+pub async fn listed(lifecycle: &Lifecycle) {
+    let mut changes = lifecycle.membership.changes();
+    loop {
+        let roster = changes.borrow_and_update().roster.clone();
+        match is_listed(&lifecycle.log.data_dir, &roster, &lifecycle.me) {
+            Ok(Some(_)) => return,
+            Ok(None) => {}
+            Err(error) => tracing::error!(%error, "the next generation's manifest cannot be read"),
+        }
+        if changes.changed().await.is_err() {
+            // The node is stopping.
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// Before anything of the log is opened: takes over a next generation that the roster lists.
+pub fn adopt(data_dir: &DataDir, roster: &VerifiedRoster, me: &HubId) -> Result<(), DataDirError> {
+    match is_listed(data_dir, roster, me)? {
+        Some(next) => data_dir.adopt_next_manifest(&next),
+        None => Ok(()),
+    }
+}
+
+fn is_listed(
+    data_dir: &DataDir,
+    roster: &VerifiedRoster,
+    me: &HubId,
+) -> Result<Option<Canonical<LogManifest>>, DataDirError> {
+    let current = roster.hub(me).and_then(|hub| hub.current_log());
+    current.map_or(Ok(None), |log| data_dir.next_manifest(&log.id))
+}
+
+/// The largest signed tree of this log that no connected peer contradicts, nor a proof that it forked.
+async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash), SuccessionError> {
+    let signed = lifecycle.store.head(&lifecycle.log.id)?.map_or(TreeSize(0), |head| head.head.size);
+    let held = lifecycle.store.log_size(&lifecycle.log.id)?;
+    let mut size = lifecycle.store.frozen_at(&lifecycle.log.id)?.unwrap_or(signed).min(signed).min(held);
+    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+        if let Ok(Some(head)) = gate::head_at(&lifecycle.sync, peer.hub).await {
+            match common_prefix::common_with(lifecycle, peer.hub, &head, size).await {
+                Ok(common) => size = common,
+                // As if it were not connected: one hub must not keep another from going on.
+                Err(error @ CommonPrefixError::NoAnswer(_)) => tracing::warn!(%error, "its word does not count"),
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+    Ok((size, common_prefix::root_at(lifecycle, size)?))
+}
+
+/// Why there is no request.
+#[derive(Debug, Error)]
+pub enum SuccessionError {
+    /// A peer contradicts this log and does not say from where on.
+    #[error(transparent)]
+    Shared(#[from] CommonPrefixError),
+    /// No further generation has a name.
+    #[error("this log has no further generation")]
+    Generations,
+    /// The token.
+    #[error(transparent)]
+    KeyStore(#[from] KeyStoreError),
+    /// The hub's files.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

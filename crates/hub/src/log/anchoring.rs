@@ -1,0 +1,88 @@
+//! How well the leaves of a log are anchored: signed by their owner, and confirmed by the logs of other Member States.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_policy::input::Anchoring;
+use cresset_protocol::ids::{Country, LeafIndex, LogId};
+use cresset_protocol::log::writer::Head;
+use cresset_provenance::{Store, StoreError};
+
+use crate::membership::Snapshot;
+
+/// With fewer other Member States, a majority says no more than a single confirmation. The auditor counts in the same way.
+const MAJORITY_STATES_MIN: usize = 3;
+
+/// What this hub knows about one log at one moment.
+#[derive(Clone, Debug)]
+pub struct Confirmations {
+    /// Active Member States other than the owner's.
+    pub others: usize,
+    /// The largest size of the log that each of them has confirmed in a HEADS leaf.
+    confirmed: BTreeMap<Country, u64>,
+    signed: u64,
+    frozen_at: Option<u64>,
+}
+
+impl Confirmations {
+    /// Reads the confirmations of one log.
+    pub fn of(store: &Store, membership: &Snapshot, log: &LogId) -> Result<Self, StoreError> {
+        let owner = membership.roster.hub_by_log(log).map(|hub| hub.country);
+        let others: BTreeSet<Country> =
+            membership.active().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
+        // A head confirms only if it is a head of the history that this hub holds.
+        let tree = store.tree(log)?;
+        let agrees = |head: &Head| {
+            head.size <= tree.size() && tree.frontier_at(head.size).is_ok_and(|frontier| frontier.root() == head.root)
+        };
+        let mut confirmed = BTreeMap::new();
+        for (hub, seen) in store.observations(log)? {
+            let country = membership.roster.hub(&hub).map(|hub| hub.country).filter(|country| others.contains(country));
+            if let Some(country) = country.filter(|_| seen.confirmed_by.is_some() && agrees(&seen.head)) {
+                let size = confirmed.entry(country).or_insert(0);
+                *size = seen.head.size.0.max(*size);
+            }
+        }
+        Ok(Self {
+            others: others.len(),
+            confirmed,
+            signed: store.head(log)?.map_or(0, |head| head.head.size.0),
+            frozen_at: store.frozen_at(log)?.map(|size| size.0),
+        })
+    }
+
+    /// Other Member States that confirm a leaf.
+    pub fn states(&self, index: LeafIndex) -> impl Iterator<Item = Country> {
+        self.confirmed.iter().filter(move |(_, size)| **size > index.0).map(|(country, _)| *country)
+    }
+
+    /// The level of a leaf; `None` behind a fork, where nothing is anchored.
+    pub fn level(&self, index: LeafIndex) -> Option<Anchoring> {
+        if self.frozen_at.is_some_and(|size| index.0 >= size) {
+            return None;
+        }
+        Some(match self.states(index).count() {
+            0 if self.signed > index.0 => Anchoring::Signed,
+            0 => Anchoring::Pending,
+            _ if self.others < MAJORITY_STATES_MIN => Anchoring::Any,
+            votes if 3 * votes > 2 * self.others => Anchoring::Full,
+            votes if 2 * votes > self.others => Anchoring::Majority,
+            _ => Anchoring::Any,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_level_follows_the_states_that_confirm_a_leaf() {
+        let sizes = [("EE", 1), ("FI", 2), ("FR", 2), ("LU", 3), ("NL", 3)];
+        let confirmed = sizes.into_iter().map(|(country, size)| (Country::parse(country).unwrap(), size)).collect();
+        let log = Confirmations { others: 6, confirmed, signed: 4, frozen_at: Some(5) };
+        let levels: Vec<_> = (0..6).map(|index| log.level(LeafIndex(index))).collect();
+        let expected = [Anchoring::Full, Anchoring::Majority, Anchoring::Any, Anchoring::Signed, Anchoring::Pending];
+        assert_eq!(levels, expected.map(Some).into_iter().chain([None]).collect::<Vec<_>>());
+        assert_eq!(Confirmations { others: 2, ..log }.level(LeafIndex(2)), Some(Anchoring::Any));
+    }
+}

@@ -1,0 +1,75 @@
+//! Destroys the audience keys, own and received, whose time is over.
+
+use cresset_protocol::ids::{LogId, UnixSeconds};
+use cresset_provenance::StoreError;
+
+use crate::log::LocalLog;
+
+/// One round over all logs. A log that cannot be read keeps its keys and holds up no other.
+pub fn run(local: &LocalLog) {
+    for (log, known) in local.membership.snapshot().directory.logs() {
+        match expire(local, log, known.live) {
+            Ok(0) | Err(StoreError::UnknownLog { .. }) => {}
+            Ok(count) => tracing::info!(log = %known.origin, count, "expired audience keys are destroyed"),
+            Err(error) => tracing::warn!(log = %known.origin, %error, "cannot expire audience keys"),
+        }
+    }
+}
+
+fn expire(local: &LocalLog, log: &LogId, can_grow: bool) -> Result<usize, StoreError> {
+    let (now, size) = (local.now(), local.store.log_size(log)?);
+    // By the owner's clock, and only as far as its leaves are here: a hub that was away still has envelopes to fetch.
+    let followed = match local.store.head(log)? {
+        Some(head) if size < head.head.size => UnixSeconds(0),
+        _ if *log == local.id || !can_grow => now,
+        head => head.map_or(UnixSeconds(0), |head| head.timestamp.min(now)),
+    };
+    local.store.expire_audience_keys(&local.consortium, log, followed, now)
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::ObjectUuid;
+    use cresset_provenance::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S};
+    use serde_json::json;
+
+    use crate::catalog::stored_view;
+    use crate::publish::request::PublishQuery;
+    use crate::startup::fixture::TestHub;
+
+    const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
+
+    async fn publish(alone: &TestHub, timestamp: &str) {
+        let event = json!({ "Event": {
+            "uuid": EVENT, "info": "Beacons", "timestamp": timestamp, "Tag": [{ "name": "tlp:green" }],
+            "Attribute": [{ "type": "ip-dst", "category": "Network activity", "value": "203.0.114.7" }],
+        } });
+        let (caller, event) = (Some(1_001), event.to_string().into_bytes());
+        alone.services.publisher.publish(caller, event, PublishQuery::default()).await.unwrap();
+    }
+
+    /// After a round of expiry: the serial of each own key, and whether it is retired.
+    fn keys(alone: &TestHub) -> Vec<(u64, bool)> {
+        let local = &alone.services.log;
+        super::run(local);
+        let held = local.store.audiences(&local.id).unwrap();
+        held.iter().map(|(_, info)| (info.serial.0, info.destroy_after.is_some())).collect()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn own_keys_expire_while_objects_stay_and_serials_ascend() {
+        let alone = TestHub::start(|_| ()).await;
+        publish(&alone, "1").await;
+        assert_eq!(keys(&alone), [(1, false)]);
+        alone.pass(AUDIENCE_LIFE_S + AUDIENCE_GRACE_S - 1);
+        assert_eq!(keys(&alone), [(1, true)]);
+        alone.pass(1);
+        assert_eq!(keys(&alone), []);
+
+        let alone = alone.restart().await;
+        let stored = alone.services.log.store.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
+        assert!(stored_view::open(&alone.services.catalog, &stored[0].object).unwrap().is_some());
+        publish(&alone, "2").await;
+        assert_eq!(keys(&alone), [(2, false)]);
+    }
+}

@@ -1,0 +1,59 @@
+//! Whether this hub is leaving the consortium. From then on its log takes no releases.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::watch;
+
+use crate::error::ServiceError;
+use crate::state::orders::LeavingOrder;
+
+/// Whether this hub is leaving, and how far it is.
+#[derive(Debug)]
+pub struct Leaving {
+    order: watch::Sender<Option<Arc<LeavingOrder>>>,
+    trouble: Mutex<Option<String>>,
+}
+
+impl Leaving {
+    /// Goes on with what was ordered before a restart.
+    pub(crate) fn resume(order: Option<LeavingOrder>) -> Self {
+        Self { order: watch::Sender::new(order.map(Arc::new)), trouble: Mutex::default() }
+    }
+
+    /// The order, if there is one.
+    pub fn order(&self) -> Option<Arc<LeavingOrder>> {
+        self.order.borrow().clone()
+    }
+
+    /// Whether the hub takes nothing in any more, and gives nothing new out.
+    pub fn is_ordered(&self) -> bool {
+        self.order.borrow().is_some()
+    }
+
+    /// Begins. The order is on disk already.
+    pub fn begin(&self, order: LeavingOrder) {
+        self.order.send_replace(Some(Arc::new(order)));
+    }
+
+    /// Why the last step failed, if it did.
+    pub fn trouble(&self) -> Option<String> {
+        self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Refuses what a hub that leaves does not do.
+    pub fn check(&self) -> Result<(), ServiceError> {
+        match self.order() {
+            None => Ok(()),
+            Some(leaving) => Err(ServiceError::usage(format!("this hub is leaving the consortium: {}", leaving.order))),
+        }
+    }
+
+    /// Waits until leaving is ordered.
+    pub async fn ordered(&self) -> Option<Arc<LeavingOrder>> {
+        self.order.subscribe().wait_for(Option::is_some).await.ok()?.clone()
+    }
+
+    pub(crate) fn note(&self, trouble: Option<String>) {
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
+    }
+}

@@ -1,0 +1,82 @@
+//! Log keys in the key store: how they are named, and in which of the roster's periods this hub can sign.
+
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::membership::roster::LogEntry;
+use cresset_protocol::signing::LogKeys;
+use cresset_provenance::log_writer::{LogKeyNames, SigningPeriod};
+use cresset_token::csr::HubKeyNames;
+use cresset_token::{KeyName, KeyStore, KeyStoreError};
+
+/// Names of the keys of a log's n-th period, counted from 0 as the roster lists them.
+pub fn names(origin: &Origin, period: usize) -> Result<LogKeyNames, KeyStoreError> {
+    let standard = HubKeyNames::standard()?;
+    let suffix = match (origin.generation(), period) {
+        (1, 0) => return Ok(LogKeyNames { p384: standard.log_p384, ml_dsa_65: standard.log_ml_dsa }),
+        (generation, 0) => generation.to_string(),
+        (generation, period) => format!("{generation}-{period}"),
+    };
+    let name = |standard: &KeyName| KeyName::new(format!("{}-{suffix}", standard.as_str()));
+    Ok(LogKeyNames { p384: name(&standard.log_p384)?, ml_dsa_65: name(&standard.log_ml_dsa)? })
+}
+
+/// The periods of a log whose keys are in the key store. What the roster lists and the store lacks has ended, or is somebody
+/// else's.
+pub fn held(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<SigningPeriod>, KeyStoreError> {
+    let mut held = Vec::new();
+    let Ok(origin) = Origin::parse(&log.origin) else { return Ok(held) };
+    for (number, period) in log.keys.iter().enumerate() {
+        let names = names(&origin, number)?;
+        if public(keys, &names)?.is_some_and(|public| public == period.keys) {
+            held.push(SigningPeriod { period: period.clone(), names });
+        }
+    }
+    Ok(held)
+}
+
+/// Makes the keys that are not there yet.
+pub fn make(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<LogKeys, KeyStoreError> {
+    let p384 = match keys.p384(&names.p384) {
+        Err(KeyStoreError::NotFound { .. }) => keys.generate_p384(&names.p384)?,
+        found => found?,
+    };
+    let ml_dsa_65 = match keys.ml_dsa_65(&names.ml_dsa_65) {
+        Err(KeyStoreError::NotFound { .. }) => keys.generate_ml_dsa_65(&names.ml_dsa_65)?,
+        found => found?,
+    };
+    Ok(LogKeys { p384, ml_dsa_65 })
+}
+
+/// Destroys both keys. One that is gone already was destroyed before.
+pub(crate) fn destroy(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<(), KeyStoreError> {
+    for name in [&names.p384, &names.ml_dsa_65] {
+        match keys.destroy(name) {
+            Ok(()) | Err(KeyStoreError::NotFound { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn public(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<Option<LogKeys>, KeyStoreError> {
+    match (keys.p384(&names.p384), keys.ml_dsa_65(&names.ml_dsa_65)) {
+        (Err(KeyStoreError::NotFound { .. }), _) | (_, Err(KeyStoreError::NotFound { .. })) => Ok(None),
+        (p384, ml_dsa_65) => Ok(Some(LogKeys { p384: p384?, ml_dsa_65: ml_dsa_65? })),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_two_periods_share_a_name() {
+        let name = |generation, period| {
+            let names = names(&Origin::new("at.hub.example", generation).unwrap(), period).unwrap();
+            format!("{} {}", names.p384.as_str(), names.ml_dsa_65.as_str())
+        };
+        assert_eq!(name(1, 0), "log-p384 log-ml-dsa");
+        assert_eq!(name(2, 0), "log-p384-2 log-ml-dsa-2");
+        assert_eq!(name(1, 2), "log-p384-1-2 log-ml-dsa-1-2");
+        assert_eq!(name(12, 1), "log-p384-12-1 log-ml-dsa-12-1");
+    }
+}

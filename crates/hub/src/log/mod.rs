@@ -1,0 +1,83 @@
+//! The log that this hub writes: its writer, its status, and what makes leaves for it.
+
+pub mod anchoring;
+pub mod audiences;
+pub mod departure;
+pub mod erasures;
+pub mod log_keys;
+pub mod opening_backup;
+pub mod records;
+pub mod relay;
+pub mod status;
+pub mod two_person;
+
+use std::sync::Arc;
+
+use cresset_network::transport::Clock;
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_provenance::{AppendAnswer, LogWriter, Store, StoreError};
+use tokio::sync::Notify;
+
+use self::audiences::Audiences;
+use self::departure::Leaving;
+use self::status::LogState;
+use crate::membership::Membership;
+use crate::state::data_dir::DataDir;
+
+/// The local log, and the identity and membership that its leaves are written under.
+pub struct LocalLog {
+    /// This hub.
+    pub me: HubId,
+    /// Its consortium.
+    pub consortium: ConsortiumId,
+    /// The log that it writes.
+    pub id: LogId,
+    /// The origin line of that log.
+    pub origin: Origin,
+    /// The wall clock.
+    pub clock: Clock,
+    /// The database.
+    pub store: Arc<Store>,
+    /// Roster and groups.
+    pub membership: Arc<Membership>,
+    /// The small files of the hub.
+    pub data_dir: DataDir,
+    /// Appends and signs.
+    pub writer: LogWriter,
+    /// The audience keys in use.
+    pub(crate) audiences: Audiences,
+    /// What keeps the log from growing, if anything.
+    pub state: LogState,
+    /// Whether this hub is leaving.
+    pub leaving: Leaving,
+    /// Notified when a direct delivery is queued.
+    pub outbox: Notify,
+}
+
+impl LocalLog {
+    /// The current time.
+    pub fn now(&self) -> UnixSeconds {
+        (self.clock)()
+    }
+}
+
+/// A progress mark of the log that this hub writes now. A next generation begins without any.
+pub fn mark(local: &LocalLog, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+    local.store.cursor(&format!("{name}/{}", local.id))
+}
+
+/// Sets one.
+pub fn set_mark(local: &LocalLog, name: &str, value: &[u8]) -> Result<(), StoreError> {
+    local.store.set_cursor(&format!("{name}/{}", local.id), value)
+}
+
+/// Whether it is in the log, or will be without anybody doing anything.
+pub fn is_kept(answer: &AppendAnswer) -> bool {
+    is_durable(answer) || matches!(answer, AppendAnswer::Repeated { .. })
+}
+
+/// Whether the writer keeps what it was given.
+pub(crate) fn is_durable(answer: &AppendAnswer) -> bool {
+    matches!(answer, AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued)
+}

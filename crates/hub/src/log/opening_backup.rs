@@ -1,0 +1,157 @@
+//! Opening backups: making one for each slot leaf, keeping those of others, reading one's own again.
+
+use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, RosterTerms, encrypt_direct};
+use cresset_protocol::codec;
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, Relay};
+use cresset_protocol::ids::{HeaderDigest, HubId, KeyPeriod, LeafIndex, LogId, TreeSize};
+use cresset_protocol::limits::{ASSOCIATES_MAX, BACKUP_BYTES_MAX, BACKUP_LEAVES_MAX, HEADER_BYTES_MAX};
+use cresset_protocol::log::backup::{BackedUpLeaf, Backup, BackupError, keepers};
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::membership::associate::Matter;
+use cresset_provenance::StoreError;
+use thiserror::Error;
+
+use super::{LocalLog, mark, set_mark};
+use crate::membership::is_eea;
+
+/// Name of the cursor that holds the size up to which the log's openings are backed up.
+const DONE: &str = "own-log/backed-up";
+/// Leaves read at a time.
+const ENTRIES_PER_READ: u64 = 1_024;
+/// Room for the slot leaf's share and the frames around share and leaves.
+const FRAMING_BYTES: usize = 1 << 10;
+
+/// The next backup, encrypted for a slot leaf.
+pub struct NextBackup {
+    /// Header of its envelope: the digest is X of the slot leaf.
+    pub header: EnvelopeHeader,
+    /// Body of its envelope.
+    pub body: Vec<u8>,
+    /// Who keeps it.
+    pub(crate) keepers: Vec<HubId>,
+    /// Size of the log up to which it covers.
+    to: TreeSize,
+    /// Whether more waits for another backup.
+    pub more: bool,
+}
+
+/// Collects what was opened since the last backup and encrypts it to the recovery key, and to the auditors of the roster. `slot` is the opening of the slot
+/// leaf that will carry it.
+pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBackupError> {
+    let snapshot = local.membership.snapshot();
+    let own = snapshot.roster.hub(&local.me).ok_or(OpeningBackupError::NotListed)?;
+    let (backup, more) = collect(local)?;
+    let payload = backup.to_payload(slot.share.len())?;
+    let draft = Draft {
+        consortium: &local.consortium,
+        log: &local.id,
+        // Keepers give it back to this hub and to nobody else.
+        relay: Relay::Nobody,
+        opening: slot,
+        payload: &payload,
+    };
+    let roster = RosterTerms {
+        version: snapshot.roster.version(),
+        digest: snapshot.roster.digest(),
+        // The recovery key has no periods.
+        period: KeyPeriod(0),
+    };
+    let auditors = snapshot.associates.iter().filter(|associate| associate.role.may_read(Matter::Openings));
+    let keys: Vec<_> =
+        std::iter::once(&own.recovery_key).chain(auditors.map(|auditor| &auditor.encryption)).cloned().collect();
+    let mut body = Vec::new();
+    let header = encrypt_direct(&draft, &roster, DirectRecipients::Named(&keys), &mut body)?;
+    Ok(NextBackup { header, body, keepers: keepers_of(local, &local.id), to: backup.to, more })
+}
+
+/// Notes that a backup is durably in the log. Losing the note only makes the next backup longer.
+pub fn done(local: &LocalLog, backup: &NextBackup) -> Result<(), StoreError> {
+    set_mark(local, DONE, &backup.to.0.to_be_bytes())
+}
+
+/// Hubs that keep a log's backups under the current roster.
+pub(crate) fn keepers_of(local: &LocalLog, log: &LogId) -> Vec<HubId> {
+    let snapshot = local.membership.snapshot();
+    let owner = snapshot.roster.hub_by_log(log).map(|hub| hub.id);
+    let active = snapshot.active();
+    let others = active.iter().filter(|hub| Some(hub.id) != owner && is_eea(hub.jurisdiction));
+    keepers(log, others.map(|hub| hub.id))
+}
+
+/// Whether an envelope has the outer form of a backup: for one key and a few auditors', relayed by nobody, no larger than any.
+pub(crate) fn may_be_one(header: &EnvelopeHeader) -> bool {
+    let terms = header.terms();
+    let for_few_keys =
+        matches!(&terms.addressing, Addressing::Direct { stanzas } if usize::from(stanzas.count) <= 1 + ASSOCIATES_MAX);
+    for_few_keys && terms.relay == Relay::Nobody && terms.padded_bytes <= BACKUP_BYTES_MAX as u64
+}
+
+/// A backup in the form in which keepers hold it and give it back: its leaf does not carry the header.
+pub(crate) fn to_kept(header: &EnvelopeHeader, body: &[u8]) -> Vec<u8> {
+    let wire = header.to_wire();
+    let length = u16::try_from(wire.len()).unwrap_or(u16::MAX);
+    [&length.to_be_bytes(), wire.as_slice(), body].concat()
+}
+
+/// Undoes [`to_kept`] for the envelope of a leaf's X; `None` if it is another.
+pub(crate) fn from_kept(local: &LocalLog, binding: &HeaderDigest, kept: &[u8]) -> Option<(EnvelopeHeader, Vec<u8>)> {
+    let (length, rest) = kept.split_first_chunk::<2>()?;
+    let (wire, body) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+    let header = EnvelopeHeader::from_wire(wire, &local.consortium, &local.id).ok()?;
+    let is_it = wire.len() <= HEADER_BYTES_MAX && header.digest() == *binding && header.check_body(body).is_ok();
+    is_it.then(|| (header, body.to_vec()))
+}
+
+/// Openings and audit parts of the leaves since the last backup, as many as fit.
+fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
+    let size = local.store.log_size(&local.id)?;
+    let from = backed_up(local)?.min(size);
+    let (mut leaves, mut at, mut room) = (Vec::new(), from.0, BACKUP_BYTES_MAX - FRAMING_BYTES);
+    'read: while at < size.0 {
+        let entries = local.store.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
+        if entries.is_empty() {
+            break;
+        }
+        for entry in entries {
+            let index = LeafIndex(at);
+            let opening = match entry.leaf.kind.opening_is_public() {
+                true => None,
+                false => local.store.opening(&local.id, index)?,
+            };
+            if let Some(opening) = opening {
+                let leaf = BackedUpLeaf { index, opening, audit: local.store.audit_part(&local.id, index)? };
+                let needed = codec::encode(&leaf).len();
+                if needed > room || leaves.len() == BACKUP_LEAVES_MAX {
+                    break 'read;
+                }
+                room -= needed;
+                leaves.push(leaf);
+            }
+            at += 1;
+        }
+    }
+    Ok((Backup { from: LeafIndex(from.0), to: TreeSize(at), leaves }, at < size.0))
+}
+
+/// Size of the log up to which its openings are backed up.
+pub fn backed_up(local: &LocalLog) -> Result<TreeSize, StoreError> {
+    let bytes = mark(local, DONE)?.and_then(|bytes| bytes.try_into().ok());
+    Ok(TreeSize(bytes.map_or(0, u64::from_be_bytes)))
+}
+
+/// Why there is no backup.
+#[derive(Debug, Error)]
+pub enum OpeningBackupError {
+    /// The roster names no recovery key for this hub.
+    #[error("the roster does not list this hub")]
+    NotListed,
+    /// It cannot be framed.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// It cannot be encrypted.
+    #[error(transparent)]
+    Encrypt(#[from] EncryptError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

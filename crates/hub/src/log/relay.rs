@@ -1,0 +1,43 @@
+//! Which hubs may hold or pass on an envelope.
+
+use cresset_network::Peer;
+use cresset_protocol::envelope::Relay;
+use cresset_protocol::ids::{HubId, LogId};
+
+use super::LocalLog;
+use crate::membership::is_eea;
+
+/// Whether a peer may be given an envelope: the relay byte decides, except for the origin's own.
+pub fn may_have(local: &LocalLog, peer: &Peer, log: &LogId, relay: Relay) -> bool {
+    let snapshot = local.membership.snapshot();
+    let is_origin = |hub| owns(local, hub, log);
+    let european = |hub| snapshot.roster.hub(hub).is_some_and(|hub| is_eea(hub.jurisdiction));
+    match relay {
+        // Its own envelopes come back to a hub whose disk was restored.
+        _ if is_origin(peer.hub) => true,
+        Relay::Members => true,
+        Relay::Europe => european(&peer.hub) && (is_origin(local.me) || european(&local.me)),
+        // Narrower than Europe: from the origin itself, and only there.
+        Relay::Nobody => european(&peer.hub) && is_origin(local.me),
+    }
+}
+
+pub(crate) fn owns(local: &LocalLog, hub: HubId, log: &LogId) -> bool {
+    local.membership.snapshot().roster.hub_by_log(log).is_some_and(|owner| owner.id == hub)
+}
+
+/// Whether an envelope may ride in gossip, which every member forwards.
+pub(crate) fn may_gossip(local: &LocalLog, relay: Relay) -> bool {
+    match relay {
+        Relay::Members => true,
+        Relay::Europe => local.membership.snapshot().active().iter().all(|hub| is_eea(hub.jurisdiction)),
+        Relay::Nobody => false,
+    }
+}
+
+/// Whether this hub may fetch an envelope at all.
+pub(crate) fn may_fetch(local: &LocalLog, relay: Relay) -> bool {
+    let snapshot = local.membership.snapshot();
+    let european = snapshot.roster.hub(&local.me).is_some_and(|hub| is_eea(hub.jurisdiction));
+    !local.leaving.is_ordered() && (relay == Relay::Members || european)
+}

@@ -1,0 +1,91 @@
+//! Two operators open a gate that cannot open by itself: the fence is lost and too few hubs answer. Two also agree to a roster without
+//! the old quorum, and to a policy that no longer wants a second person where the one in force does.
+//!
+//! Signing on an old state forks the log for good, so one person is not enough, and no one can do it while a peer is known to
+//! be ahead.
+
+use std::sync::{Mutex, PoisonError};
+
+use cresset_protocol::ids::UnixSeconds;
+
+/// The second word must follow within this time, in seconds.
+const WORD_LIFE_S: u64 = 600;
+
+/// What one person said.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OperatorApproval {
+    /// Unix user, as the kernel names the other end of the control socket.
+    pub uid: u32,
+    /// What he agrees to, where that is not always the same: two words count together only if they are about one thing.
+    pub about: String,
+    /// Why, for the record.
+    pub reason: String,
+    /// When.
+    pub at: UnixSeconds,
+}
+
+/// What follows from a word.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Consent {
+    /// Somebody else must say the same before a time.
+    First {
+        /// Until when.
+        until: UnixSeconds,
+    },
+    /// Two people said it.
+    Both {
+        /// The first of them.
+        first: OperatorApproval,
+    },
+}
+
+/// The first word, while it counts.
+#[derive(Debug, Default)]
+pub struct TwoPersonRule(Mutex<Option<OperatorApproval>>);
+
+impl TwoPersonRule {
+    /// Takes a word. A second one by the same person only replaces the first.
+    pub fn say(&self, word: OperatorApproval) -> Consent {
+        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match held.take().filter(|first| counts(first, word.at) && first.uid != word.uid && first.about == word.about) {
+            Some(first) => Consent::Both { first },
+            None => {
+                let until = UnixSeconds(word.at.0.saturating_add(WORD_LIFE_S));
+                *held = Some(word);
+                Consent::First { until }
+            }
+        }
+    }
+
+    /// The first word, if it waits for a second.
+    pub fn waiting(&self, now: UnixSeconds) -> Option<OperatorApproval> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone().filter(|word| counts(word, now))
+    }
+}
+
+fn counts(word: &OperatorApproval, now: UnixSeconds) -> bool {
+    now.0.saturating_sub(word.at.0) <= WORD_LIFE_S
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn word(uid: u32, at: u64) -> OperatorApproval {
+        OperatorApproval { uid, about: String::new(), reason: format!("reason of {uid}"), at: UnixSeconds(at) }
+    }
+
+    #[test]
+    fn it_takes_two_people_within_ten_minutes() {
+        let operators = TwoPersonRule::default();
+        assert_eq!(operators.say(word(1, 0)), Consent::First { until: UnixSeconds(600) });
+        assert_eq!(operators.say(word(1, 100)), Consent::First { until: UnixSeconds(700) });
+        assert_eq!(operators.waiting(UnixSeconds(700)), Some(word(1, 100)));
+        assert_eq!(operators.say(word(2, 701)), Consent::First { until: UnixSeconds(1_301) });
+        assert_eq!(operators.say(word(1, 1_301)), Consent::Both { first: word(2, 701) });
+        // One opening, one pair of words.
+        assert!(matches!(operators.say(word(2, 1_302)), Consent::First { .. }));
+        let other = OperatorApproval { about: "something else".to_owned(), ..word(1, 1_303) };
+        assert!(matches!(operators.say(other), Consent::First { .. }));
+    }
+}

@@ -1,0 +1,40 @@
+//! First contact: the roster that came with the welcome bundle may be an old one, with hubs in it that were removed since. Nothing is
+//! released under it until more than half of its own hubs have named it (`protocol-spec/05-membership.md` section 4).
+
+use std::sync::Arc;
+
+use cresset_network::NetworkHandle;
+use cresset_protocol::ids::{HubId, UnixSeconds};
+
+use crate::error::ServiceError;
+use crate::membership::Membership;
+
+/// Holds releases back until a majority has confirmed the first roster.
+#[derive(Clone)]
+pub struct FirstContact {
+    membership: Arc<Membership>,
+    network: NetworkHandle,
+}
+
+impl FirstContact {
+    /// Counts the peers of `network` as confirmations.
+    pub fn new(membership: Arc<Membership>, network: NetworkHandle) -> Self {
+        Self { membership, network }
+    }
+
+    /// Refuses as long as too few hubs name the roster. Once enough have, that holds for good: from then on it only moves forward.
+    pub fn check(&self, now: UnixSeconds) -> Result<(), ServiceError> {
+        if !self.membership.data_dir.awaits_first_contact() {
+            return Ok(());
+        }
+        // A full session shows that both sides had the same newest version.
+        let agreeing = self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
+        let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
+        self.membership.check_first_contact(&named_by, now).map_err(|error| {
+            ServiceError::not_yet(format!("the roster is not confirmed yet: {error}"))
+                .hint("the hub goes on by itself once it is connected with enough others; `cresset peers` shows them")
+        })?;
+        tracing::info!(hubs = named_by.len(), "a majority of the hubs names this roster");
+        self.membership.data_dir.end_first_contact().map_err(|error| ServiceError::internal(error.to_string()))
+    }
+}

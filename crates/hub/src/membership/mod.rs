@@ -1,0 +1,591 @@
+//! Membership: the roster chain, its newest snapshot, who is suspended or blocked, and the sharing groups that this hub can read.
+//!
+//! One place accepts rosters and officers' statements; everybody else reads an atomically swapped snapshot and is told of
+//! changes.
+
+mod block;
+pub mod first_contact;
+pub mod portions;
+pub mod revocation;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError};
+
+use cresset_crypto::group::{GroupError, open_group_document};
+use cresset_crypto::{EncryptionKeyPair, Verifier};
+use cresset_network::{RosterStanding, transport};
+use cresset_protocol::ids::{
+    ConsortiumId, Country, GroupId, HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds,
+};
+use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSION_INTERVAL_SECONDS};
+use cresset_protocol::membership::associate::Associate;
+use cresset_protocol::membership::chain::{Accepted, ChainError, RosterChain};
+use cresset_protocol::membership::group::{SealedDocument, StanzaRecipient};
+use cresset_protocol::membership::roster::{GroupDocument, GroupEntry, HubEntry, HubStatus, RosterBody, SignedRoster};
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::membership::suspension::{
+    SignedSuspension, SuspensionError, Suspensions, VerifiedSuspension, standing_digest,
+};
+use cresset_protocol::membership::verify::RosterError;
+use cresset_protocol::sync::directory::Directory;
+use rustls::pki_types::CertificateDer;
+use thiserror::Error;
+use tokio::sync::watch;
+
+use crate::state::data_dir::{DataDir, DataDirError};
+use crate::state::orders::{Order, Restrictions};
+
+pub use crate::membership::block::{Block, Blocks};
+
+/// Countries whose jurisdiction the default relay rule covers: EU and EEA member states.
+const EEA: [&str; 30] = [
+    "AT", "BE", "BG", "CY", "CZ", "DE", "DK", "EE", "ES", "FI", "FR", "GR", "HR", "HU", "IE", "IS", "IT", "LI", "LT",
+    "LU", "LV", "MT", "NL", "NO", "PL", "PT", "RO", "SE", "SI", "SK",
+];
+
+/// Whether a jurisdiction lies in the EU or EEA.
+pub(crate) fn is_eea(jurisdiction: Country) -> bool {
+    EEA.contains(&jurisdiction.as_str())
+}
+
+/// Everything that the node reads of one roster version.
+pub struct Snapshot {
+    /// The roster.
+    pub roster: Arc<VerifiedRoster>,
+    /// Logs, for the sync engine.
+    pub directory: Arc<Directory>,
+    /// Group documents that this hub can read.
+    pub groups: BTreeMap<GroupId, GroupDocument>,
+    /// Members without a log, as far as no twin takes them out.
+    pub associates: Vec<Associate>,
+    /// Hubs that get nothing, whatever the roster says.
+    pub barred: Blocks,
+    /// By whose order this hub releases nothing, if so.
+    pub stopped: Option<Order>,
+    /// Officers' statements that other hubs may still need.
+    pub suspensions: Vec<SignedSuspension>,
+    /// While twins are unresolved: hubs that one of them takes out.
+    pub(crate) taken_out: Option<Vec<HubId>>,
+}
+
+/// The hub's encryption keys by period.
+type EncryptionKeys = BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>>;
+
+/// A time of which nothing is in the future. Rosters and suspensions were judged by the clock when they were accepted: one that was set
+/// back since must neither keep this hub from starting nor reinstate anybody.
+const LATER: UnixSeconds = UnixSeconds(u64::MAX);
+
+/// Everything that decides who belongs; all of it is on disk.
+#[derive(Clone)]
+struct State {
+    chain: RosterChain,
+    suspensions: Suspensions,
+    brake: Restrictions,
+}
+
+/// The one place that accepts rosters.
+pub struct Membership {
+    me: HubId,
+    data_dir: DataDir,
+    root: CertificateDer<'static>,
+    keys: RwLock<EncryptionKeys>,
+    state: Mutex<State>,
+    snapshot: watch::Sender<Arc<Snapshot>>,
+    transport: watch::Sender<Arc<transport::Membership>>,
+    /// Hubs that knew the same as this one at some time since it started.
+    agreeing: Mutex<BTreeSet<HubId>>,
+    /// Wire version of a valid roster that was refused because this build does not speak it.
+    unsupported: Mutex<Option<u16>>,
+    /// Held while a revocation list is imported.
+    importing: Mutex<()>,
+}
+
+impl Membership {
+    /// Starts from the chain on disk.
+    pub fn open(
+        me: HubId,
+        data_dir: DataDir,
+        root: Vec<u8>,
+        keys: Vec<(KeyPeriod, EncryptionKeyPair)>,
+        kept: Vec<GroupDocument>,
+        now: UnixSeconds,
+    ) -> Result<Self, MembershipError> {
+        let kept = kept.into_iter().map(|document| (document.id, document)).collect();
+        let keys: EncryptionKeys = keys.into_iter().map(|(period, pair)| (period, Arc::new(pair))).collect();
+        let chain = data_dir.chain(LATER, &Verifier)?;
+        let roster = chain.effective();
+        // Not even if an unresolved twin lists it: nobody connects with it, so that no peer could tell whether its log is newer than this disk.
+        if roster.hub(&me).is_none() {
+            return Err(MembershipError::NotListed(roster.version()));
+        }
+        let state = State { suspensions: suspensions_on_disk(&data_dir, &chain)?, brake: data_dir.brake()?, chain };
+        let root = CertificateDer::from(root);
+        let revocations = Arc::new(revocation::load(&data_dir));
+        let snapshot = read(&me, &keys, &kept, &state, now);
+        let (transport, _) = watch::channel(Arc::new(for_transport(&me, &state.chain, &snapshot, &root, revocations)?));
+        let (snapshot, _) = watch::channel(Arc::new(snapshot));
+        let (keys, state, agreeing) = (RwLock::new(keys), Mutex::new(state), Mutex::default());
+        Ok(Self {
+            me,
+            data_dir,
+            root,
+            keys,
+            state,
+            snapshot,
+            transport,
+            agreeing,
+            unsupported: Mutex::default(),
+            importing: Mutex::default(),
+        })
+    }
+
+    /// The newest snapshot.
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        self.snapshot.borrow().clone()
+    }
+
+    /// What this hub knows of who belongs, in short.
+    pub fn standing(&self) -> RosterStanding {
+        let snapshot = self.snapshot();
+        let kept_out = standing_digest(&snapshot.suspensions, snapshot.taken_out.as_deref());
+        RosterStanding { version: snapshot.roster.version(), digest: snapshot.roster.digest(), kept_out }
+    }
+
+    /// Notes that a hub knows the same as this one.
+    pub(crate) fn note_agreement(&self, hub: HubId) {
+        self.agreeing.lock().unwrap_or_else(PoisonError::into_inner).insert(hub);
+    }
+
+    /// Whether another hub than this has confirmed, since the start, what is known here. Until then somebody may have lost their rights unheard.
+    pub(crate) fn is_confirmed_beside(&self, hub: &HubId) -> bool {
+        self.agreeing.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|agreeing| agreeing != hub)
+    }
+
+    /// The wire version that the consortium has moved to, if this build does not speak it.
+    pub fn unsupported_wire_version(&self) -> Option<u16> {
+        *self.unsupported.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The log that the newest roster lists for this hub.
+    pub fn own_log(&self) -> Option<LogId> {
+        self.snapshot().roster.hub(&self.me)?.current_log().map(|log| log.id)
+    }
+
+    /// Changes as they happen.
+    pub fn changes(&self) -> watch::Receiver<Arc<Snapshot>> {
+        self.snapshot.subscribe()
+    }
+
+    /// What the transport reads.
+    pub fn transport(&self) -> watch::Receiver<Arc<transport::Membership>> {
+        self.transport.subscribe()
+    }
+
+    /// What the issuing CA has revoked.
+    pub(crate) fn revocations(&self) -> Arc<transport::Revocations> {
+        self.transport.borrow().revocations().clone()
+    }
+
+    /// Replaces that; full sessions with the certificates that it names end.
+    pub(crate) fn set_revocations(&self, revocations: transport::Revocations) {
+        let _state = self.state();
+        let transport = transport::Membership::clone(&self.transport.borrow()).with_revocations(Arc::new(revocations));
+        self.transport.send_replace(Arc::new(transport));
+    }
+
+    /// The first version with an entry of some kind: tells which of two keys came later.
+    pub(crate) fn listed_since(&self, is_it: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
+        let chain = &self.state().chain;
+        chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&is_it)).map(|roster| roster.version())
+    }
+
+    /// Whether the newest version has a twin that no later one has resolved.
+    pub(crate) fn has_twins(&self) -> bool {
+        self.state().chain.is_disputed()
+    }
+
+    /// The encryption key pair of a period.
+    pub(crate) fn encryption_key(&self, period: KeyPeriod) -> Option<Arc<EncryptionKeyPair>> {
+        self.keys.read().unwrap_or_else(PoisonError::into_inner).get(&period).cloned()
+    }
+
+    /// All encryption keys that this hub holds, those among them that the roster does not list yet.
+    pub fn encryption_keys(&self) -> BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>> {
+        self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Takes up keys that were made for further periods; they are on disk already.
+    pub(crate) fn add_encryption_keys(&self, made: impl IntoIterator<Item = (KeyPeriod, Arc<EncryptionKeyPair>)>) {
+        self.keys.write().unwrap_or_else(PoisonError::into_inner).extend(made);
+    }
+
+    /// Forgets the key of a period; it is gone from the disk already.
+    pub(crate) fn forget_encryption_key(&self, period: KeyPeriod) {
+        self.keys.write().unwrap_or_else(PoisonError::into_inner).remove(&period);
+    }
+
+    /// Rosters after a version, ascending.
+    pub(crate) fn rosters_after(&self, version: RosterVersion) -> Vec<SignedRoster> {
+        let state = self.state();
+        state.chain.iter().filter(|roster| roster.version() > version).map(|roster| roster.signed().clone()).collect()
+    }
+
+    /// The first of these, at least as many as one message holds: whoever asks must not make this hub copy its whole chain.
+    pub(crate) fn next_rosters(&self, version: RosterVersion) -> Vec<SignedRoster> {
+        let state = self.state();
+        let (mut next, mut bytes) = (Vec::new(), 0_usize);
+        for roster in state.chain.iter().filter(|roster| roster.version() > version).take(ROSTERS_PER_MESSAGE_MAX) {
+            if bytes >= ROSTER_FRAME_BYTES_MAX {
+                break;
+            }
+            bytes = bytes.saturating_add(roster.signed().body.len());
+            next.push(roster.signed().clone());
+        }
+        next
+    }
+
+    /// The newest version that is held, also if it has a twin and is not in force.
+    pub(crate) fn newest_version(&self) -> RosterVersion {
+        self.state().chain.current().version()
+    }
+
+    /// All rosters, with their versions, twins one after the other: for bundles.
+    pub fn all_rosters(&self) -> Vec<(RosterVersion, SignedRoster)> {
+        self.state().chain.iter().map(|roster| (roster.version(), roster.signed().clone())).collect()
+    }
+
+    /// Whether any version names this policy bundle: then it is no secret among members.
+    pub(crate) fn names_policy(&self, bundle: &PolicyDigest) -> bool {
+        self.state().chain.iter().any(|roster| roster.body().policy.as_ref() == Some(bundle))
+    }
+
+    /// A hub's entry in the first version that lists it.
+    pub(crate) fn first_listing(&self, hub: &HubId) -> Option<HubEntry> {
+        let state = self.state();
+        state.chain.in_force().into_iter().find_map(|roster| roster.hub(hub).cloned())
+    }
+
+    /// A roster that some hub took for the newest at some time.
+    pub(crate) fn by_digest(&self, digest: &RosterDigest) -> Option<Arc<VerifiedRoster>> {
+        self.state().chain.by_digest(digest).cloned()
+    }
+
+    /// Checks a version that nobody has signed yet as the successor of what is in force.
+    pub fn check_unsigned(&self, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
+        self.state().chain.check_unsigned(body, now)
+    }
+
+    /// Whether more than half of the newest version's active hubs are among those who name it.
+    pub(crate) fn check_first_contact(&self, named_by: &[HubId], now: UnixSeconds) -> Result<(), ChainError> {
+        let chain = &self.state().chain;
+        let newest = chain.current().digest();
+        let named: Vec<_> = named_by.iter().map(|hub| (*hub, newest)).collect();
+        chain.check_first_contact(&named, now)
+    }
+
+    /// Verifies and takes in rosters in order, up to the first that is refused: what came before it may be the proof of a twin.
+    /// Durable before anybody reads the new snapshot. Returns whether any was new.
+    pub fn accept(&self, rosters: &[SignedRoster], now: UnixSeconds) -> Result<bool, MembershipError> {
+        let mut state = self.state();
+        let mut next = state.clone();
+        let (mut newer, mut refused) = (false, None);
+        for signed in rosters {
+            match next.chain.accept(signed, now, &Verifier) {
+                Ok(Accepted::Known) => {}
+                Ok(Accepted::Newer(roster) | Accepted::Rescued(roster)) => {
+                    tell_of_rescue(&roster);
+                    newer = true;
+                }
+                Ok(Accepted::Twin(_)) => {
+                    tracing::error!(
+                        "two valid rosters of one version: if it is the newest, no newer rights are given until officers resolve it"
+                    );
+                    // A twin of an older version changes nothing, however often it comes.
+                    newer |= digests(&next.chain).ne(digests(&state.chain));
+                }
+                Err(error) => {
+                    refused = Some(error);
+                    break;
+                }
+            }
+        }
+        let outcome = refused.map_or(Ok(newer), |error| Err(error.into()));
+        if !newer {
+            return outcome;
+        }
+        // An officer whose keys changed has no say any more.
+        let State { chain, suspensions, .. } = &mut next;
+        suspensions.retain(|suspension| suspension.signed().verify(chain, LATER, &Verifier).is_ok());
+        let version = next.chain.effective().version();
+        let views = self.views(&next, now);
+        *self.unsupported.lock().unwrap_or_else(PoisonError::into_inner) = match views {
+            Err(MembershipError::Transport(transport::MembershipError::NoCommonVersion { min, .. })) => Some(min),
+            _ => None,
+        };
+        let views = views?;
+        // On disk before anybody gets a right from it.
+        self.data_dir.set_chain(&next.chain)?;
+        self.put(&mut state, next, views);
+        tracing::info!(version = version.0, "roster accepted");
+        outcome
+    }
+
+    /// Verifies and takes in officers' suspensions. One that is refused keeps back no other.
+    pub fn accept_suspensions(&self, statements: &[SignedSuspension], now: UnixSeconds) -> Result<(), MembershipError> {
+        let mut state = self.state();
+        let mut next = state.clone();
+        next.suspensions.retain(|known| !is_forgotten(known, now));
+        let known: Vec<&SignedSuspension> = state.suspensions.iter().map(VerifiedSuspension::signed).collect();
+        let (mut taken, mut refused) = (Vec::new(), None);
+        for statement in statements.iter().filter(|statement| !known.contains(statement)) {
+            let verified = statement.verify(&next.chain, now, &Verifier);
+            match verified.and_then(|verified| {
+                // An old one changes nothing for anybody, and whoever repeats it must not make this hub write.
+                let changes = verified.is_news(now) && next.suspensions.accept(verified.clone())?;
+                Ok((changes, verified))
+            }) {
+                Ok((false, _)) => {}
+                Ok((true, suspension)) => {
+                    tell_of(&suspension, now);
+                    taken.push(suspension.signed().clone());
+                }
+                Err(error) => refused = refused.or(Some(error)),
+            }
+        }
+        if !taken.is_empty() {
+            let kept: Vec<_> = next.suspensions.iter().map(|suspension| suspension.signed().clone()).collect();
+            let views = self.views(&next, now)?;
+            self.put(&mut state, next, views);
+            self.data_dir.set_suspensions(&kept).map_err(MembershipError::NotKept)?;
+            self.data_dir.add_past_suspensions(&taken)?;
+        }
+        refused.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Carries out an order of this hub's operators, even if the disk refuses to keep it: an emergency does not wait.
+    pub fn order<T>(&self, now: UnixSeconds, order: impl FnOnce(&mut Restrictions) -> T) -> Result<T, MembershipError> {
+        let mut state = self.state();
+        let mut next = state.clone();
+        let answer = order(&mut next.brake);
+        let (views, brake) = (self.views(&next, now)?, next.brake.clone());
+        self.put(&mut state, next, views);
+        self.data_dir.set_brake(&brake).map_err(MembershipError::NotKept)?;
+        Ok(answer)
+    }
+
+    /// Ends suspensions whose time is over, and forgets those that nobody has to hear of any more.
+    pub(crate) fn keep_time(&self, now: UnixSeconds) {
+        // Somebody is writing to a slow disk. The next second will do, and whoever asks has more to do than wait.
+        let mut state = match self.state.try_lock() {
+            Ok(state) => state,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) => return,
+        };
+        let (shown, news) = (self.snapshot(), state.suspensions.iter().filter(|one| one.is_news(now)).count());
+        if state.barred(now) == shown.barred && news == shown.suspensions.len() {
+            return;
+        }
+        let same = state.clone();
+        match self.views(&same, now) {
+            Ok(views) => self.put(&mut state, same, views),
+            Err(error) => tracing::error!(%error, "the end of a suspension cannot be put in force"),
+        }
+    }
+
+    /// What everybody will read of a state.
+    fn views(&self, next: &State, now: UnixSeconds) -> Result<(Snapshot, transport::Membership), MembershipError> {
+        let known = self.snapshot().groups.clone();
+        let snapshot = read(&self.me, &self.encryption_keys(), &known, next, now);
+        let transport = for_transport(&self.me, &next.chain, &snapshot, &self.root, self.revocations())?;
+        Ok((snapshot, transport))
+    }
+
+    /// Puts a state in force for everybody.
+    fn put(&self, state: &mut State, next: State, (snapshot, transport): (Snapshot, transport::Membership)) {
+        *state = next;
+        self.snapshot.send_replace(Arc::new(snapshot));
+        self.transport.send_replace(Arc::new(transport));
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn barred(&self, now: UnixSeconds) -> Blocks {
+        block::barred(&self.chain, &self.suspensions, &self.brake, now)
+    }
+}
+
+impl Snapshot {
+    /// The consortium.
+    pub fn consortium(&self) -> ConsortiumId {
+        self.roster.consortium()
+    }
+
+    /// A hub's standing now: officers' statements and this hub's operators can take what the roster gives, never give more.
+    pub fn status(&self, hub: &HubEntry) -> HubStatus {
+        match hub.status {
+            HubStatus::Active if self.barred.contains_key(&hub.id) => HubStatus::Suspended,
+            status => status,
+        }
+    }
+
+    /// Whether a hub may be given anything.
+    pub fn may_receive(&self, hub: &HubId) -> bool {
+        self.roster.hub(hub).is_some_and(|hub| self.status(hub) == HubStatus::Active)
+    }
+
+    /// Hubs that the roster lists as active, in ascending id.
+    pub fn active(&self) -> Vec<&HubEntry> {
+        let mut hubs: Vec<&HubEntry> = self.roster.active_hubs().collect();
+        hubs.sort_by_key(|hub| hub.id);
+        hubs
+    }
+
+    /// Groups that a hub is in, as far as this hub knows.
+    pub fn groups_of(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
+        self.groups.values().filter(|group| group.has_member(hub)).map(|group| group.id).collect()
+    }
+
+    /// Groups that list a hub and refuse it for the place of its post-quantum keys.
+    pub(crate) fn groups_refusing(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
+        let refuses = |group: &&GroupDocument| group.members.contains(&hub.id) && group.refuses(hub);
+        self.groups.values().filter(refuses).map(|group| group.id).collect()
+    }
+}
+
+/// Suspensions that are kept, as far as they still verify: officers may have changed since.
+pub fn suspensions_on_disk(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
+    let mut suspensions = Suspensions::new();
+    for statement in data_dir.suspensions()? {
+        let verified = statement.verify(chain, LATER, &Verifier);
+        if let Err(error) = verified.and_then(|suspension| suspensions.accept(suspension)) {
+            tracing::info!(%error, "a suspension does not count any more");
+        }
+    }
+    Ok(suspensions)
+}
+
+/// What a chain holds, in its order.
+fn digests(chain: &RosterChain) -> impl Iterator<Item = RosterDigest> {
+    chain.iter().map(|roster| roster.digest())
+}
+
+/// Whether a suspension is too old to forbid the officer another.
+fn is_forgotten(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
+    now.0.saturating_sub(suspension.body().issued.0) >= SUSPENSION_INTERVAL_SECONDS
+}
+
+fn tell_of(suspension: &VerifiedSuspension, now: UnixSeconds) {
+    let body = suspension.body();
+    if now < body.until {
+        let (until, reason) = (body.until.0, &body.reason);
+        tracing::warn!(hub = %body.hub, officer = body.role, until, reason, "an officer suspends a hub");
+    } else {
+        tracing::info!(hub = %body.hub, officer = body.role, "a suspension is lifted");
+    }
+}
+
+fn tell_of_rescue(roster: &VerifiedRoster) {
+    if roster.signed().rescue.is_some() {
+        let (version, digest) = (roster.version(), roster.digest());
+        tracing::error!(%version, %digest, "hubs and root key have replaced the officers without their quorum; if this is news, call other hubs");
+    }
+}
+
+/// Reads what this hub can of a roster. A group document that is known already needs no key: its own may be destroyed by now.
+fn read(
+    me: &HubId,
+    keys: &EncryptionKeys,
+    known: &BTreeMap<GroupId, GroupDocument>,
+    state: &State,
+    now: UnixSeconds,
+) -> Snapshot {
+    let roster = state.chain.effective();
+    let mut groups = BTreeMap::new();
+    for entry in &roster.body().groups {
+        let same = known.get(&entry.id).filter(|document| document.commitment() == entry.commitment);
+        match same.map_or_else(|| open(me, keys, &roster, entry), |document| Ok(Some(document.clone()))) {
+            Ok(Some(document)) => {
+                groups.insert(document.id, document);
+            }
+            Ok(None) => {}
+            Err(error) => tracing::warn!(group = %entry.id, %error, "a group document cannot be read"),
+        }
+    }
+    let directory = Directory::from_roster(roster.consortium(), roster.body());
+    let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
+    Snapshot {
+        directory: Arc::new(directory),
+        groups,
+        associates: state.chain.associates(),
+        barred: state.barred(now),
+        stopped: state.brake.releases.clone(),
+        suspensions: news.map(|suspension| suspension.signed().clone()).collect(),
+        taken_out: state.chain.is_disputed().then(|| state.chain.taken_out_by_twins()),
+        roster,
+    }
+}
+
+/// `None` if this hub is no member, or has no key for the time at which the document was encrypted.
+fn open(
+    me: &HubId,
+    keys: &EncryptionKeys,
+    roster: &VerifiedRoster,
+    entry: &GroupEntry,
+) -> Result<Option<GroupDocument>, GroupError> {
+    let sealed_at = SealedDocument::parse(&entry.document).map(|sealed| sealed.sealed_at);
+    let period = sealed_at.ok().and_then(|at| roster.encryption_key_at(me, at)).map(|key| key.period);
+    let Some(pair) = period.and_then(|period| keys.get(&period)) else { return Ok(None) };
+    open_group_document(roster.body(), &roster.consortium(), entry, &StanzaRecipient::Hub(*me), pair)
+}
+
+/// Who may connect, and how far. A hub that is suspended itself has limited sessions with everybody: the others give it no more.
+fn for_transport(
+    me: &HubId,
+    chain: &RosterChain,
+    snapshot: &Snapshot,
+    root: &CertificateDer<'static>,
+    revocations: Arc<transport::Revocations>,
+) -> Result<transport::Membership, transport::MembershipError> {
+    let roster = &snapshot.roster;
+    let membership = transport::Membership::new(roster.consortium(), roster.digest(), roster.body(), root)?;
+    let membership = membership
+        .with_former_keys(chain.in_force().into_iter().map(|roster| roster.body()))
+        .with_revocations(revocations);
+    let is_out = !snapshot.may_receive(me);
+    Ok(membership.restrict(|member| match (member.status, snapshot.barred.get(&member.hub)) {
+        (HubStatus::Active | HubStatus::Suspended, Some(bar @ Block::Blocked(_))) => bar.status(),
+        (HubStatus::Active, Some(bar)) => bar.status(),
+        (HubStatus::Active, None) if is_out => HubStatus::Suspended,
+        (status, _) => status,
+    }))
+}
+
+/// Why membership cannot be established or changed.
+#[derive(Debug, Error)]
+pub enum MembershipError {
+    /// The newest roster does not list this hub.
+    #[error("roster version {0} does not list this hub\nhint: import the roster that enrols it")]
+    NotListed(RosterVersion),
+    /// The hub's files.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// A roster breaks a rule.
+    #[error(transparent)]
+    Roster(#[from] RosterError),
+    /// In force, and gone with the next restart.
+    #[error("it is in force, but the disk does not keep it: repeat it before this node restarts")]
+    NotKept(#[source] DataDirError),
+    /// A suspension breaks a rule.
+    #[error(transparent)]
+    Suspension(#[from] SuspensionError),
+    /// The transport cannot use it.
+    #[error(transparent)]
+    Transport(#[from] transport::MembershipError),
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,57 @@
+//! What a publisher asks for. Review cases store it, so that an answer publishes the object as it was first addressed.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::Warning;
+use cresset_policy::release::ReleaseAudit;
+use cresset_policy::{Addressing, Lane, Overrides};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use minicbor::{Decode, Encode};
+
+/// What the caller asks for, resolved against the roster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct PublishOrder {
+    /// Addressed groups and hubs.
+    #[n(0)]
+    pub addressing: Addressing,
+    /// The URGENT lane.
+    #[n(1)]
+    pub urgent: bool,
+    /// What the operator's options did to the document. Stored with each decision table, not with the order.
+    #[cbor(skip)]
+    pub amendments: Amendments,
+}
+
+impl PublishOrder {
+    /// What was asked for when a decision table was made.
+    pub fn of(table: &ReleaseAudit) -> Self {
+        let asked = &table.situation;
+        let addressing =
+            Addressing { groups: asked.addressed_groups.clone(), to: table.named.clone(), only: asked.only };
+        Self { addressing, urgent: asked.lane == Lane::Urgent, amendments: Self::amendments_of(table).collect() }
+    }
+
+    pub(crate) fn amendments_of(table: &ReleaseAudit) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), Amended)> {
+        let amended = table.overrides.map(|overrides| Amended { overrides: Some(overrides), warning: None });
+        amended.map(|amended| ((table.object, table.version), amended)).into_iter()
+    }
+}
+
+/// What the options did to one event.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Amended {
+    /// For the release record.
+    pub overrides: Option<Overrides>,
+    /// Why an option had no effect.
+    pub warning: Option<Warning>,
+}
+
+/// By event and version.
+pub type Amendments = BTreeMap<(ObjectUuid, ObjectVersion), Amended>;
+
+/// What a distribution of 0 or 1 means.
+pub(crate) fn distribution_words(level: u8) -> String {
+    let name = if level == 0 { "your organisation only" } else { "this community only" };
+    format!("its MISP distribution is {level} ({name})")
+}

@@ -1,0 +1,83 @@
+//! How the consortium's bundle reaches every hub: whoever has it gives it to whoever asks for its digest, which the officers signed
+//! in the roster.
+
+use cresset_network::{NetworkHandle, Refusal, RosterRequest, RosterResponse};
+use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
+use cresset_protocol::ids::PolicyDigest;
+use cresset_provenance::{Store, StoreError};
+
+use super::{Policy, selection};
+use crate::error::ServiceError;
+use crate::policy::error::refusal;
+
+/// Asks the connected hubs, one after the other, until one has it. Returns whether it is here.
+pub(super) async fn fetch(policy: &Policy, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
+    for peer in network.peers() {
+        match network.roster(peer.hub, RosterRequest::Policy(*digest)).await {
+            Ok(RosterResponse::Policy(bytes)) => match take(&policy.store, digest, &bytes) {
+                Ok(true) => {
+                    tracing::info!(%digest, hub = %peer.hub, "the consortium's policy bundle has come");
+                    return true;
+                }
+                Ok(false) => tracing::warn!(%digest, hub = %peer.hub, "a hub gave another policy bundle"),
+                Err(error) => tracing::error!(%error, "a policy bundle cannot be kept"),
+            },
+            answer => tracing::debug!(%digest, hub = %peer.hub, ?answer, "a hub does not have the policy bundle"),
+        }
+    }
+    false
+}
+
+/// Keeps what a peer gave if it is what was asked for.
+pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<bool, StoreError> {
+    let bundle = PolicyBundle::from_bytes(bytes).ok();
+    let is_it = bundle.is_some_and(|bundle| bundle.layer == Layer::Consortium && bundle.digest() == *digest);
+    if is_it {
+        store.put_policy(digest, bytes)?;
+    }
+    Ok(is_it)
+}
+
+/// The bundle for another hub. A national one is nobody else's business.
+pub fn serve(policy: &Policy, digest: &PolicyDigest) -> Result<Vec<u8>, Refusal> {
+    let bundle = selection::stored(&policy.store, digest).map_err(|error| {
+        tracing::error!(%error, "a policy bundle cannot be read");
+        Refusal::Failed
+    })?;
+    let is_public = |bundle: &PolicyBundle| bundle.layer == Layer::Consortium && policy.membership.names_policy(digest);
+    bundle.filter(is_public).map(|bundle| bundle.to_bytes()).ok_or(Refusal::NotFound)
+}
+
+/// Keeps the officers' bundle, also before the roster names it, so that it is here when the roster comes.
+pub fn import(policy: &Policy, bundle: &PolicyBundle) -> Result<PolicyDigest, ImportError> {
+    if bundle.layer != Layer::Consortium {
+        return Err(ImportError::Layer);
+    }
+    Engine::with_bundles(&[PolicyBundle::baseline(), bundle.clone()])?;
+    let digest = bundle.digest();
+    policy.store.put_policy(&digest, &bundle.to_bytes())?;
+    Ok(digest)
+}
+
+/// Why a bundle is not kept.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    /// Not the officers'.
+    #[error("this is no bundle of a consortium\nhint: `cresset policy adopt` takes national policies")]
+    Layer,
+    /// It does not load.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<ImportError> for ServiceError {
+    fn from(fault: ImportError) -> Self {
+        match fault {
+            ImportError::Store(fault) => fault.into(),
+            fault => refusal(&fault),
+        }
+    }
+}

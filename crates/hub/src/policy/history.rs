@@ -1,0 +1,149 @@
+//! Every change of the policy, as this hub's own log tells it, with the generations before.
+
+use cresset_policy::Layer;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, PolicyDigest, TreeSize, UnixSeconds};
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::log::public::PublicShare;
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use super::Policy;
+use super::selection::stored;
+
+/// Leaves read at a time.
+const ENTRIES_PER_READ: u64 = 1_024;
+/// Changes that are remembered, the newest.
+const CHANGES_MAX: usize = 1_024;
+/// Digests of three layers, a name and a few numbers each.
+const HISTORY_BYTES_MAX: usize = CHANGES_MAX * 512;
+
+/// A POLICY leaf.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Change {
+    /// Where in the log; absent while it waits for its place.
+    #[n(0)]
+    pub index: Option<LeafIndex>,
+    /// When.
+    #[n(1)]
+    pub at: UnixSeconds,
+    /// In force from then on, baseline first.
+    #[n(2)]
+    pub bundles: Vec<PolicyDigest>,
+    /// What evaluates them.
+    #[n(3)]
+    pub engine: String,
+}
+
+impl Change {
+    /// What an entry says, if it is a POLICY leaf.
+    pub(super) fn read(log: &LogId, entry: &Entry, index: Option<LeafIndex>) -> Option<Self> {
+        let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Policy)?;
+        match PublicShare::decode(&entry.leaf, log, &opening.share) {
+            Ok(PublicShare::Policy(share)) => {
+                Some(Self { index, at: entry.leaf.time, bundles: share.bundles, engine: share.engine })
+            }
+            _ => None,
+        }
+    }
+
+    /// The bundle of the highest layer above the baseline: if there is a national one, it is this.
+    pub(super) fn highest(&self) -> Option<&PolicyDigest> {
+        self.bundles.get(1..)?.last()
+    }
+
+    /// The national bundle among them. A bundle says itself whose it is, or whoever signs rosters could lift it by naming it there;
+    /// the rosters are asked only about bytes that this disk has lost.
+    pub(super) fn national(&self, policy: &Policy) -> Result<Option<PolicyDigest>, StoreError> {
+        let Some(highest) = self.highest() else { return Ok(None) };
+        let is_national = match stored(&policy.store, highest)? {
+            Some(bundle) => bundle.layer == Layer::National,
+            None => !policy.membership.names_policy(highest),
+        };
+        Ok(is_national.then_some(*highest))
+    }
+}
+
+/// What the first leaves of the log say.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct History {
+    #[n(0)]
+    size: TreeSize,
+    /// Of those leaves: a log that was pulled back after a restore may have others in their place.
+    #[n(1)]
+    root: NodeHash,
+    #[n(2)]
+    changes: Vec<Change>,
+}
+
+/// All changes of the log that this hub writes, oldest first, those included that are durable and wait for the writer.
+pub fn changes(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
+    // Before the log: a leaf that gets its place meanwhile is seen twice, and not missed.
+    let queued = store.queued_entries(LeafKind::Policy)?;
+    let mut changes = logged(store, log)?;
+    for change in queued.iter().filter_map(|entry| Change::read(log, entry, None)) {
+        if !changes.iter().any(|logged| logged.at == change.at && logged.bundles == change.bundles) {
+            changes.push(change);
+        }
+    }
+    Ok(changes)
+}
+
+/// The logs that this hub has written.
+pub(super) struct Generations {
+    /// The newest first.
+    pub(super) logs: Vec<LogId>,
+    /// The one before those, if this disk does not hold it as far as it counts: what was in force then, nobody knows.
+    pub(super) missing: Option<String>,
+}
+
+impl Generations {
+    /// All up to the one that is written now.
+    pub(super) fn until(store: &Store, newest: &LogId) -> Result<Self, StoreError> {
+        let mut logs = vec![*newest];
+        let mut manifest = store.log(newest)?.manifest;
+        while let Some(before) = LogManifest::decode(&manifest).ok().and_then(|this| this.value().prologue.clone()) {
+            match store.log_size(&before.log) {
+                Ok(size) if size >= before.size && !logs.contains(&before.log) => {}
+                Ok(_) | Err(StoreError::UnknownLog { .. }) => {
+                    return Ok(Self { logs, missing: Some(before.origin.to_string()) });
+                }
+                Err(error) => return Err(error),
+            }
+            manifest = store.log(&before.log)?.manifest;
+            logs.push(before.log);
+        }
+        Ok(Self { logs, missing: None })
+    }
+}
+
+/// All changes in a log, oldest first. Reads what it has got since the last look.
+pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
+    let name = format!("policy/history/{log}");
+    let (size, tree) = (store.log_size(log)?, store.tree(log)?);
+    let known = store.cursor(&name)?.and_then(|bytes| codec::decode::<History>(&bytes, HISTORY_BYTES_MAX).ok());
+    let root_at = |size| tree.frontier_at(size).map(|frontier| frontier.root());
+    let known = known.filter(|known| known.size <= size && root_at(known.size).is_ok_and(|root| root == known.root));
+    let (mut at, mut changes) = known.map_or((0, Vec::new()), |known| (known.size.0, known.changes));
+    if at == size.0 {
+        return Ok(changes);
+    }
+    while at < size.0 {
+        let entries = store.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
+        if entries.is_empty() {
+            return Err(StoreError::Inconsistent { what: "log" });
+        }
+        for entry in entries {
+            changes.extend(Change::read(log, &entry, Some(LeafIndex(at))));
+            at += 1;
+        }
+    }
+    changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
+    let history = History { size, root: root_at(size)?, changes };
+    store.set_cursor(&name, &codec::encode(&history))?;
+    Ok(history.changes)
+}

@@ -1,0 +1,84 @@
+//! The policy of a whole node whose roster or disk changes under it.
+
+use cresset_policy::{Engine, Layer, PolicyBundle};
+use cresset_protocol::ids::{Binding, LeafIndex};
+use cresset_protocol::log::public::PublicShare;
+
+use super::*;
+use crate::error::ServiceError;
+use crate::log::records::LeafMaker;
+use crate::log::two_person::OperatorApproval;
+use crate::publish::Publisher;
+use crate::publish::request::PublishQuery;
+use crate::publish::response::PublishAnswer;
+use crate::startup::fixture::TestHub;
+
+const ALICE: Option<u32> = Some(1_001);
+const NOT_TO_LU: &str = r#"@id("not-to-lu") @words("not to Luxembourg")
+    forbid (principal, action == Action::"release", resource) when { principal.country == "LU" };"#;
+
+async fn publish(hub: &Arc<Publisher>, number: u8) -> Result<PublishAnswer, ServiceError> {
+    let event = format!(
+        r#"{{"Event":{{"uuid":"5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d{number:02x}","info":"Beacon","timestamp":"1",
+        "Orgc":{{"name":"CSIRT Utopia"}},"Tag":[{{"name":"tlp:green"}}]}}}}"#
+    );
+    hub.publish(ALICE, event.into_bytes(), PublishQuery::default()).await
+}
+
+async fn reached(hub: &Arc<Publisher>, number: u8) -> Vec<String> {
+    let hubs = publish(hub, number).await.unwrap().objects.remove(0).hubs;
+    let mut countries: Vec<_> =
+        hubs.into_iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country).collect();
+    countries.sort();
+    countries
+}
+
+/// Officers name a state's own bundle in one roster, and leave it out of the next.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_roster_lifts_a_national_policy() {
+    let alone = TestHub::start(|_| ()).await;
+    let hub = &alone.services.publisher;
+    let proposal = national::Proposal { name: "law".into(), version: None, policies: NOT_TO_LU.into() };
+    let by =
+        OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: alone.services.log.now() };
+    let adopted = tokio::task::block_in_place(|| national::adopt(&alone.services.policy, &proposal, &by)).unwrap();
+    assert!(matches!(adopted, national::Ordered::Done(_)));
+    assert_eq!(reached(hub, 1).await, ["EE"]);
+
+    let ours = alone.services.policy.current().bundles()[1];
+    for (named, number) in [(Some(ours), 2), (None, 3)] {
+        let body = alone.services.policy.membership.snapshot().roster.body().clone();
+        alone.adopt_roster(&alone.roster_with_policy(&body, named)).unwrap();
+        // A fault is kept, and tells the same.
+        let _ = settle(&alone.services.policy);
+        match named {
+            Some(_) => assert!(publish(hub, number).await.unwrap_err().message.contains("not a consortium's")),
+            None => assert_eq!(reached(hub, number).await, ["EE"]),
+        }
+    }
+}
+
+/// The disk is restored: it knows no national policy, and takes a publish before the log comes back with one.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
+    let alone = TestHub::start(|_| ()).await;
+    let policy = &alone.services.policy;
+    policy.log.writer.pause();
+    assert_eq!(reached(&alone.services.publisher, 1).await, ["EE", "LU"]);
+
+    let adopted = PolicyBundle::overlay("law", 1, Layer::National, NOT_TO_LU);
+    policy.store.put_policy(&adopted.digest(), &adopted.to_bytes()).unwrap();
+    let engine = Engine::with_bundles(&[PolicyBundle::baseline(), adopted]).unwrap();
+    let maker =
+        LeafMaker { consortium: &policy.log.consortium, log: &policy.log.id, time: policy.log.now(), urgent: false };
+    let leaf = maker.public(&PublicShare::Policy(share(&engine)), Binding([0; 32])).unwrap();
+    let size = policy.store.log_size(&policy.log.id).unwrap();
+    policy.store.commit_mirror(&policy.log.id, LeafIndex(size.0), &[leaf.entry], None, &[]).unwrap();
+
+    log_is_back(policy).unwrap();
+    assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "the decision of the old disk stands");
+    assert_eq!(policy.current().bundles(), engine.bundles());
+    assert_eq!(reached(&alone.services.publisher, 2).await, ["EE"]);
+    log_is_back(policy).unwrap();
+    assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "a decision under the policy of the log falls");
+}

@@ -1,0 +1,161 @@
+//! The policy that this hub decides under, replaced as a whole while it runs.
+//!
+//! Three layers: the baseline of this program, the consortium's bundle that the roster names, and a national one that operators
+//! adopt. The last POLICY leaf of the hub's own log says which of them are in force, for the next start as for an auditor: nothing
+//! is released under any others.
+//!
+//! Whoever decides takes one engine and uses it to the end, so that a decision table names exactly what it was decided with.
+
+mod change;
+mod distribution;
+mod error;
+pub mod history;
+#[cfg(test)]
+mod hub_tests;
+pub mod national;
+mod outdated;
+mod selection;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use cresset_policy::{Engine, EngineError};
+use cresset_protocol::ids::PolicyDigest;
+use cresset_provenance::Store;
+
+use crate::log::LocalLog;
+use crate::log::two_person::TwoPersonRule;
+use crate::membership::{Membership, Snapshot};
+
+pub use crate::policy::error::PolicyError;
+pub use change::{run, settle, share};
+pub use distribution::{ImportError, import, serve};
+pub(crate) use outdated::log_is_back;
+pub use outdated::take_back;
+pub use selection::stored;
+
+/// What is in force, and who may change it.
+pub struct Policy {
+    log: Arc<LocalLog>,
+    store: Arc<Store>,
+    membership: Arc<Membership>,
+    in_force: RwLock<InForce>,
+    /// Held while decisions go into the log, and alone while other bundles come into force: the log has every decision between the
+    /// POLICY leaf that it was made under and the next one.
+    turn: RwLock<()>,
+    /// Held by whoever looks for what should be in force.
+    change: Mutex<()>,
+    /// Who agrees to a policy that takes two.
+    operators: TwoPersonRule,
+}
+
+struct InForce {
+    engine: Arc<Engine>,
+    consortium: Option<PolicyDigest>,
+    /// Why nothing may be released under it, if so.
+    fault: Option<PolicyError>,
+}
+
+impl Policy {
+    /// Begins with what was last in force. A fault holds back releases, not the start: the hub still receives.
+    pub fn open(local: Arc<LocalLog>) -> Result<Self, EngineError> {
+        let (store, log, membership) = (&local.store, &local.id, &local.membership);
+        let wanted = || {
+            let selection = selection::wanted(store, log, membership)?;
+            let engine = selection.engine()?;
+            let fault = (!selection::is_logged(store, log, &engine)?).then_some(PolicyError::NotLogged);
+            Ok(InForce { engine: Arc::new(engine), consortium: selection.consortium(), fault })
+        };
+        let in_force = wanted().or_else(|fault: PolicyError| {
+            tracing::error!(%fault, "the policy that should be in force is not");
+            let (engine, consortium) = selection::last_usable(store, log)?;
+            Ok::<_, EngineError>(InForce { engine: Arc::new(engine), consortium, fault: Some(fault) })
+        })?;
+        Ok(Self {
+            store: store.clone(),
+            membership: membership.clone(),
+            log: local,
+            in_force: RwLock::new(in_force),
+            turn: RwLock::default(),
+            change: Mutex::default(),
+            operators: TwoPersonRule::default(),
+        })
+    }
+
+    /// The engine in force, for everything but a release.
+    pub fn current(&self) -> Arc<Engine> {
+        self.read().engine.clone()
+    }
+
+    /// The engine in force, if it is the one that log and roster ask for: nothing leaves under any other.
+    pub fn for_release(&self, snapshot: &Snapshot) -> Result<Arc<Engine>, PolicyError> {
+        let in_force = self.read();
+        match &in_force.fault {
+            Some(fault) => Err(fault.clone()),
+            None if in_force.consortium != snapshot.roster.body().policy => Err(PolicyError::Changing),
+            None => Ok(in_force.engine.clone()),
+        }
+    }
+
+    /// Why nothing is released, if the policy is the reason.
+    pub fn fault(&self) -> Option<PolicyError> {
+        self.read().fault.clone()
+    }
+
+    /// What the first leaves of a new log can say of the policy: nothing, where what should be in force is not.
+    pub(crate) fn to_begin_with(&self) -> Option<Arc<Engine>> {
+        let in_force = self.read();
+        matches!(in_force.fault, None | Some(PolicyError::NotLogged)).then(|| in_force.engine.clone())
+    }
+
+    /// The first leaves of a new log say what is in force, and go out before any other.
+    pub(crate) fn log_begins(&self) {
+        let fault = &mut self.write().fault;
+        if matches!(fault, Some(PolicyError::NotLogged)) {
+            *fault = None;
+        }
+    }
+
+    /// Until this is dropped no other policy comes into force: what was decided under the one in force can go into the log.
+    pub fn turn(&self) -> Turn<'_> {
+        Turn { policy: self, _held: self.turn.read().unwrap_or_else(PoisonError::into_inner) }
+    }
+
+    /// Waits until every decision that was made is in the writer's hands, and lets nobody hand in another.
+    fn alone(&self) -> Alone<'_> {
+        Alone { _held: self.turn.write().unwrap_or_else(PoisonError::into_inner) }
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, InForce> {
+        self.in_force.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, InForce> {
+        self.in_force.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn changing(&self) -> MutexGuard<'_, ()> {
+        self.change.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The time in which the policy changes.
+struct Alone<'a> {
+    _held: RwLockWriteGuard<'a, ()>,
+}
+
+/// The time between two changes of the policy.
+pub struct Turn<'a> {
+    policy: &'a Policy,
+    _held: RwLockReadGuard<'a, ()>,
+}
+
+impl Turn<'_> {
+    /// Whether a decision that was made under these bundles still counts.
+    pub fn allows(&self, bundles: &[PolicyDigest]) -> bool {
+        let in_force = self.policy.read();
+        in_force.fault.is_none() && in_force.engine.bundles() == bundles
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,167 @@
+//! The national bundle: what this hub's operators adopt, and take back.
+
+use cresset_policy::bundle::BUNDLE_BYTES_MAX;
+use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
+use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
+use cresset_provenance::StoreError;
+use thiserror::Error;
+
+use super::Policy;
+use super::change::log_and_enact;
+use super::history::{self, Generations};
+use super::selection::{self, Selection, stored};
+use crate::error::ServiceError;
+use crate::log::two_person::{Consent, OperatorApproval};
+use crate::policy::error::{PolicyError, refusal};
+
+/// Policies that an operator wants in force.
+pub struct Proposal {
+    /// Name of the bundle.
+    pub name: String,
+    /// Its version; the next one if absent.
+    pub version: Option<u64>,
+    /// Cedar text.
+    pub policies: String,
+}
+
+/// What became of an order.
+pub enum Ordered<T> {
+    /// It is carried out.
+    Done(T),
+    /// Somebody else has to order the same before this time.
+    SecondWord(UnixSeconds),
+}
+
+/// Puts a national bundle in force. Whatever is wrong with it, what was in force stays.
+pub fn adopt(
+    policy: &Policy,
+    proposal: &Proposal,
+    word: &OperatorApproval,
+) -> Result<Ordered<PolicyBundle>, AdoptionError> {
+    let _changing = policy.changing();
+    let consortium = selection::consortium(&policy.store, &policy.membership)?;
+    let (adopted, _) = adopted(policy)?;
+    let mut newest = 0;
+    for digest in adopted.iter().flatten() {
+        newest = newest.max(stored(&policy.store, digest)?.map_or(0, |bundle| bundle.version));
+    }
+    let version = proposal.version.unwrap_or(newest.saturating_add(1));
+    let bundle = PolicyBundle::overlay(&proposal.name, version, Layer::National, &proposal.policies);
+    if let Some(Some(in_force)) = adopted.last()
+        && stored(&policy.store, in_force)?.is_some_and(|in_force| in_force.policies == bundle.policies)
+    {
+        return Err(AdoptionError::Same);
+    }
+    if version <= newest {
+        return Err(AdoptionError::Old { version, newest });
+    }
+    let bytes = bundle.to_bytes();
+    if bytes.len() > BUNDLE_BYTES_MAX {
+        return Err(AdoptionError::TooLarge(bytes.len()));
+    }
+    let selection = Selection { consortium, national: Some(bundle.clone()) };
+    let engine = selection.engine()?;
+    if let Some(until) = second_word(policy, &engine, word) {
+        return Ok(Ordered::SecondWord(until));
+    }
+    // Here before the log names it.
+    policy.store.put_policy(&bundle.digest(), &bytes)?;
+    log_and_enact(policy, &policy.alone(), &selection, engine.into(), word.at)?;
+    Ok(Ordered::Done(bundle))
+}
+
+/// Until when a second person has to say the same, if it takes two. One alone could otherwise lift the rules that want a second person,
+/// publish, and put them back.
+fn second_word(policy: &Policy, engine: &Engine, word: &OperatorApproval) -> Option<UnixSeconds> {
+    if engine.keeps_second_person(&policy.current()) {
+        return None;
+    }
+    let about = engine.bundles().iter().map(PolicyDigest::to_string).collect();
+    match policy.operators.say(OperatorApproval { about, ..word.clone() }) {
+        Consent::First { until } => Some(until),
+        Consent::Both { .. } => None,
+    }
+}
+
+/// What would decide if these were the national policies. Nothing is released under it: the log does not name it.
+pub fn try_out(policy: &Policy, policies: &str) -> Result<Engine, AdoptionError> {
+    let consortium = selection::consortium(&policy.store, &policy.membership)?;
+    let national = Some(PolicyBundle::overlay("tried", 1, Layer::National, policies));
+    Ok(Selection { consortium, national }.engine()?)
+}
+
+/// Goes back to what was in force before the national bundle of now; none if that was the first.
+pub fn roll_back(policy: &Policy, word: &OperatorApproval) -> Result<Ordered<Option<PolicyBundle>>, AdoptionError> {
+    let _changing = policy.changing();
+    let (adopted, missing) = adopted(policy)?;
+    let now = adopted.last().copied().flatten().ok_or(AdoptionError::NothingToTakeBack)?;
+    let first = adopted.iter().position(|digest| *digest == Some(now)).unwrap_or(0);
+    let before = match (first.checked_sub(1).and_then(|before| adopted.get(before).copied()), missing) {
+        (Some(Some(digest)), _) => Some(stored(&policy.store, &digest)?.ok_or(PolicyError::NationalMissing(digest))?),
+        (Some(None), _) | (None, None) => None,
+        (None, Some(origin)) => return Err(PolicyError::HistoryMissing(origin).into()),
+    };
+    let consortium = selection::consortium(&policy.store, &policy.membership)?;
+    let selection = Selection { consortium, national: before.clone() };
+    let engine = selection.engine()?;
+    if let Some(until) = second_word(policy, &engine, word) {
+        return Ok(Ordered::SecondWord(until));
+    }
+    log_and_enact(policy, &policy.alone(), &selection, engine.into(), word.at)?;
+    Ok(Ordered::Done(before))
+}
+
+/// The national bundle after every change of the policy, in all generations of the log, oldest first; and the generation before those, if
+/// this disk has lost it.
+fn adopted(policy: &Policy) -> Result<(Vec<Option<PolicyDigest>>, Option<String>), StoreError> {
+    let Generations { logs, missing } = Generations::until(&policy.store, &policy.log.id)?;
+    let mut adopted = Vec::new();
+    for before in logs.iter().skip(1).rev() {
+        adopted.extend(history::logged(&policy.store, before)?);
+    }
+    adopted.extend(history::changes(&policy.store, &policy.log.id)?);
+    Ok((adopted.iter().map(|change| change.national(policy)).collect::<Result<_, _>>()?, missing))
+}
+
+/// Why a national bundle does not come into force, or not out of it.
+#[derive(Debug, Error)]
+pub enum AdoptionError {
+    /// An older version than one that was in force.
+    #[error(
+        "version {version} is not newer than {newest}, which was in force\nhint: `cresset policy rollback` goes back by one"
+    )]
+    Old {
+        /// The version offered.
+        version: u64,
+        /// The newest one so far.
+        newest: u64,
+    },
+    /// What is in force already.
+    #[error("just these policies are in force")]
+    Same,
+    /// More than a bundle takes.
+    #[error("the policies make a bundle of {0} bytes, where {BUNDLE_BYTES_MAX} are allowed")]
+    TooLarge(usize),
+    /// There is none.
+    #[error("no national policy is in force")]
+    NothingToTakeBack,
+    /// The layers below, or the log.
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+    /// The bundle does not load.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<AdoptionError> for ServiceError {
+    fn from(fault: AdoptionError) -> Self {
+        match fault {
+            AdoptionError::Store(fault) => fault.into(),
+            AdoptionError::Policy(fault) => fault.into(),
+            fault => refusal(&fault),
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Which bundles should be in force, and the engine that they make.
+
+use cresset_policy::engine::ENGINE_VERSION;
+use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
+use cresset_protocol::ids::{LogId, PolicyDigest};
+use cresset_provenance::{Store, StoreError};
+
+use super::history::{self, Change, Generations};
+use crate::membership::Membership;
+use crate::policy::error::PolicyError;
+
+/// The layers above the baseline.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Selection {
+    /// The bundle that the roster names.
+    pub consortium: Option<PolicyBundle>,
+    /// The bundle that operators adopted.
+    pub national: Option<PolicyBundle>,
+}
+
+impl Selection {
+    /// Every layer, baseline first.
+    pub(super) fn bundles(&self) -> Vec<PolicyBundle> {
+        let above = self.consortium.iter().chain(&self.national).cloned();
+        std::iter::once(PolicyBundle::baseline()).chain(above).collect()
+    }
+
+    /// Whether these are its bundles.
+    pub(super) fn is(&self, digests: &[PolicyDigest]) -> bool {
+        self.bundles().iter().map(PolicyBundle::digest).eq(digests.iter().copied())
+    }
+
+    /// The engine that it makes.
+    pub(super) fn engine(&self) -> Result<Engine, EngineError> {
+        Engine::with_bundles(&self.bundles())
+    }
+
+    /// Digest of the consortium's.
+    pub(super) fn consortium(&self) -> Option<PolicyDigest> {
+        self.consortium.as_ref().map(PolicyBundle::digest)
+    }
+}
+
+/// The consortium's bundle as the roster names it, the national one as the log does.
+pub(super) fn wanted(store: &Store, log: &LogId, membership: &Membership) -> Result<Selection, PolicyError> {
+    Ok(Selection { consortium: consortium(store, membership)?, national: national(store, log, membership)? })
+}
+
+/// Whether this is what the log says is in force.
+pub(super) fn is_logged(store: &Store, log: &LogId, engine: &Engine) -> Result<bool, StoreError> {
+    let changes = history::changes(store, log)?;
+    let is_it = |change: &Change| change.bundles == engine.bundles() && change.engine == ENGINE_VERSION;
+    Ok(changes.last().is_some_and(is_it))
+}
+
+/// The bundle that the roster names.
+pub(super) fn consortium(store: &Store, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
+    let Some(digest) = membership.snapshot().roster.body().policy else { return Ok(None) };
+    match stored(store, &digest)? {
+        Some(bundle) if bundle.layer == Layer::Consortium => Ok(Some(bundle)),
+        Some(_) => Err(PolicyError::NotTheConsortiums(digest)),
+        None => Err(PolicyError::ConsortiumMissing(digest)),
+    }
+}
+
+/// The national bundle that the log says was last in force; a new generation goes on with that of the one before.
+fn national(store: &Store, log: &LogId, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
+    let change = last_change(store, log)?;
+    let Some(highest) = change.as_ref().and_then(Change::highest) else { return Ok(None) };
+    match stored(store, highest)? {
+        Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
+        // The other hubs have it if it is the consortium's. That a roster names it does not make it so.
+        None if membership.names_policy(highest) => Err(PolicyError::ConsortiumMissing(*highest)),
+        None => Err(PolicyError::NationalMissing(*highest)),
+    }
+}
+
+pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<Change>, PolicyError> {
+    if let Some(change) = history::changes(store, log)?.pop() {
+        return Ok(Some(change));
+    }
+    let generations = Generations::until(store, log)?;
+    for before in generations.logs.iter().skip(1) {
+        if let Some(change) = history::logged(store, before)?.pop() {
+            return Ok(Some(change));
+        }
+    }
+    generations.missing.map_or(Ok(None), |origin| Err(PolicyError::HistoryMissing(origin)))
+}
+
+/// What was last in force as far as it can be used, for a hub that releases nothing.
+pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
+    let changes = history::changes(store, log).unwrap_or_default();
+    let digests = changes.last().map(|change| change.bundles.as_slice()).unwrap_or_default();
+    let above = digests.iter().skip(1).filter_map(|digest| stored(store, digest).ok().flatten());
+    let bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
+    let consortium = bundles.iter().find(|bundle| bundle.layer == Layer::Consortium).map(PolicyBundle::digest);
+    match Engine::with_bundles(&bundles) {
+        Ok(engine) => Ok((engine, consortium)),
+        Err(_) => Ok((Engine::baseline()?, None)),
+    }
+}
+
+/// A stored bundle.
+pub fn stored(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {
+    let bytes = store.policy(digest)?;
+    Ok(bytes.and_then(|bytes| PolicyBundle::from_bytes(&bytes).ok()).filter(|bundle| bundle.digest() == *digest))
+}

@@ -1,0 +1,79 @@
+//! Plans that were written down, and the approvals that this hub stores for them.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::plan::approval::Approver;
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{PlanDigest, UnixSeconds};
+use minicbor::{Decode, Encode};
+
+use crate::error::ServiceError;
+use crate::publish::{ApprovedPlan, Publisher};
+
+/// How long a plan can be approved and executed, in seconds.
+pub const PLAN_SECONDS_MAX: u64 = 7 * 86_400;
+
+/// One encoded approval.
+const APPROVAL_BYTES_MAX: usize = 1 << 10;
+
+/// What one person said of a plan, as the store keeps it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct PlanApproval {
+    /// Who approved, and when.
+    #[n(0)]
+    pub by: Approver,
+    /// Why.
+    #[n(1)]
+    pub reason: String,
+    /// When the plan is too old.
+    #[n(2)]
+    pub until: UnixSeconds,
+}
+
+/// Who gave these approvals.
+pub fn approvers(approvals: &[PlanApproval]) -> BTreeSet<Approver> {
+    approvals.iter().map(|approval| approval.by).collect()
+}
+
+/// When a plan expires.
+pub const fn until(plan: &PlanFile) -> UnixSeconds {
+    UnixSeconds(plan.made.0.saturating_add(PLAN_SECONDS_MAX))
+}
+
+/// Decodes a stored approval; `None` if it is damaged.
+pub fn read_approval(row: &[u8]) -> Option<PlanApproval> {
+    codec::decode(row, APPROVAL_BYTES_MAX).ok()
+}
+
+impl Publisher {
+    /// A plan that is to be executed, with those who approved it.
+    pub fn approved(&self, user: Option<u32>, file: &[u8]) -> Result<ApprovedPlan, ServiceError> {
+        let file = self.read_plan(file)?;
+        let approvers = approvers(&self.approvals(&file.digest())?);
+        Ok(ApprovedPlan { file, publisher: user, approvers })
+    }
+
+    /// Decodes a plan file, if this hub made it and it has not expired.
+    pub fn read_plan(&self, file: &[u8]) -> Result<PlanFile, ServiceError> {
+        let plan = PlanFile::from_bytes(file).map_err(|error| ServiceError::integrity(error.to_string()))?;
+        if plan.hub != self.me {
+            return Err(ServiceError::usage("that plan was made by another hub"));
+        }
+        let now = self.log.now();
+        // Nothing but its own word says when a plan was made: one from the future would never get old.
+        if plan.made > now || until(&plan) <= now {
+            let days = PLAN_SECONDS_MAX / 86_400;
+            return Err(ServiceError::usage(format!("the plan was not made within the last {days} days"))
+                .hint("`cresset publish FILE --dry-run --plan-out PLAN` makes a new one"));
+        }
+        Ok(plan)
+    }
+
+    /// The stored approvals of a plan.
+    pub fn approvals(&self, plan: &PlanDigest) -> Result<Vec<PlanApproval>, ServiceError> {
+        // What cannot be read approves nothing.
+        Ok(self.store.approvals(plan)?.iter().filter_map(|row| read_approval(row)).collect())
+    }
+}

@@ -1,0 +1,238 @@
+//! Why something was not published.
+
+use cresset_crypto::RandomnessError;
+use cresset_crypto::envelope::EncryptError;
+use cresset_interop::ParseError;
+use cresset_interop::misp::intake::IntakeError;
+use cresset_policy::detectors::DetectorError;
+use cresset_policy::plan::PlanError;
+use cresset_policy::plan::approval::ApprovalError;
+use cresset_policy::plan::file::{Changed, PlanFileError};
+use cresset_policy::release::ReleaseError;
+use cresset_protocol::envelope::ContentError;
+use cresset_protocol::ids::ObjectVersion;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_protocol::object::layout::ObjectError;
+use cresset_protocol::object::view::ViewError;
+use cresset_provenance::StoreError;
+use thiserror::Error;
+
+use super::hold::HOLDS_MAX;
+use super::make::DELIVERY_BYTES_MAX;
+use crate::error::ServiceError;
+use crate::log::audiences::AudienceError;
+use crate::policy::PolicyError;
+use crate::review::NoteError;
+
+/// Why nothing was published.
+#[derive(Debug, Error)]
+pub enum PublishError {
+    /// The file.
+    #[error("{0}\nhint: {hint}", hint = .0.hint)]
+    Intake(IntakeError),
+    /// The document.
+    #[error(transparent)]
+    Parse(ParseError),
+    /// Something in it that this network does not carry.
+    #[error(transparent)]
+    Detector(#[from] DetectorError),
+    /// No plan.
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    /// The decision table.
+    #[error(transparent)]
+    Release(#[from] ReleaseError),
+    /// The attribute tree.
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    /// A view.
+    #[error(transparent)]
+    View(#[from] ViewError),
+    /// Audience keys.
+    #[error(transparent)]
+    Audience(#[from] AudienceError),
+    /// Encryption.
+    #[error(transparent)]
+    Encrypt(EncryptError),
+    /// No randomness.
+    #[error(transparent)]
+    Randomness(#[from] RandomnessError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// More than a recipient reads.
+    #[error("a view of it has {0} bytes, an envelope takes {OBJECT_BYTES_MAX}\nhint: publish it in parts")]
+    TooLarge(u64),
+    /// Direct deliveries carry their envelope.
+    #[error(
+        "a view with TLP:RED makes an envelope of {0} bytes, a delivery takes {DELIVERY_BYTES_MAX}\nhint: publish it in parts"
+    )]
+    DirectTooLarge(usize),
+    /// This hub's operators stopped all releases.
+    #[error(
+        "releases are stopped by {0}\nhint: nothing was released; `cresset release start` ends it, then publish again"
+    )]
+    Stopped(String),
+    /// The roster, or a recipient's standing, changed between plan and execution.
+    #[error("the membership changed while this was being published\nhint: publish it again; it was not released")]
+    RosterChanged,
+    /// Another policy came into force between plan and execution.
+    #[error("the policy changed while this was being published\nhint: publish it again; it was not released")]
+    PolicyChanged,
+    /// Its rules want a second person.
+    #[error(
+        "{fault} ({})\nhint: `cresset publish FILE --dry-run --plan-out PLAN`, then somebody else runs `cresset plan approve PLAN FILE`, then \
+         `cresset publish --plan PLAN FILE`",
+        rules.join("; ")
+    )]
+    SecondPerson {
+        /// What is missing.
+        fault: ApprovalError,
+        /// The rules in words.
+        rules: Vec<String>,
+    },
+    /// It lacks something that this hub's operator requires.
+    #[error("it lacks {0}\nhint: add it and publish again; [publish.quality] says what this hub requires")]
+    Incomplete(String),
+    /// A plan too large to write down.
+    #[error(transparent)]
+    PlanFile(#[from] PlanFileError),
+    /// A plan that does not hold any more.
+    #[error("{0}\nhint: nothing was released; plan it again with --dry-run --plan-out")]
+    Changed(Changed),
+    /// No room for another publish on hold.
+    #[error(
+        "{HOLDS_MAX} publishes are on hold already\nhint: `cresset publish waiting` lists them; --hold 0 publishes at once"
+    )]
+    HoldsFull,
+    /// The writer refused the object before.
+    #[error(
+        "the log takes nothing more at the moment\nhint: publish the document again; what is out already is not repeated"
+    )]
+    WriterStuck,
+    /// There is no policy to decide under.
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+    /// This hub is in no roster.
+    #[error("the roster does not list this hub")]
+    NotListed,
+    /// Somebody else's object.
+    #[error("object `{uuid}` belongs to `{owner}`\nhint: add a sighting or a note instead; only its owner versions it")]
+    ForeignObject {
+        /// Its UUID.
+        uuid: String,
+        /// Who owns it.
+        owner: String,
+    },
+    /// The same version with another content.
+    #[error(
+        "object `{uuid}` was published as version {version} with another content or other markings\nhint: save it again at its source, so \
+         that it gets the next version"
+    )]
+    OtherContent {
+        /// Its UUID.
+        uuid: String,
+        /// The version.
+        version: ObjectVersion,
+    },
+    /// A version that some of its recipients have as a notice.
+    #[error(
+        "some of these hubs were told that version {version} of object `{uuid}` is not shared with them\nhint: save it again at its \
+         source, so that it gets the next version"
+    )]
+    Superseded {
+        /// Its UUID.
+        uuid: String,
+        /// The version.
+        version: ObjectVersion,
+    },
+    /// A version below the newest.
+    #[error("object `{uuid}` has version {newest} already, {offered} is older")]
+    OldVersion {
+        /// Its UUID.
+        uuid: String,
+        /// The newest version here.
+        newest: ObjectVersion,
+        /// The one offered.
+        offered: ObjectVersion,
+    },
+}
+
+impl From<EncryptError> for PublishError {
+    fn from(error: EncryptError) -> Self {
+        match error {
+            EncryptError::Content(ContentError::TooLarge(bytes)) => Self::TooLarge(bytes),
+            error => Self::Encrypt(error),
+        }
+    }
+}
+
+impl From<IntakeError> for PublishError {
+    fn from(error: IntakeError) -> Self {
+        Self::Intake(error)
+    }
+}
+
+impl From<Changed> for PublishError {
+    fn from(changed: Changed) -> Self {
+        Self::Changed(changed)
+    }
+}
+
+impl PublishError {
+    /// Whether another try may succeed without anybody changing the document or the order.
+    pub const fn is_passing(&self) -> bool {
+        matches!(
+            self,
+            Self::Stopped(_)
+                | Self::RosterChanged
+                | Self::PolicyChanged
+                | Self::Policy(_)
+                | Self::WriterStuck
+                | Self::Store(_)
+                | Self::Audience(_)
+                | Self::Randomness(_)
+                // The disk was full, or the bytes could not be read.
+                | Self::Encrypt(EncryptError::Stream(_) | EncryptError::Randomness(_))
+        )
+    }
+}
+
+impl From<PublishError> for ServiceError {
+    fn from(error: PublishError) -> Self {
+        match error {
+            PublishError::Store(fault) | PublishError::Audience(AudienceError::Store(fault)) => fault.into(),
+            PublishError::Randomness(_) | PublishError::Encrypt(_) => Self::internal(error.to_string()),
+            PublishError::Intake(fault) => Self::usage(fault.to_string()).hint(fault.hint),
+            PublishError::Parse(ParseError::Json(fault)) => Self::usage(format!("invalid JSON: {fault}")),
+            // Whoever publishes for others must not take it for a word about the document.
+            PublishError::HoldsFull => Self::not_yet(error.to_string()),
+            _ if error.is_passing() => Self::not_yet(error.to_string()),
+            _ => Self::usage(error.to_string()),
+        }
+    }
+}
+
+impl From<NoteError> for PublishError {
+    fn from(error: NoteError) -> Self {
+        match error {
+            NoteError::Parse(error) => Self::Parse(error),
+            NoteError::Store(error) => Self::Store(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::ErrorKind;
+
+    /// Links and clients give an event up for good when the hub says that it is at fault.
+    #[test]
+    fn a_passing_fault_is_no_refusal() {
+        for error in [PublishError::HoldsFull, PublishError::WriterStuck, PublishError::PolicyChanged] {
+            assert_eq!(ServiceError::from(error).kind, ErrorKind::Busy);
+        }
+        assert_eq!(ServiceError::from(PublishError::Incomplete("a title".into())).kind, ErrorKind::Invalid);
+    }
+}

@@ -1,0 +1,51 @@
+//! Sharing groups whose id MISP rejects as a UUID. Documents name them by the mapped UUID that the hub shows in MISP's API.
+
+use std::collections::HashMap;
+
+use cresset_interop::misp::server::portable_uuid;
+use cresset_protocol::ids::{GroupId, ObjectUuid};
+
+use super::Publisher;
+
+/// Characters of a hyphenated UUID.
+const UUID_CHARS: usize = 36;
+
+/// Replaces the mapped UUIDs of this hub's groups in a JSON document by their ids, which markings and rosters go by.
+pub fn resolve(service: &Publisher, document: &mut [u8]) {
+    replace(document, service.membership.snapshot().groups.keys());
+}
+
+fn replace<'g>(document: &mut [u8], groups: impl Iterator<Item = &'g GroupId>) {
+    let ids =
+        groups.map(|id| ObjectUuid(id.0)).map(|id| (portable_uuid(&id).hyphenated().into_bytes(), id.hyphenated()));
+    let ids: HashMap<Vec<u8>, String> = ids.filter(|(mapped, id)| mapped != id.as_bytes()).collect();
+    if ids.is_empty() {
+        return;
+    }
+    for start in 0..document.len() {
+        let (before, rest) = document.split_at_mut(start);
+        let key = before.strip_suffix(b"\"").and_then(|before| before.trim_ascii_end().strip_suffix(b":"));
+        if key.is_some_and(|key| key.trim_ascii_end().ends_with(b"uuid\""))
+            && let Some(value) = rest.get_mut(..UUID_CHARS)
+            && let Some(id) = ids.get(&*value)
+        {
+            value.copy_from_slice(id.as_bytes());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_found_by_the_uuid_that_misp_has_for_it() {
+        let group = GroupId([0xf1; 16]);
+        let (id, mapped) = (ObjectUuid(group.0).hyphenated(), portable_uuid(&ObjectUuid(group.0)).hyphenated());
+        let text =
+            |uuid: &str| format!(r#"{{"SharingGroup": {{"uuid" : "{uuid}"}}, "value": "{mapped}", "uuid":"x"}}"#);
+        let mut document = text(&mapped).into_bytes();
+        replace(&mut document, [GroupId([0xf2; 16]), group].iter());
+        assert_eq!(String::from_utf8(document).unwrap(), text(&id));
+    }
+}

@@ -1,0 +1,101 @@
+//! An object of this hub as its releases left it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use cresset_interop::Parsed;
+use cresset_policy::release::ReleaseAudit;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::units::Units;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+
+use super::Publisher;
+use crate::catalog::stored_view;
+use crate::error::ServiceError;
+use crate::order::PublishOrder;
+
+/// The newest version of an own object.
+pub struct Published {
+    /// All of its units.
+    pub units: Units,
+    media_type: String,
+    native_digest: [u8; 32],
+    /// Every release of it whose record is here, the newest first.
+    pub releases: Vec<Release>,
+}
+
+/// The record of one release.
+pub struct Release {
+    /// When it was logged.
+    pub at: UnixSeconds,
+    /// Who got what.
+    pub table: ReleaseAudit,
+}
+
+impl Published {
+    /// The newest version, with what its releases decided.
+    pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
+        let own = |record: &ObjectRecord| record.standing == ObjectStanding::Own;
+        let versions = service.store.object_versions(uuid)?.into_iter().filter(own).map(|record| record.object);
+        let mut copies: Vec<ObjectRef> = versions.collect();
+        copies.sort_by_key(|object| Reverse((object.version, object.index)));
+        let newest = copies.first().cloned().ok_or_else(|| {
+            ServiceError::not_found("an object of this hub with that UUID")
+                .hint("name the document itself if it is not published yet")
+        })?;
+        let mut releases = Vec::new();
+        for object in copies.iter().filter(|object| object.version == newest.version) {
+            releases.extend(Release::read(service, object)?);
+        }
+        let view = stored_view::open(&service.catalog, &newest)?
+            .ok_or_else(|| ServiceError::not_found("the object's content"))?;
+        let native_digest =
+            view.native_digest().ok_or_else(|| ServiceError::integrity("the stored object is not whole"))?;
+        Ok(Self {
+            units: view.units().clone(),
+            media_type: view.share().media_type.clone(),
+            native_digest: *native_digest,
+            releases,
+        })
+    }
+
+    /// The object with the markings that it went out with, addressed as it was last.
+    pub fn again(&self) -> Result<(Parsed, PublishOrder), ServiceError> {
+        let (newest, container) = self.releases.first().zip(self.units.first()).ok_or_else(no_record)?;
+        let object = CtiObject {
+            uuid: newest.table.object,
+            version: newest.table.version,
+            media_type: self.media_type.clone(),
+            kind: newest.table.situation.object.kind,
+            // What nobody labelled has had its default since then.
+            source: None,
+            marking: container.marking.clone(),
+            units: self.units.clone(),
+            native_digest: self.native_digest,
+        };
+        Ok((Parsed { object, warnings: Vec::new() }, PublishOrder::of(&newest.table)))
+    }
+}
+
+fn no_record() -> ServiceError {
+    ServiceError::not_found("the record of its release").hint("`cresset recover` brings lost records back")
+}
+
+impl Release {
+    /// The own copy of an object stands at the leaf of its decision. `None` if that record is lost.
+    fn read(service: &Publisher, object: &ObjectRef) -> Result<Option<Self>, ServiceError> {
+        let at = object.index.0;
+        let entry = service.store.entries(&object.log, at..at + 1)?.pop();
+        let audit = service.store.audit_part(&object.log, object.index)?;
+        let table = audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok());
+        Ok(entry.zip(table).map(|(entry, table)| Self { at: entry.leaf.time, table }))
+    }
+
+    /// Positions of the units that a recipient was given.
+    pub fn given(&self, recipient: usize) -> BTreeSet<u32> {
+        let released = self.table.released_classes(recipient);
+        let units = (0u32..).zip(self.table.unit_classes());
+        units.filter(|(_, class)| released.contains(class)).map(|(unit, _)| unit).collect()
+    }
+}

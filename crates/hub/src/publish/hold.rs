@@ -1,0 +1,282 @@
+//! The hold window: a publish that goes out when its time comes, unless somebody takes it back or something has changed.
+//!
+//! The document and its plan lie in the store, so that a restart forgets nothing. What cannot go out as planned stays until a person
+//! has seen why.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::time::Duration;
+
+use cresset_policy::plan::approval::Approver;
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::codec::{self, CodecError};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::StoreError;
+use cresset_provenance::desk::{Desk, NewEntry};
+use cresset_provenance::large::NewPayload;
+use cresset_provenance::queues::QueueNumber;
+use minicbor::{Decode, Encode};
+use thiserror::Error;
+use tokio::sync::Notify;
+
+use super::{ApprovedPlan, Outcome, PublishError, Publisher, execute, plan_again};
+use crate::error::ServiceError;
+use crate::log::is_kept;
+use crate::review;
+
+/// Longest window.
+pub(crate) const HOLD_SECONDS_MAX: u64 = 7 * 86_400;
+/// Publishes that wait at once.
+pub(crate) const HOLDS_MAX: usize = 1_000;
+/// An entry has less than the plan that it is about.
+const ENTRY_BYTES_MAX: usize = 32 << 20;
+/// So long after its time, in seconds, a publish may still go out: later it would be a surprise.
+const LATE_SECONDS_MAX: u64 = 3_600;
+/// Pause before what did not work is tried again.
+const RETRY_SECONDS: u64 = 10;
+/// Longest sleep between two looks: the wall clock may be set meanwhile.
+const LOOK_PERIOD: Duration = Duration::from_secs(30);
+
+/// A publish that waits, as lists show it. Its plan and its document lie beside it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct HeldPublish {
+    /// The objects, in the document's order.
+    #[n(0)]
+    pub objects: Vec<(ObjectUuid, ObjectVersion)>,
+    /// Hubs that get something of it.
+    #[n(1)]
+    pub hubs: BTreeSet<HubId>,
+    /// When it was published.
+    #[n(2)]
+    pub since: UnixSeconds,
+    /// When it goes out.
+    #[n(3)]
+    pub due: UnixSeconds,
+    /// Unix user who published it.
+    #[n(4)]
+    pub publisher: Option<u32>,
+    /// Who approved the plan.
+    #[n(5)]
+    pub approvers: BTreeSet<Approver>,
+    /// Why it did not go out, and will not by itself.
+    #[n(6)]
+    pub refused: Option<String>,
+}
+
+/// Shared by the task that releases and whoever takes back.
+#[derive(Debug, Default)]
+pub struct Holds {
+    /// Held while one goes out: what is on its way cannot be taken back.
+    turn: Mutex<()>,
+    /// Rings when there is a new one.
+    changed: Notify,
+}
+
+/// Puts a planned document on hold.
+pub fn put(
+    service: &Publisher,
+    native: &[u8],
+    plan: ApprovedPlan,
+    window_s: u64,
+) -> Result<(QueueNumber, HeldPublish), PublishError> {
+    if service.store.desk_len(Desk::Hold, HOLDS_MAX)? >= HOLDS_MAX {
+        return Err(PublishError::HoldsFull);
+    }
+    let since = service.log.now();
+    let ApprovedPlan { file, publisher, approvers } = plan;
+    let due = UnixSeconds(since.0.saturating_add(window_s));
+    let tables = || file.objects.iter().map(|object| &object.table);
+    let objects = tables().map(|table| (table.object, table.version)).collect();
+    let hubs = tables().flat_map(|table| table.groups_of_recipients().into_values().flatten()).collect();
+    let held = HeldPublish { objects, hubs, since, due, publisher, approvers, refused: None };
+    let entry = NewEntry { entry: codec::encode(&held), document: pack(service, &file.to_bytes()?, native)? };
+    let numbers = service.store.put_on_desk(Desk::Hold, vec![entry])?;
+    service.holds.changed.notify_one();
+    let number = numbers.first().copied().ok_or(StoreError::Inconsistent { what: "hold" })?;
+    Ok((number, held))
+}
+
+/// The plan's length, the plan and the document, encrypted as one.
+fn pack(service: &Publisher, plan: &[u8], native: &[u8]) -> Result<NewPayload, StoreError> {
+    let length = (plan.len() as u64).to_be_bytes();
+    service.store.new_document(Desk::Hold, &[&length, plan, native])
+}
+
+fn unpack(packed: &[u8]) -> Option<(PlanFile, &[u8])> {
+    let (length, rest) = packed.split_first_chunk::<8>()?;
+    let (plan, native) = rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)?;
+    Some((PlanFile::from_bytes(plan).ok()?, native))
+}
+
+/// What waits, in the order in which it was published.
+pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
+    let rows = service.store.on_desk(Desk::Hold, HOLDS_MAX)?;
+    rows.into_iter().map(|(number, entry)| Ok((number, codec::decode(&entry, ENTRY_BYTES_MAX)?))).collect()
+}
+
+/// Takes a publish back before it goes out.
+pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
+    let _turn = match service.holds.turn.try_lock() {
+        Ok(turn) => turn,
+        Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+        Err(TryLockError::WouldBlock) => return Err(HoldError::GoingOut),
+    };
+    let entry = service.store.desk_entry(Desk::Hold, number)?.ok_or(HoldError::Gone(number.0))?;
+    let held: HeldPublish = codec::decode(&entry, ENTRY_BYTES_MAX)?;
+    let writer = service.log.writer.status();
+    if held.due <= service.log.now() && writer.outstanding > 0 && !writer.halted {
+        // What was tried may be among the leaves that the writer still has. Once they are signed the store says what is out.
+        return Err(HoldError::GoingOut);
+    }
+    service.store.clear_desk(Desk::Hold, &[number])?;
+    Ok(held)
+}
+
+/// Stops the publishes that came back with the data keys of a backup: they may have been cancelled since.
+pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), StoreError> {
+    const REASON: &str =
+        "it came back with a backup and may have been cancelled since; publish it again if it is still wanted";
+    for (number, entry) in store.on_desk(Desk::Hold, HOLDS_MAX)? {
+        // A damaged entry is never released.
+        let Ok(mut held) = codec::decode::<HeldPublish>(&entry, ENTRY_BYTES_MAX) else { continue };
+        held.refused.get_or_insert_with(|| REASON.to_owned());
+        store.change_desk_entry(Desk::Hold, number, &codec::encode(&held))?;
+    }
+    Ok(())
+}
+
+/// Releases each publish when its time has come.
+pub async fn run(service: Arc<Publisher>) {
+    loop {
+        let next = tokio::task::block_in_place(|| pass(&service));
+        let pause = match next {
+            Ok(Some(next)) => Duration::from_secs(next.0.saturating_sub(service.log.now().0)).min(LOOK_PERIOD),
+            Ok(None) => LOOK_PERIOD,
+            Err(error) => {
+                tracing::error!(%error, "publishes on hold cannot be read");
+                LOOK_PERIOD
+            }
+        };
+        // At least a moment, so that a clock that stands still does not make this loop spin.
+        let pause = pause.max(Duration::from_millis(200));
+        tokio::select! {
+            () = service.holds.changed.notified() => {}
+            () = tokio::time::sleep(pause) => {}
+        }
+    }
+}
+
+/// Releases what is due; gives the time of the next one.
+pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
+    let mut next: Option<UnixSeconds> = None;
+    for (number, held) in list(service)?.into_iter().filter(|(_, held)| held.refused.is_none()) {
+        let again = if held.due > service.log.now() { Some(held.due) } else { release(service, number, held)? };
+        next = next.into_iter().chain(again).min();
+    }
+    Ok(next)
+}
+
+/// Releases one; gives the time of another try, if there is to be one.
+fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
+    let _turn: MutexGuard<'_, ()> = service.holds.turn.lock().unwrap_or_else(PoisonError::into_inner);
+    if service.store.desk_entry(Desk::Hold, number)?.is_none() {
+        // Somebody took it back meanwhile.
+        return Ok(None);
+    }
+    match go_out(service, number, &held) {
+        Ok(()) => tracing::info!(number = number.0, "a publish on hold went out"),
+        Err(Fault::DealtWith) => {
+            tracing::warn!(number = number.0, "a publish on hold was dealt with before the database was restored")
+        }
+        Err(Fault::ForNow(reason)) => {
+            tracing::warn!(number = number.0, %reason, "a publish on hold waits longer");
+            return Ok(Some(UnixSeconds(service.log.now().0.saturating_add(RETRY_SECONDS))));
+        }
+        Err(Fault::ForGood(reason)) => {
+            tracing::error!(number = number.0, %reason, "a publish on hold does not go out");
+            let refused = HeldPublish { refused: Some(reason), ..held };
+            service.store.change_desk_entry(Desk::Hold, number, &codec::encode(&refused))?;
+            return Ok(None);
+        }
+    }
+    service.store.clear_desk(Desk::Hold, &[number])?;
+    Ok(None)
+}
+
+enum Fault {
+    /// Its document was destroyed when it went out or was taken back: the list came back with an older database.
+    DealtWith,
+    /// It may work later, without anybody doing anything.
+    ForNow(String),
+    /// A person has to look.
+    ForGood(String),
+}
+
+fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Result<(), Fault> {
+    if service.log.now().0 > held.due.0.saturating_add(LATE_SECONDS_MAX) {
+        let reason = "its time was more than an hour ago: this hub was down, or could release nothing";
+        return Err(Fault::ForGood(reason.to_owned()));
+    }
+    service.first_contact.check(service.log.now()).map_err(|refusal| Fault::ForNow(refusal.message))?;
+    service.log.leaving.check().map_err(|refusal| Fault::ForGood(refusal.message))?;
+    let packed = match service.store.desk_document(Desk::Hold, number) {
+        Ok(Some(packed)) => packed,
+        Ok(None) | Err(StoreError::Erased) => return Err(Fault::DealtWith),
+        Err(error @ StoreError::DataKeys { .. }) => return Err(Fault::ForGood(error.to_string())),
+        Err(error) => return Err(Fault::ForNow(error.to_string())),
+    };
+    let (file, native) = unpack(&packed).ok_or_else(|| Fault::ForGood("its plan cannot be read".to_owned()))?;
+    let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
+    let (plans, order) = plan_again(service, native, &approved).map_err(fault)?;
+    // Not before: whoever takes a publish back has answered nothing by it, and asked nothing.
+    let settled = review::note(&service.review, native, &super::decided(&plans), &order, held.publisher)
+        .map_err(|error| fault(error.into()))?;
+    for outcome in execute(service, plans, &order) {
+        match outcome {
+            Outcome::Published(published) if is_kept(&published.answer) => {}
+            Outcome::Unreleased(_) => {}
+            Outcome::Published(_) => return Err(Fault::ForNow("the log takes nothing more at the moment".to_owned())),
+            Outcome::Refused(planned, error) => {
+                tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "one object of it is refused");
+                return Err(fault(error));
+            }
+        }
+    }
+    settled.clear(&service.review, &BTreeSet::new()).map_err(|error| Fault::ForNow(error.to_string()))
+}
+
+fn fault(error: PublishError) -> Fault {
+    if error.is_passing() { Fault::ForNow(error.to_string()) } else { Fault::ForGood(error.to_string()) }
+}
+
+/// Why the list of what waits cannot be read or changed.
+#[derive(Debug, Error)]
+pub enum HoldError {
+    /// It is not there, or not any more.
+    #[error("no publish {0} is on hold")]
+    Gone(u64),
+    /// Too late by seconds, or nobody knows yet.
+    #[error("it may be going out just now")]
+    GoingOut,
+    /// An entry is damaged.
+    #[error("a publish on hold cannot be read")]
+    Codec(#[from] CodecError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<HoldError> for ServiceError {
+    fn from(error: HoldError) -> Self {
+        match error {
+            HoldError::Store(error) => error.into(),
+            HoldError::GoingOut => {
+                Self::not_yet(error.to_string()).hint("look at `cresset publish waiting` in a moment")
+            }
+            HoldError::Gone(_) => Self::not_found_text(error.to_string())
+                .hint("`cresset publish waiting` lists them; what went out is not taken back by this"),
+            HoldError::Codec(_) => Self::integrity(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Turns what was handed in into the document that is planned: decoded, normalised, and amended by the operator's options.
+
+use std::sync::{Mutex, PoisonError};
+
+use cresset_crypto::random_bytes;
+use cresset_interop::Warning;
+use cresset_interop::misp::intake::{self, Amendment, EventSummary, Normalised, StatedLabel};
+use cresset_policy::Overrides;
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::{codec, domain};
+
+use super::{PublishError, Publisher, group_ids};
+use crate::catalog::ownership::{own_versions, release_table};
+use crate::order::{Amended, Amendments};
+
+/// Largest document, unpacked.
+pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
+/// Between versions that the hub numbers itself: one number stays free for the notice to hubs that do not get the later one.
+const VERSION_STEP: u64 = 2;
+const SECRET_KEY: &str = "intake/secret";
+
+/// `--label` and `--distribution`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    /// The TLP for objects that state none.
+    pub label: Option<Tlp>,
+    /// The distribution level that replaces a narrower one.
+    pub distribution: Option<u8>,
+}
+
+impl Options {
+    /// The options that a plan was made with, as far as they had any effect.
+    pub fn of_plan(plan: &PlanFile) -> Self {
+        let overrides = || plan.objects.iter().filter_map(|object| object.table.overrides);
+        Self {
+            label: overrides().find_map(|overrides| overrides.label),
+            distribution: overrides().find_map(|overrides| overrides.distribution).map(|(_, to)| to),
+        }
+    }
+}
+
+/// A file as it was saved becomes events that all have a UUID and a version.
+pub fn take_in(
+    service: &Publisher,
+    bytes: Vec<u8>,
+    options: Options,
+    user: Option<u32>,
+) -> Result<(Vec<u8>, Amendments), PublishError> {
+    let secret = secret(service)?;
+    let normalised = normalise_with(service, bytes, &secret)?;
+    if options == Options::default() && !normalised.lacks_timestamp {
+        return Ok((normalised.document, Amendments::new()));
+    }
+    let (mut edits, mut amendments) = (Vec::new(), Amendments::new());
+    for event in intake::summarise(&normalised.document)? {
+        let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
+        let label = options.label.filter(|label| event.takes_label(*label));
+        let level = options.distribution.filter(|level| event.takes_distribution(*level));
+        let wanted = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
+        let is_overridden = wanted != Overrides::default();
+        let stated = event.timestamp.map(ObjectVersion);
+        let version = match stated {
+            Some(stated) if is_overridden => version_with(service, &uuid, stated, &wanted)?,
+            Some(stated) => stated,
+            None => {
+                let content = [&secret[..], &event.digest.unwrap_or_default(), &codec::encode(&wanted)];
+                version_of_content(service, &uuid, domain::NATIVE.digest(&content))?
+            }
+        };
+        let stated_version = stated.filter(|stated| *stated != version);
+        let overrides = is_overridden.then_some(Overrides { stated_version, user, ..wanted });
+        amendments.insert((uuid, version), Amended { overrides, warning: unapplied(&event, options) });
+        edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
+    }
+    Ok((intake::amend(normalised.document, &edits)?, amendments))
+}
+
+/// The same for a connector, which sets versions itself.
+pub fn normalise(service: &Publisher, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
+    Ok(normalise_with(service, bytes, &secret(service)?)?.document)
+}
+
+fn normalise_with(service: &Publisher, bytes: Vec<u8>, secret: &[u8; 32]) -> Result<Normalised, PublishError> {
+    let mut text = intake::decode(bytes, DOCUMENT_BYTES_MAX)?;
+    group_ids::resolve(service, &mut text);
+    Ok(intake::normalise(text, Some(secret))?)
+}
+
+fn unapplied(event: &EventSummary, options: Options) -> Option<Warning> {
+    let asked = options.label.filter(|label| !event.takes_label(*label))?;
+    match event.label {
+        StatedLabel::Tag(stated) | StatedLabel::InText(stated) if stated != asked => {
+            Some(Warning::LabelNotApplied { asked, stated })
+        }
+        _ => None,
+    }
+}
+
+/// A version has one content. Where the stated one is published already with other overrides, or none, these get a later one.
+fn version_with(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    stated: ObjectVersion,
+    wanted: &Overrides,
+) -> Result<ObjectVersion, PublishError> {
+    let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(stated) };
+    let before = release_table(&service.catalog, &newest)?.and_then(|table| table.overrides).unwrap_or_default();
+    let newest = newest.object.version;
+    Ok(if before.stated_version.unwrap_or(newest) != stated {
+        stated
+    } else if (before.label, before.distribution) == (wanted.label, wanted.distribution) {
+        newest
+    } else {
+        ObjectVersion(newest.0.saturating_add(VERSION_STEP))
+    })
+}
+
+/// The version of an event without a timestamp is the time at which its content was first seen. It is remembered, so that the same
+/// file again is the same publish, and so that a plan still fits its file later.
+fn version_of_content(service: &Publisher, uuid: &ObjectUuid, digest: [u8; 32]) -> Result<ObjectVersion, PublishError> {
+    let key = format!("intake/version/{}", uuid.hyphenated());
+    let remembered = service.store.cursor(&key)?.and_then(|row| {
+        let (version, of) = row.split_first_chunk()?;
+        Some((u64::from_be_bytes(*version), of == digest))
+    });
+    let newest = own_versions(&service.catalog, uuid)?.pop().map(|record| record.object.version.0);
+    if let Some((version, true)) = remembered.filter(|(version, _)| Some(*version) >= newest) {
+        return Ok(ObjectVersion(version));
+    }
+    let last = newest.max(remembered.map(|(version, _)| version));
+    let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
+    service.store.set_cursor(&key, &[&version.to_be_bytes()[..], &digest].concat())?;
+    Ok(ObjectVersion(version))
+}
+
+/// What this hub derives UUIDs with. It lives in the database, so a restored hub derives the same ones.
+fn secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
+    static FIRST_USE: Mutex<()> = Mutex::new(());
+    let _only_one = FIRST_USE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(secret) = service.store.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
+        return Ok(secret);
+    }
+    let secret: [u8; 32] = random_bytes()?;
+    service.store.set_cursor(SECRET_KEY, &secret)?;
+    Ok(secret)
+}

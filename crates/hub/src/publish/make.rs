@@ -1,0 +1,332 @@
+//! The leaves of one object: the decision record, then for each view its envelope, its commitment and, where a new audience
+//! begins, the grant of its key.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Draft, Payload, encrypt_direct, encrypt_for_audience};
+use cresset_crypto::random_bytes;
+use cresset_policy::ReleasePlan;
+use cresset_policy::plan::{Carriage, PlannedView};
+use cresset_protocol::envelope::Relay;
+use cresset_protocol::ids::{Binding, HubId, LeafIndex, ObjectRoot};
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
+use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::view::View;
+use cresset_protocol::suite::Suite;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::queues::Delivery;
+use cresset_provenance::{Bulk, NewLeaf, StoreError};
+
+use super::supersede::{Notice, notice_key};
+use super::{Planned, PublishError, PublishedViewLeaf, Publisher};
+use crate::catalog::observables;
+use crate::catalog::ownership::versions_taken;
+use crate::catalog::stored_view::{self, StoredViewError};
+use crate::log::audiences::{Audiences, named_keys, roster_terms};
+use crate::log::records::{LeafMaker, record};
+use crate::membership::Snapshot;
+
+/// Largest envelope that a direct delivery carries.
+pub(super) const DELIVERY_BYTES_MAX: u64 = 16 << 20;
+
+/// The leaves of one object, ready for one append.
+#[derive(Default)]
+pub(super) struct Made {
+    /// RELEASE, then grants and views.
+    pub(super) leaves: Vec<NewLeaf>,
+    /// The views among them.
+    pub(super) views: Vec<PublishedViewLeaf>,
+    /// Audience keys whose grants are among them.
+    pub(super) granted: Vec<Arc<AudienceKey>>,
+}
+
+impl Made {
+    /// Bytes of the envelopes and own copies that wait for the append.
+    pub(super) fn bytes(&self) -> u64 {
+        let of = |leaf: &NewLeaf| {
+            leaf.envelope.as_ref().map_or(0, Bulk::len) + leaf.object.as_ref().map_or(0, |object| object.payload.len())
+        };
+        self.leaves.iter().map(of).sum()
+    }
+}
+
+/// Makes the leaves of one object: views are encrypted, decisions recorded; nothing is logged yet.
+pub(super) fn make(
+    service: &Publisher,
+    audiences: &Audiences,
+    snapshot: &Snapshot,
+    maker: &LeafMaker<'_>,
+    planned: &Planned,
+) -> Result<Made, PublishError> {
+    let object = &planned.parsed.object;
+    refuse_foreign_version(service, object)?;
+    let seed = planned.seed.clone().map_or_else(|| seed_of(service, object), Ok)?;
+    let tree = AttributeTree::build(object, seed)?;
+    refuse_other_content(service, object, tree.object_root())?;
+    let strictest = object.strictest_marking();
+    let own_share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, &tree), strictest.clone());
+    let own_copy = own_object(service, object, &own_share, &tree, &strictest)?;
+    let mut made = leaves_of(service, audiences, snapshot, maker, planned, &tree)?;
+    if let Some(release) = made.leaves.first_mut() {
+        release.object = Some(own_copy);
+    }
+    Ok(made)
+}
+
+/// Adds the leaves of a notice. The own hub keeps no copy of it: here the real version counts.
+pub(super) fn add_notice(
+    service: &Publisher,
+    audiences: &Audiences,
+    snapshot: &Snapshot,
+    maker: &LeafMaker<'_>,
+    notice: &Notice,
+    to: &mut Made,
+) -> Result<(), PublishError> {
+    let Notice { held, planned } = notice;
+    let seed = planned.seed.clone().map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?;
+    let tree = AttributeTree::build(&planned.parsed.object, seed)?;
+    let mut made = leaves_of(service, audiences, snapshot, maker, planned, &tree)?;
+    let keyed = made.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
+    keyed.zip(&planned.plan.views).for_each(|(key, view)| *key = notice_key(&planned.plan.object, *held, &view.hubs));
+    to.leaves.append(&mut made.leaves);
+    to.granted.append(&mut made.granted);
+    Ok(())
+}
+
+fn leaves_of(
+    service: &Publisher,
+    audiences: &Audiences,
+    snapshot: &Snapshot,
+    maker: &LeafMaker<'_>,
+    planned: &Planned,
+    tree: &AttributeTree<'_>,
+) -> Result<Made, PublishError> {
+    let object = &planned.parsed.object;
+    let published = || PublishedObject::new(object, tree);
+    let strictest = object.strictest_marking();
+    // The RELEASE comes first: every PUBLISH names it, and a replay meets the decision before what it permits.
+    let release = release_leaf(maker, snapshot, &planned.plan)?;
+    let release_commitment = release.entry.leaf.commitment;
+    let mut leaves = vec![release];
+    let mut granted = Vec::new();
+    let mut views = Vec::new();
+    for (number, view) in planned.plan.views.iter().enumerate() {
+        let payload = tree.view_attributes(&view.payload_filter(object))?;
+        if payload.bytes() > OBJECT_BYTES_MAX {
+            return Err(PublishError::TooLarge(payload.bytes()));
+        }
+        let share = PublishShare::new(Suite::Hybrid2026, published(), view.marking.clone());
+        let audit = PublishAudit { release: release_commitment, strictest: strictest.clone() };
+        let content = ViewContent { share: share.to_bytes(), audit: audit.to_bytes(), payload: Sent(&payload) };
+        let leaf = match view.carriage {
+            Carriage::Audience => {
+                let grant = audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
+                if let Some(leaf) = grant.grant {
+                    granted.push(grant.key.clone());
+                    leaves.push(leaf);
+                }
+                announced_view(service, maker, view, content, &grant.key)?
+            }
+            Carriage::Direct => direct_view(maker, snapshot, view, content)?,
+        };
+        let bytes = leaf.envelope.as_ref().map_or(0, Bulk::len);
+        views.push(PublishedViewLeaf { view: number, position: leaves.len(), bytes });
+        let key = publish_key(object, view);
+        leaves.push(NewLeaf { publish_key: Some(key), ..leaf });
+    }
+    Ok(Made { leaves, views, granted })
+}
+
+struct ViewContent<'v> {
+    share: Vec<u8>,
+    audit: Vec<u8>,
+    payload: Sent<'v>,
+}
+
+/// A view on its way into an envelope.
+struct Sent<'v>(&'v View<'v>);
+
+impl Payload for Sent<'_> {
+    fn payload_bytes(&self) -> u64 {
+        self.0.bytes()
+    }
+
+    fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        self.0.write_to(out)
+    }
+}
+
+fn announced_view(
+    service: &Publisher,
+    maker: &LeafMaker<'_>,
+    view: &PlannedView,
+    content: ViewContent<'_>,
+    key: &AudienceKey,
+) -> Result<NewLeaf, PublishError> {
+    let record = record(content.share, content.audit)?;
+    let draft = Draft {
+        consortium: maker.consortium,
+        log: maker.log,
+        relay: view.relay.into(),
+        opening: &record.opening,
+        payload: &content.payload,
+    };
+    let mut body = service.store.spool()?;
+    let header = encrypt_for_audience(&draft, key, &mut body)?;
+    Ok(maker.with_envelope(LeafKind::Publish, record, &header, body.finish()?))
+}
+
+/// A view with TLP:RED in it: a PRIVATE leaf, and one delivery per named hub.
+fn direct_view(
+    maker: &LeafMaker<'_>,
+    snapshot: &Snapshot,
+    view: &PlannedView,
+    content: ViewContent<'_>,
+) -> Result<NewLeaf, PublishError> {
+    let record = record(content.share, content.audit)?;
+    let (period, keys) = named_keys(snapshot, &view.hubs, maker.time)?;
+    let draft = Draft {
+        consortium: maker.consortium,
+        log: maker.log,
+        relay: Relay::Nobody,
+        opening: &record.opening,
+        payload: &content.payload,
+    };
+    let mut body = Vec::new();
+    let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
+    if body.len() as u64 > DELIVERY_BYTES_MAX {
+        return Err(PublishError::DirectTooLarge(body.len()));
+    }
+    let leaf = maker.private(record, Binding(header.digest().0));
+    let delivery =
+        |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: maker.time };
+    let deliveries = view.hubs.iter().map(delivery).collect();
+    Ok(NewLeaf { envelope: Some(body.into()), deliveries, ..leaf })
+}
+
+fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, plan: &ReleasePlan) -> Result<NewLeaf, PublishError> {
+    let audit = plan.audit.to_bytes()?;
+    let share = ReleaseShare {
+        kind: KindTag,
+        suite: Suite::Hybrid2026,
+        uuid: plan.object,
+        version: plan.version,
+        roster_version: snapshot.roster.version(),
+        roster_digest: snapshot.roster.digest(),
+        bundles: plan.audit.bundles.clone(),
+        views: u32::try_from(plan.views.len()).unwrap_or(u32::MAX),
+        audit_digest: sha256(&audit),
+    };
+    Ok(maker.private(record(share.to_bytes(), audit)?, Binding(random_bytes()?)))
+}
+
+fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut out = [0; 32];
+    out.copy_from_slice(digest(&SHA256, bytes).as_ref());
+    out
+}
+
+/// The own copy: complete, verifiable, found by search.
+fn own_object(
+    service: &Publisher,
+    object: &CtiObject,
+    share: &PublishShare,
+    tree: &AttributeTree<'_>,
+    strictest: &Marking,
+) -> Result<NewObject, PublishError> {
+    let name = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
+    let (full, mut payload) = (tree.full_view(), service.store.payload_writer(&name)?);
+    if full.bytes() > OBJECT_BYTES_MAX {
+        return Err(PublishError::TooLarge(full.bytes()));
+    }
+    let written = stored_view::write_front(&share.to_bytes(), full.bytes(), &mut payload);
+    written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
+    service.catalog.proven.note(&full, share);
+    Ok(NewObject {
+        record: ObjectRecord {
+            object: name,
+            origin: service.me,
+            standing: ObjectStanding::Own,
+            stored: service.log.now(),
+            object_root: tree.object_root(),
+            header: None,
+            format: object.media_type.clone(),
+            title: observables::title(&object.units),
+            marking: codec::encode(strictest),
+            units: object.units.len() as u64,
+            data_key: None,
+            observables: Vec::new(),
+            retain_until: strictest.destroy_by,
+        },
+        payload: payload.finish()?,
+        observables: observables::of(&object.units),
+    })
+}
+
+/// The seed of this version: the same document published to further hubs has the same root everywhere.
+fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
+    let published = service.store.object_versions(&object.uuid)?;
+    let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
+    for record in published.iter().filter(is_it) {
+        match stored_view::open(&service.catalog, &record.object) {
+            Ok(view) => {
+                if let Some(seed) = view.and_then(|view| view.seed().cloned()) {
+                    return Ok(seed);
+                }
+            }
+            // With a fresh seed it would look like another content.
+            Err(StoredViewError::Store(error)) => return Err(error.into()),
+            Err(error) => tracing::warn!(%error, object = ?record.object, "an own copy cannot be read"),
+        }
+    }
+    Ok(AttributeSeed::new(random_bytes()?))
+}
+
+/// Only the owner's log versions an object: publishing somebody else's uuid would be held at every recipient.
+fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
+    let versions = versions_taken(&service.store, &object.uuid)?;
+    match versions.iter().find(|record| record.origin != service.me) {
+        Some(record) => {
+            let origin = service.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
+            Err(PublishError::ForeignObject { uuid: object.uuid.hyphenated(), owner: origin.unwrap_or_default() })
+        }
+        None => match versions.iter().map(|record| record.object.version).max() {
+            Some(newest) if newest > object.version => {
+                Err(PublishError::OldVersion { uuid: object.uuid.hyphenated(), newest, offered: object.version })
+            }
+            _ => Ok(()),
+        },
+    }
+}
+
+/// A version has one content and one set of markings: recipients hold any other for review, for good.
+fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoot) -> Result<(), PublishError> {
+    let versions = service.store.object_versions(&object.uuid)?;
+    let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
+    match versions.iter().filter(is_it).any(|record| record.object_root != root) {
+        true => Err(PublishError::OtherContent { uuid: object.uuid.hyphenated(), version: object.version }),
+        false => Ok(()),
+    }
+}
+
+/// Object, version, units and recipients: the same call twice is one publish.
+pub(super) fn publish_key(object: &CtiObject, view: &PlannedView) -> PublishKey {
+    let hubs: BTreeSet<&HubId> = view.hubs.iter().collect();
+    let mut bytes = object.uuid.0.to_vec();
+    bytes.extend_from_slice(&object.version.0.to_be_bytes());
+    view.units.iter().for_each(|unit| bytes.extend_from_slice(&unit.to_be_bytes()));
+    hubs.iter().for_each(|hub| bytes.extend_from_slice(&hub.0));
+    bytes.extend_from_slice(&object.native_digest);
+    PublishKey(domain::NATIVE.digest(&[b"publish", &bytes]))
+}

@@ -1,0 +1,317 @@
+//! Publishing: native bytes become units, units a plan, the plan's views envelopes, and all of one object leaves of one append.
+
+mod again;
+pub mod approvals;
+mod error;
+pub mod group_ids;
+pub mod history;
+pub mod hold;
+pub mod intake;
+mod make;
+mod obstacle;
+pub mod report;
+pub mod request;
+mod respelled;
+pub mod response;
+mod rounds;
+pub mod submit;
+mod supersede;
+mod under_way;
+
+use std::sync::Arc;
+
+use cresset_interop::misp::MispFormat;
+use cresset_interop::misp::intake::summarise;
+use cresset_interop::{Format, ParseError, Parsed, Warning};
+use cresset_policy::detectors::{Detectors, Repeat};
+use cresset_policy::plan::Origin;
+use cresset_policy::{Engine, Lane, Recipient, ReleasePlan, plan_release};
+use cresset_protocol::ids::{HubId, LeafIndex, ObjectVersion, RosterDigest};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::{AppendAnswer, Store};
+
+use self::hold::Holds;
+use crate::catalog::Catalog;
+use crate::log::LocalLog;
+use crate::membership::first_contact::FirstContact;
+use crate::membership::{Membership, Snapshot};
+use crate::order::PublishOrder;
+use crate::policy::Policy;
+use crate::review::quality::Checks;
+use crate::review::quality::report::Quality;
+use crate::review::{Decided, ReviewQueue};
+
+pub(crate) use again::write_down;
+pub use again::{ApprovedPlan, plan_again};
+pub use error::PublishError;
+pub use obstacle::Obstacle;
+pub use rounds::execute;
+pub(crate) use rounds::{check_quality, check_second_person};
+pub(crate) use supersede::preview;
+pub use under_way::UnderWay;
+
+/// Plans, holds and releases the objects of this hub.
+pub struct Publisher {
+    /// This hub.
+    pub me: HubId,
+    /// The database.
+    pub store: Arc<Store>,
+    /// Roster and groups.
+    pub membership: Arc<Membership>,
+    /// The local log.
+    pub log: Arc<LocalLog>,
+    /// The policy in force.
+    pub policy: Arc<Policy>,
+    /// The stored objects.
+    pub catalog: Arc<Catalog>,
+    /// The review queue.
+    pub review: Arc<ReviewQueue>,
+    /// Holds releases back until the first roster is confirmed.
+    pub first_contact: FirstContact,
+    /// What is looked for in objects before they are decided on.
+    pub detectors: Detectors,
+    /// Quality checks, and the hold windows that follow from them.
+    pub checks: Checks,
+    /// Publishes on hold.
+    pub holds: Holds,
+    /// Objects that are being published right now.
+    pub(crate) under_way: UnderWay,
+}
+
+impl Publisher {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(
+        log: Arc<LocalLog>,
+        policy: Arc<Policy>,
+        catalog: Arc<Catalog>,
+        review: Arc<ReviewQueue>,
+        first_contact: FirstContact,
+        detectors: Detectors,
+        checks: Checks,
+    ) -> Self {
+        Self {
+            me: log.me,
+            store: log.store.clone(),
+            membership: log.membership.clone(),
+            holds: Holds::default(),
+            under_way: UnderWay::default(),
+            log,
+            policy,
+            catalog,
+            review,
+            first_contact,
+            detectors,
+            checks,
+        }
+    }
+}
+
+/// One object with its plan, not yet executed.
+#[derive(Clone)]
+pub struct Planned {
+    /// The roster that it was planned under.
+    pub roster: RosterDigest,
+    /// The object.
+    pub parsed: Parsed,
+    /// Who gets what.
+    pub plan: ReleasePlan,
+    /// What its readers would miss in it, and which of its values are likely false positives.
+    pub quality: Quality,
+    /// Seed of its attribute tree, where this version was published before and the store does not know it any more.
+    pub seed: Option<AttributeSeed>,
+    /// Why it releases nothing, if it was planned from a document.
+    pub(crate) obstacle: Option<Obstacle>,
+    /// Store it even if it releases nothing and follows no stored version.
+    pub keep_at_home: bool,
+    /// Hubs that hold an earlier version and get nothing of this one. Known after [`preview`] or [`execute`].
+    pub earlier: Vec<Holders>,
+}
+
+/// Hubs whose newest version of an object is an earlier one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holders {
+    /// That version.
+    pub version: ObjectVersion,
+    /// The TLP of its container.
+    pub tlp: Tlp,
+    /// Ascending.
+    pub hubs: Vec<HubId>,
+    /// Whether they are told that it is superseded.
+    pub notified: bool,
+}
+
+/// What became of one object of a document.
+pub enum Outcome {
+    /// The writer has answered.
+    Published(Box<Published>),
+    /// It releases nothing and replaces nothing, so nothing was logged.
+    Unreleased(Box<Planned>),
+    /// Nothing of it was released.
+    Refused(Box<Planned>, PublishError),
+}
+
+/// One object as it was published.
+pub struct Published {
+    /// What was planned.
+    pub planned: Planned,
+    /// The views, in the plan's order, with the position of their leaves in the append.
+    pub views: Vec<PublishedViewLeaf>,
+    /// Position of the RELEASE leaf in the append.
+    pub release: usize,
+    /// Leaf hashes, by position.
+    pub(crate) leaf_hashes: Vec<String>,
+    /// What the writer said.
+    pub answer: AppendAnswer,
+}
+
+impl Published {
+    /// A publish that was accepted before.
+    fn repeated(planned: Planned, first: Option<LeafIndex>) -> Self {
+        let views = (0..planned.plan.views.len()).map(|view| PublishedViewLeaf { view, position: view, bytes: 0 });
+        let views = views.collect();
+        Self { planned, views, release: 0, leaf_hashes: Vec::new(), answer: AppendAnswer::Repeated { first } }
+    }
+}
+
+/// A view's leaf.
+pub struct PublishedViewLeaf {
+    /// Index into the plan's views.
+    pub view: usize,
+    /// Position in the append.
+    pub position: usize,
+    /// Bytes of the envelope.
+    pub bytes: u64,
+}
+
+/// Parses a document and marks its objects: by their labels, by what was agreed for their source, and by what detectors find in them.
+///
+/// Detectors cut units, so whoever speaks of a unit by its number means one that comes out here.
+fn read(service: &Publisher, engine: &Engine, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
+    let mut objects = MispFormat.parse_all(native).map_err(PublishError::Parse)?;
+    for parsed in &mut objects {
+        engine.label(&mut parsed.object);
+        let repeats = service.detectors.examine_with_report(&mut parsed.object)?;
+        parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
+            Warning::Repeats { unit, type_name, source_unit: source, restriction }
+        }));
+        parsed.warnings.extend((repeats.further > 0).then_some(Warning::MoreRepeats(repeats.further)));
+    }
+    Ok(objects)
+}
+
+/// The object of a document that holds one, marked as it would be for a release now.
+pub fn read_one(service: &Publisher, native: &[u8]) -> Result<CtiObject, PublishError> {
+    let mut objects = read(service, &service.policy.current(), native)?;
+    match (objects.pop(), objects.len()) {
+        (Some(one), 0) => Ok(one.object),
+        (one, others) => Err(PublishError::Parse(ParseError::Several(others + usize::from(one.is_some())))),
+    }
+}
+
+/// Parses a document and plans each object in it.
+pub fn plan(service: &Publisher, native: &[u8], order: &PublishOrder) -> Result<Vec<Planned>, PublishError> {
+    let snapshot = service.membership.snapshot();
+    let engine = service.policy.for_release(&snapshot)?;
+    plan_document(service, &snapshot, &engine, native, order)
+}
+
+/// Plans as if the policies of this engine were in force. Of such a plan nothing is released.
+pub(crate) fn plan_as_if(
+    service: &Publisher,
+    engine: &Engine,
+    native: &[u8],
+    order: &PublishOrder,
+) -> Result<Vec<Planned>, PublishError> {
+    plan_document(service, &service.membership.snapshot(), engine, native, order)
+}
+
+fn plan_document(
+    service: &Publisher,
+    snapshot: &Snapshot,
+    engine: &Engine,
+    native: &[u8],
+    order: &PublishOrder,
+) -> Result<Vec<Planned>, PublishError> {
+    let mut plans = plan_under(service, snapshot, engine, read(service, engine, native)?, order)?;
+    for planned in &mut plans {
+        planned.quality = service.checks.examine(&planned.parsed.object, &planned.plan);
+    }
+    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
+        let events = plans.iter_mut().zip(summarise(native)?);
+        for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
+            planned.obstacle = Some(obstacle::of(planned, &event, order));
+        }
+    }
+    Ok(plans)
+}
+
+/// Plans an object that was marked before, as it is, under the roster and policy in force.
+pub fn plan_as_marked(service: &Publisher, object: Parsed, order: &PublishOrder) -> Result<Vec<Planned>, PublishError> {
+    let snapshot = service.membership.snapshot();
+    let engine = service.policy.for_release(&snapshot)?;
+    plan_under(service, &snapshot, &engine, vec![object], order)
+}
+
+fn plan_under(
+    service: &Publisher,
+    snapshot: &Snapshot,
+    engine: &Engine,
+    objects: Vec<Parsed>,
+    order: &PublishOrder,
+) -> Result<Vec<Planned>, PublishError> {
+    let own = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?;
+    let recipients = recipients(snapshot, &service.me);
+    let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
+    let origin = Origin { hub: service.me, country: own.country, now: service.log.now(), lane };
+    let planned = objects.into_iter().map(|mut parsed| {
+        let mut plan = plan_release(engine, &parsed.object, &recipients, &order.addressing, &origin)?;
+        if let Some(amended) = order.amendments.get(&(plan.object, plan.version)) {
+            plan.audit.overrides = amended.overrides;
+            parsed.warnings.extend(amended.warning.clone());
+        }
+        Ok(Planned {
+            roster: snapshot.roster.digest(),
+            parsed,
+            plan,
+            quality: Quality::default(),
+            seed: None,
+            obstacle: None,
+            keep_at_home: false,
+            earlier: Vec::new(),
+        })
+    });
+    planned.collect()
+}
+
+/// Every hub that could be a recipient, as policy sees it.
+pub fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<Recipient> {
+    let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != *me);
+    others
+        .map(|hub| Recipient {
+            hub: hub.id,
+            country: hub.country,
+            jurisdiction: hub.jurisdiction,
+            domain: hub.domain.clone(),
+            status: snapshot.status(hub),
+            roles: hub.roles.clone(),
+            groups: snapshot.groups_of(hub),
+            pq: hub.pq,
+            refused_by: snapshot.groups_refusing(hub),
+        })
+        .collect()
+}
+
+/// The plans as the review queue reads them.
+fn decided(plans: &[Planned]) -> Vec<Decided<'_>> {
+    let distribution = |planned: &Planned| planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution);
+    plans
+        .iter()
+        .map(|planned| Decided {
+            object: &planned.parsed.object,
+            plan: &planned.plan,
+            distribution: distribution(planned),
+        })
+        .collect()
+}

@@ -1,0 +1,121 @@
+//! Why no other hub gets an event, in one sentence, and the command that would release it.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::misp::intake::{EventSummary, StatedLabel};
+use cresset_protocol::object::marking::Tlp;
+
+use super::Planned;
+use crate::order::{PublishOrder, distribution_words};
+
+/// Baseline rules that follow from the event's own label, distribution and addressing.
+const HANDLING_RULES: [&str; 7] = [
+    "unlabelled-not-addressed",
+    "amber-not-addressed",
+    "amber-strict-not-addressed",
+    "red-not-named",
+    "outside-group",
+    "look-alike-label",
+    "unknown-label",
+];
+
+/// What keeps a whole event at home.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// A clause without a full stop.
+    pub reason: String,
+    /// `FILE`, `ID`, `HUB`, `COLOUR` and `TEXT` stand for what the publisher fills in.
+    pub command: Option<String>,
+    /// The MISP distribution that holds it, if the operator could override that.
+    pub distribution: Option<u8>,
+    /// The TLP of its tags.
+    pub stated: Option<Tlp>,
+}
+
+/// For a plan that releases nothing.
+pub(super) fn of(planned: &Planned, event: &EventSummary, order: &PublishOrder) -> Obstacle {
+    let marking = &planned.parsed.object.marking;
+    // A colour inside another tag restricts too. Level 1 alone makes the marking TLP:AMBER+STRICT, and that is no label.
+    let is_from_tags = !marking.tlp_is_default && (event.distribution != Some(1) || marking.tlp == Tlp::Red);
+    let stated = match event.label {
+        StatedLabel::Unreadable => None,
+        _ if is_from_tags => Some(marking.tlp),
+        StatedLabel::Tag(tlp) => Some(tlp),
+        StatedLabel::Absent | StatedLabel::InText(_) => None,
+    };
+    let plain = |reason: String, command: Option<String>| Obstacle { reason, command, distribution: None, stated };
+    if planned.plan.hubs.is_empty() {
+        return plain("there is no other hub".to_owned(), None);
+    }
+    if let Some(words) = policy_words(planned) {
+        return plain(words, Some("cresset policy why-not FILE HUB".to_owned()));
+    }
+    let addressing = &order.addressing;
+    let is_addressed = !addressing.to.is_empty() || (!addressing.groups.is_empty() && stated != Some(Tlp::Red));
+    // Level 1 counts as TLP:AMBER+STRICT, which makes no difference beside a label that needs addressees anyway.
+    let distribution = event.distribution.filter(|level| match level {
+        0 => true,
+        1 => !is_addressed && stated <= Some(Tlp::Green),
+        _ => false,
+    });
+    let (mut reasons, mut options) = (Vec::new(), Vec::new());
+    let mut label = stated;
+    match event.label {
+        StatedLabel::Unreadable => {
+            reasons.push("it has a label that cannot be read".to_owned());
+            // No colour is suggested: the label may well mean TLP:RED.
+            options.push("--label COLOUR".to_owned());
+        }
+        StatedLabel::InText(tlp) if stated.is_none() && !is_addressed => {
+            reasons.push(format!("it has no TLP tag, but its text says {tlp}"));
+            options.push(format!("--label {}", option_name(tlp)));
+            label = Some(tlp);
+        }
+        StatedLabel::Absent if stated.is_none() && !is_addressed && marking.tlp > Tlp::Green => {
+            reasons.push("it has no TLP label".to_owned());
+            options.push("--label green".to_owned());
+        }
+        _ => {}
+    }
+    if let Some(level) = distribution {
+        reasons.push(distribution_words(level));
+        options.push("--distribution connected".to_owned());
+    } else if marking.groups.is_some() {
+        let reason = "it is limited to a sharing group that has none of the recipients in it; choose another group or \
+                      distribution in MISP and export it again";
+        return plain(reason.to_owned(), None);
+    }
+    if let Some(label) = label.filter(|label| *label > Tlp::Green && !is_addressed) {
+        reasons.push(format!("{label} goes only to hubs that you name"));
+        options.push("--to HUB".to_owned());
+    }
+    let command = match (event.label, options.join(" ")) {
+        (_, options) if options.is_empty() => {
+            return plain(container_rules(planned).join("; "), Some("cresset policy why-not FILE HUB".to_owned()));
+        }
+        (StatedLabel::Unreadable, options) => format!("cresset review answer ID {options} --reason TEXT"),
+        (_, options) => format!("cresset publish {options} FILE"),
+    };
+    let distribution = distribution.filter(|_| stated != Some(Tlp::Red));
+    Obstacle { reason: reasons.join(", and "), command: Some(command), distribution, stated }
+}
+
+/// A colour as `--label` takes it.
+fn option_name(tlp: Tlp) -> String {
+    tlp.label().trim_start_matches("TLP:").to_lowercase()
+}
+
+/// The words of the rules that would hold the event from every hub whatever its label, if there are such.
+fn policy_words(planned: &Planned) -> Option<String> {
+    let mut words = BTreeSet::new();
+    for hub in &planned.plan.hubs {
+        let rules = &hub.held.first()?.rules;
+        words.insert(rules.iter().find(|rule| !HANDLING_RULES.contains(&rule.id.as_str()))?.words.as_str());
+    }
+    Some(Vec::from_iter(words).join("; "))
+}
+
+fn container_rules(planned: &Planned) -> Vec<&str> {
+    let rules = planned.plan.hubs.iter().filter_map(|hub| hub.held.first()?.rules.first());
+    Vec::from_iter(rules.map(|rule| rule.words.as_str()).collect::<BTreeSet<_>>())
+}

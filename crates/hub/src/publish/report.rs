@@ -1,0 +1,264 @@
+//! Plans and what became of them, in wire types.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_policy::plan::HubPlan;
+use cresset_policy::plan::file::PlannedObject;
+use cresset_policy::{Carriage, Engine};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::AppendAnswer;
+use cresset_provenance::objects::ObjectStanding;
+use cresset_provenance::queues::QueueNumber;
+use smol_str::{SmolStr, ToSmolStr, format_smolstr};
+
+use super::Publisher;
+use crate::error::ServiceError;
+use crate::publish::hold::HeldPublish;
+use crate::publish::response::{
+    EarlierVersion, HeldObject, HeldUnit, HoldAnswer, HubRelease, LeafPosition, NotReleased, PublishedObject,
+    PublishedView, RuleWords, UnclearUnits, UnitLabel,
+};
+use crate::publish::{Outcome, Planned, Published};
+use crate::review;
+use crate::review::quality::report::Quality;
+
+/// What was planned just now, and what became of it.
+pub(crate) fn planned_answer(
+    service: &Publisher,
+    planned: &Planned,
+    views: Vec<PublishedView>,
+    release: Option<LeafPosition>,
+) -> PublishedObject {
+    let mut answer = PublishedObject { views, release, ..plan_answer(&service.policy.current(), planned) };
+    let command = answer.not_released.as_mut().and_then(|why| why.command.as_mut());
+    if let Some(command) = command.filter(|command| command.contains(" ID "))
+        && let Ok(Some(number)) = review::open_number(&service.review, &planned.plan.object)
+    {
+        *command = command.replace(" ID ", &format!(" {} ", number.0));
+    }
+    answer
+}
+
+/// What an engine planned.
+pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
+    let plan = &planned.plan;
+    let label = |index: u32| {
+        let unit = plan.units.get(index as usize);
+        unit.map_or_else(|| unknown(index), |unit| label(index, unit.kind, &unit.type_name, unit.marking.tlp))
+    };
+    let carriage = |hub: &HubPlan| hub.view.and_then(|view| plan.views.get(view)).map(|view| view.carriage);
+    let unclear = plan.unclear().into_iter().map(|open| UnclearUnits {
+        rule: open.rule.id.clone(),
+        words: open.rule.words.clone(),
+        units: open.units,
+    });
+    let rules = plan.audit.second_person_rules(engine);
+    let earlier = planned.earlier.iter().map(|holders| {
+        let hubs = plan.hubs.iter().filter(|hub| holders.hubs.contains(&hub.hub));
+        EarlierVersion {
+            version: holders.version.0,
+            tlp: holders.tlp.to_string(),
+            hubs: hubs.map(|hub| hub.country.to_string()).collect(),
+            notified: holders.notified,
+        }
+    });
+    let not_released = planned.obstacle.clone().map(|why| NotReleased { reason: why.reason, command: why.command });
+    PublishedObject {
+        uuid: plan.object.hyphenated(),
+        version: plan.version.0,
+        units: plan.units.len(),
+        hubs: hub_releases(&plan.hubs, &carriage, &label),
+        views: Vec::new(),
+        release: None,
+        refused: None,
+        unclear: unclear.collect(),
+        second_person: rules
+            .iter()
+            .map(|rule| RuleWords { rule: rule.id.clone(), words: rule.words.clone() })
+            .collect(),
+        quality: planned.quality.clone(),
+        warnings: planned.parsed.warnings.iter().map(ToString::to_string).collect(),
+        overridden: plan.audit.overrides.map(|overrides| overrides.to_string()),
+        not_released,
+        earlier: earlier.collect(),
+    }
+}
+
+/// What a plan's file says of an object, in the words of the rules and hubs of today.
+pub fn drawn_answer(service: &Publisher, object: &PlannedObject) -> PublishedObject {
+    let (engine, snapshot) = (service.policy.current(), service.membership.snapshot());
+    let table = &object.table;
+    let tlps: Vec<Tlp> = table
+        .unit_classes()
+        .map(|class| table.classes.get(class as usize).map_or(Tlp::Red, |class| class.tlp))
+        .collect();
+    let names: Vec<_> = object.unit_names().collect();
+    let label = |index: u32| match (names.get(index as usize), tlps.get(index as usize)) {
+        (Some(name), Some(tlp)) => label(index, name.kind, &name.type_name, *tlp),
+        _ => unknown(index),
+    };
+    let carriage = |hub: &HubPlan| {
+        let mut released = hub.released.iter().filter_map(|unit| tlps.get(*unit as usize)).peekable();
+        released.peek()?;
+        Some(if released.any(|tlp| *tlp == Tlp::Red) { Carriage::Direct } else { Carriage::Audience })
+    };
+    let domain = |hub: &HubId| snapshot.roster.hub(hub).map(|hub| hub.domain.clone()).unwrap_or_default();
+    let rules = table.second_person_rules(&engine);
+    PublishedObject {
+        uuid: table.object.hyphenated(),
+        version: table.version.0,
+        units: names.len(),
+        hubs: hub_releases(&table.hub_plans(&engine, &domain), &carriage, &label),
+        views: Vec::new(),
+        release: None,
+        refused: None,
+        unclear: Vec::new(),
+        second_person: rules
+            .iter()
+            .map(|rule| RuleWords { rule: rule.id.clone(), words: rule.words.clone() })
+            .collect(),
+        quality: Quality::default(),
+        warnings: Vec::new(),
+        overridden: table.overrides.map(|overrides| overrides.to_string()),
+        not_released: None,
+        earlier: Vec::new(),
+    }
+}
+
+/// Hubs that share their lists in the plan share them here: there is a line for each unit, and an event can have 200,000.
+fn hub_releases(
+    hubs: &[HubPlan],
+    carriage: &dyn Fn(&HubPlan) -> Option<Carriage>,
+    label: &dyn Fn(u32) -> UnitLabel,
+) -> Vec<HubRelease> {
+    let mut releases: Vec<HubRelease> = Vec::new();
+    for hub in hubs {
+        let is_alike =
+            |other: &HubPlan| Arc::ptr_eq(&other.released, &hub.released) && Arc::ptr_eq(&other.held, &hub.held);
+        let (released, held) = match hubs.iter().zip(&releases).find(|(other, _)| is_alike(other)) {
+            Some((_, alike)) => (alike.released.clone(), alike.held.clone()),
+            None => (hub.released.iter().map(|unit| label(*unit)).collect(), held_units(hub, label)),
+        };
+        let carrier = match carriage(hub) {
+            Some(Carriage::Audience) => "audience",
+            Some(Carriage::Direct) => "direct",
+            None => "nothing",
+        };
+        let (country, domain) = (hub.country.to_string(), hub.domain.clone());
+        releases.push(HubRelease { country, domain, released, held, carrier: carrier.to_owned() });
+    }
+    releases
+}
+
+fn held_units(hub: &HubPlan, label: &dyn Fn(u32) -> UnitLabel) -> Arc<[HeldUnit]> {
+    let mut texts = BTreeMap::new();
+    let held = hub.held.iter().map(|held| {
+        let shared = held.rules.first().map(|rule| {
+            texts.entry(&rule.id).or_insert_with(|| (SmolStr::new(&rule.id), SmolStr::new(&rule.words))).clone()
+        });
+        let (rule, words) = shared.unwrap_or_default();
+        HeldUnit { unit: label(held.unit), rule, words }
+    });
+    held.collect()
+}
+
+fn label(index: u32, kind: UnitKind, type_name: &str, tlp: Tlp) -> UnitLabel {
+    let kind = cresset_policy::render::kind_name(kind);
+    UnitLabel { position: index as usize, label: format_smolstr!("{kind} {type_name}"), tlp: tlp.to_smolstr() }
+}
+
+fn unknown(index: u32) -> UnitLabel {
+    UnitLabel { position: index as usize, label: SmolStr::default(), tlp: SmolStr::default() }
+}
+
+/// The answer for one object, or its plan and why it was not published.
+pub(crate) fn outcome_answer(
+    service: &Publisher,
+    outcome: Outcome,
+) -> Result<PublishedObject, (Box<PublishedObject>, ServiceError)> {
+    let (planned, error) = match outcome {
+        Outcome::Unreleased(planned) => return Ok(planned_answer(service, &planned, Vec::new(), None)),
+        Outcome::Refused(planned, error) => (planned, error.into()),
+        Outcome::Published(published) => match published_answer(service, &published) {
+            Ok(answer) => return Ok(answer),
+            Err(error) => (Box::new(published.planned), error),
+        },
+    };
+    Err((Box::new(planned_answer(service, &planned, Vec::new(), None)), error))
+}
+
+fn published_answer(service: &Publisher, published: &Published) -> Result<PublishedObject, ServiceError> {
+    let (first, size, state) = match published.answer {
+        AppendAnswer::Signed { first, size } => (Some(first), Some(size), "signed"),
+        AppendAnswer::Pending { first } => (Some(first), None, "pending"),
+        AppendAnswer::Queued => (None, None, "pending"),
+        AppendAnswer::Repeated { first } => (first, None, "repeated"),
+        AppendAnswer::Busy => return Err(ServiceError::busy()),
+        AppendAnswer::TooLarge => {
+            return Err(
+                ServiceError::usage("the document makes more leaves than one flush takes").hint("publish it in parts")
+            );
+        }
+        AppendAnswer::Unavailable => {
+            let unknown = || {
+                ServiceError::internal("the log takes no entry now")
+                    .hint("the hub's log file says why: look at the disk")
+            };
+            // The log had no answer in time; the disk may.
+            return Err(service.store.try_writing().err().map_or_else(unknown, ServiceError::from));
+        }
+        AppendAnswer::Refused(ref error) => return Err(ServiceError::from(&**error)),
+    };
+    let repeated = state == "repeated";
+    let position = |offset: usize| LeafPosition {
+        state: state.to_owned(),
+        origin: service.log.origin.to_string(),
+        index: first.filter(|_| !repeated || offset == 0).map(|first| first.0 + offset as u64),
+        size: size.map(|size| size.0),
+        leaf_hash: published.leaf_hashes.get(offset).filter(|_| !repeated).cloned(),
+    };
+    let snapshot = service.membership.snapshot();
+    let views = published
+        .views
+        .iter()
+        .filter_map(|leaf| Some((leaf, published.planned.plan.views.get(leaf.view)?)))
+        .map(|(leaf, view)| PublishedView {
+            recipients: view
+                .hubs
+                .iter()
+                .filter_map(|hub| snapshot.roster.hub(hub).map(|hub| hub.country.to_string()))
+                .collect(),
+            units: view.units.len(),
+            bytes: leaf.bytes,
+            direct: view.carriage == Carriage::Direct,
+            leaf: position(leaf.position),
+        })
+        .collect();
+    let release = position(published.release);
+    Ok(planned_answer(service, &published.planned, views, Some(release)))
+}
+
+/// A publish on hold in wire types.
+pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldAnswer {
+    let snapshot = service.membership.snapshot();
+    // Before its time nothing of it is out.
+    let is_tried = held.refused.is_some() || held.due <= service.log.now();
+    let objects = held.objects.iter().map(|(uuid, version)| {
+        let versions = if is_tried { service.store.object_versions(uuid).unwrap_or_default() } else { Vec::new() };
+        let out = versions.iter().any(|r| r.object.version == *version && r.standing == ObjectStanding::Own);
+        HeldObject { uuid: uuid.hyphenated(), version: version.0, out }
+    });
+    let countries = held.hubs.iter().filter_map(|hub| snapshot.roster.hub(hub).map(|hub| hub.country.to_string()));
+    HoldAnswer {
+        id: number.0,
+        since: held.since.0,
+        due: held.due.0,
+        by: held.publisher,
+        objects: objects.collect(),
+        recipients: countries.collect(),
+        refused: held.refused.clone(),
+    }
+}

@@ -1,0 +1,60 @@
+//! A request to publish, as the control API and the gateways send it.
+
+use serde::{Deserialize, Serialize};
+
+/// `POST /v1/publish?group=&to=&only=&label=&distribution=&lane=&hold_s=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PublishQuery {
+    /// Sharing groups by name or hexadecimal id, comma-separated.
+    #[serde(default)]
+    pub group: Option<String>,
+    /// Hubs by country, domain or hexadecimal id, comma-separated.
+    #[serde(default)]
+    pub to: Option<String>,
+    /// Release GREEN and CLEAR to the addressed hubs only.
+    #[serde(default)]
+    pub only: bool,
+    /// TLP for events without one: `clear`, `green`, `amber`, `amber+strict` or `red`.
+    #[serde(default)]
+    pub label: Option<String>,
+    /// MISP distribution for events with a narrower one: `connected` or `all`.
+    #[serde(default)]
+    pub distribution: Option<String>,
+    /// `urgent` or `normal`.
+    #[serde(default)]
+    pub lane: Lane,
+    /// Seconds before it goes out; the configured hold window if absent, which spares the URGENT lane.
+    #[serde(default)]
+    pub hold_s: Option<u64>,
+    /// Decide and explain, release nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// With `dry_run`: so many octets of the body, before the document, are Cedar text, which counts instead of the national policies.
+    #[serde(default)]
+    pub policy_bytes: Option<u64>,
+    /// With `dry_run`: also give the plan as a file.
+    #[serde(default)]
+    pub plan_out: bool,
+    /// So many octets of the body, before the document, are a plan file: exactly this is released, or nothing. The plan says to whom.
+    #[serde(default)]
+    pub plan_bytes: Option<u64>,
+}
+
+impl PublishQuery {
+    /// Whether it says to whom or how urgently.
+    pub fn is_addressed(&self) -> bool {
+        self.group.is_some() || self.to.is_some() || self.only || self.lane != Lane::Normal
+    }
+}
+
+/// The two lanes of the writer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Lane {
+    /// Signed within about a second.
+    #[default]
+    Normal,
+    /// Signed at once.
+    Urgent,
+}

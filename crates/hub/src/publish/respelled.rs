@@ -1,0 +1,40 @@
+//! A version that is published again from a file that was saved differently.
+
+use cresset_interop::Format;
+use cresset_interop::misp::MispFormat;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::units::Units;
+
+use super::{PublishError, Publisher, intake, read_one};
+use crate::catalog::ownership::own_versions;
+use crate::catalog::stored_view;
+
+/// Units up to which a stored copy is rebuilt for the comparison, which takes many times its size in memory.
+const REBUILT_UNITS_MAX: usize = 20_000;
+
+/// Gives an object the digest of its stored copy if the two differ only in layout, or in what the intake normalises and an older
+/// release stored as it came. Returns whether the digest changed. Otherwise the version would be refused for having two contents.
+pub(super) fn adopt_stored_digest(service: &Publisher, object: &mut CtiObject) -> Result<bool, PublishError> {
+    let stored = own_versions(&service.catalog, &object.uuid)?
+        .into_iter()
+        .rfind(|record| record.object.version == object.version);
+    // A copy that cannot be read is reported when its seed is needed.
+    let Some(Ok(Some(view))) = stored.map(|record| stored_view::open(&service.catalog, &record.object)) else {
+        return Ok(false);
+    };
+    let Some(digest) = view.native_digest().filter(|digest| **digest != object.native_digest) else { return Ok(false) };
+    let is_same_when_normalised = || {
+        let document = intake::normalise(service, MispFormat.rebuild(&view).ok()?).ok()?;
+        Some(are_equal(&read_one(service, &document).ok()?.units, &object.units))
+    };
+    let is_same = are_equal(view.units(), &object.units)
+        || (view.units().len() <= REBUILT_UNITS_MAX && is_same_when_normalised() == Some(true));
+    if is_same {
+        object.native_digest = *digest;
+    }
+    Ok(is_same)
+}
+
+fn are_equal(one: &Units, other: &Units) -> bool {
+    one.len() == other.len() && one.iter().zip(other.iter()).all(|(one, other)| *one == *other)
+}

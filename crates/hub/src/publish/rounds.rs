@@ -1,0 +1,289 @@
+//! Executing plans: one append an object, many appends under way at once, so that a feed of thousands of objects costs a few
+//! signatures and not one each.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::MutexGuard;
+use std::sync::mpsc::{Receiver, sync_channel};
+
+use cresset_policy::plan::Carriage;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
+use cresset_provenance::AppendAnswer;
+use cresset_provenance::log_writer::{Append, Lane};
+
+use super::make::{Made, add_notice, make, publish_key};
+use super::respelled::adopt_stored_digest;
+use super::supersede::{self, Succession};
+use super::{Outcome, Planned, PublishError, Published, Publisher};
+use crate::log::audiences::Audiences;
+use crate::log::is_durable;
+use crate::log::records::LeafMaker;
+use crate::membership::Snapshot;
+use crate::order::PublishOrder;
+
+/// Leaves handed to the writer together.
+const ROUND_LEAVES: usize = 1_024;
+/// Bytes handed to the writer together; a larger object goes alone.
+const ROUND_BYTES: u64 = 16 << 20;
+/// Rounds whose answers are awaited at once: more leaves than one flush takes, fewer than the writer refuses.
+const ROUNDS_UNDER_WAY: usize = 4;
+
+/// Executes plans in order and waits for the writer's answers. An object that cannot be published keeps back no other.
+pub fn execute(service: &Publisher, plans: Vec<Planned>, order: &PublishOrder) -> Vec<Outcome> {
+    // Until the log has answered nobody else gives these versions another content.
+    let _passage = service.under_way.enter(plans.iter().map(|planned| planned.plan.object).collect());
+    let mut rounds = Rounds::new(service, lane(order.urgent, plans.len(), service.log.writer.status().outstanding));
+    for (place, planned) in plans.into_iter().enumerate() {
+        if rounds.uuids.contains(&planned.plan.object) {
+            // The seed of its attribute tree comes from the version before.
+            rounds.wait_for_all();
+        }
+        execute_one(&mut rounds, &service.log.audiences, place, planned, order);
+    }
+    rounds.wait_for_all();
+    rounds.done.into_values().collect()
+}
+
+/// Whoever publishes one object waits for its signature; those of a feed share theirs. The places that are kept for alerts stay free.
+fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
+    let has_room = outstanding < WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
+    if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
+}
+
+fn execute_one(
+    rounds: &mut Rounds<'_>,
+    audiences: &Audiences,
+    place: usize,
+    mut planned: Planned,
+    order: &PublishOrder,
+) {
+    let outcome = match prepare(rounds, audiences, &mut planned, order) {
+        Ok(Prepared::Nothing) => Outcome::Unreleased(Box::new(planned)),
+        // Nothing is waited for: a feed that is mostly old must not cost a flush for each object.
+        Ok(Prepared::Before(first)) => Outcome::Published(Box::new(Published::repeated(planned, first))),
+        Ok(Prepared::Now(made, granting)) => {
+            let granted = made.granted.clone();
+            rounds.add(place, planned, made);
+            if granting.is_some() {
+                rounds.wait_for_all();
+                let logged = match rounds.done.get(&place) {
+                    Some(Outcome::Published(published)) => is_durable(&published.answer),
+                    _ => false,
+                };
+                let settle = if logged { Audiences::settle } else { Audiences::forget };
+                granted.iter().for_each(|key| settle(audiences, key));
+            }
+            return;
+        }
+        Err(error) => Outcome::Refused(Box::new(planned), error),
+    };
+    rounds.done.insert(place, outcome);
+}
+
+/// An object that may be published.
+enum Prepared<'a> {
+    /// There is nothing to log.
+    Nothing,
+    /// It was, under this index.
+    Before(Option<LeafIndex>),
+    /// Its leaves; while keys are granted with them, held until the answer: nobody else may use a key whose grant is not durable yet.
+    Now(Made, Option<MutexGuard<'a, ()>>),
+}
+
+fn prepare<'a>(
+    rounds: &Rounds<'_>,
+    audiences: &'a Audiences,
+    planned: &mut Planned,
+    order: &PublishOrder,
+) -> Result<Prepared<'a>, PublishError> {
+    let service = rounds.service;
+    let snapshot = service.membership.snapshot();
+    check_membership(&snapshot, planned)?;
+    if rounds.is_stuck {
+        return Err(PublishError::WriterStuck);
+    }
+    let mut before = published_before(service, planned)?;
+    let releases_nothing = planned.plan.releases_nothing();
+    if before.is_none() && !releases_nothing && adopt_stored_digest(service, &mut planned.parsed.object)? {
+        before = published_before(service, planned)?;
+    }
+    let Succession { keep, holders, notices } = supersede::examine(service, planned, order)?;
+    planned.earlier = holders;
+    let is_new = if releases_nothing { keep } else { before.is_none() };
+    if !is_new && notices.is_empty() {
+        return Ok(before.or(planned.keep_at_home.then_some(None)).map_or(Prepared::Nothing, Prepared::Before));
+    }
+    if is_new && !releases_nothing {
+        check_second_person(service, planned)?;
+        check_quality(service, planned)?;
+    }
+    let maker = LeafMaker {
+        consortium: &service.log.consortium,
+        log: &service.log.id,
+        time: service.log.now(),
+        urgent: order.urgent,
+    };
+    let views = planned.plan.views.iter().chain(notices.iter().flat_map(|notice| &notice.planned.plan.views));
+    let announced = views.filter(|view| view.carriage == Carriage::Audience).map(|view| view.hubs.as_slice());
+    let granting = audiences.reserve(&snapshot, service.me, maker.time, announced);
+    let mut made = if is_new { make(service, audiences, &snapshot, &maker, planned)? } else { Made::default() };
+    // In the same append, so that a crash cannot separate a version from its notices.
+    for notice in &notices {
+        match add_notice(service, audiences, &snapshot, &maker, notice, &mut made) {
+            Ok(()) => {}
+            Err(error) if made.leaves.is_empty() => return Err(error),
+            // The version itself must not wait for that. Publishing it again sends the notice.
+            Err(error) => {
+                tracing::warn!(%error, "holders of an earlier version cannot be notified");
+                let missed = planned.earlier.iter_mut().filter(|holders| holders.version == notice.held);
+                missed.for_each(|holders| holders.notified = false);
+            }
+        }
+    }
+    // Encrypting a large object takes a while.
+    if let Err(error) = check_membership(&service.membership.snapshot(), planned) {
+        made.granted.iter().for_each(|key| audiences.forget(key));
+        return Err(error);
+    }
+    Ok(Prepared::Now(made, granting))
+}
+
+/// Refuses what its rules want a second person for, unless one has approved exactly this.
+pub(crate) fn check_second_person(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
+    planned.plan.audit.check_approval().map_err(|fault| {
+        let rules = planned.plan.audit.second_person_rules(&service.policy.current());
+        PublishError::SecondPerson { fault, rules: rules.iter().map(|rule| rule.words.clone()).collect() }
+    })
+}
+
+/// Refuses what lacks something that this hub's operator requires.
+pub(crate) fn check_quality(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
+    match service.checks.refusal(&planned.quality) {
+        Some(lacks) => Err(PublishError::Incomplete(lacks)),
+        None => Ok(()),
+    }
+}
+
+/// Whether what was planned may still go out, and to whom.
+fn check_membership(snapshot: &Snapshot, planned: &Planned) -> Result<(), PublishError> {
+    // A stop must not keep this hub from obeying a stricter label itself.
+    if let Some(order) = snapshot.stopped.as_ref().filter(|_| !planned.plan.releases_nothing()) {
+        return Err(PublishError::Stopped(order.to_string()));
+    }
+    let mut recipients = planned.plan.views.iter().flat_map(|view| &view.hubs);
+    if snapshot.roster.digest() != planned.roster || !recipients.all(|hub| snapshot.may_receive(hub)) {
+        return Err(PublishError::RosterChanged);
+    }
+    Ok(())
+}
+
+/// The same object to the same hubs is one publish: nothing is encrypted or granted anew. Gives the index of its first view.
+fn published_before(service: &Publisher, planned: &Planned) -> Result<Option<Option<LeafIndex>>, PublishError> {
+    let mut first = None;
+    for view in &planned.plan.views {
+        match service.store.publish_state(&publish_key(&planned.parsed.object, view))? {
+            Some(state) => first = first.or(Some(state.index)),
+            None => return Ok(None),
+        }
+    }
+    Ok(first)
+}
+
+/// Appends on their way, in order.
+struct Rounds<'a> {
+    service: &'a Publisher,
+    lane: Lane,
+    /// Objects without an answer yet.
+    uuids: BTreeSet<ObjectUuid>,
+    /// The writer refused something: what follows would only be refused as well.
+    is_stuck: bool,
+    next: Vec<(usize, Planned, Made)>,
+    next_leaves: usize,
+    next_bytes: u64,
+    under_way: VecDeque<Vec<(usize, Published, Receiver<AppendAnswer>)>>,
+    /// By the object's place in the document.
+    done: BTreeMap<usize, Outcome>,
+}
+
+impl<'a> Rounds<'a> {
+    fn new(service: &'a Publisher, lane: Lane) -> Self {
+        Self {
+            service,
+            lane,
+            uuids: BTreeSet::new(),
+            is_stuck: false,
+            next: Vec::new(),
+            next_leaves: 0,
+            next_bytes: 0,
+            under_way: VecDeque::new(),
+            done: BTreeMap::new(),
+        }
+    }
+
+    fn add(&mut self, place: usize, planned: Planned, made: Made) {
+        self.next_leaves += made.leaves.len();
+        self.next_bytes += made.bytes();
+        self.uuids.insert(planned.plan.object);
+        self.next.push((place, planned, made));
+        if self.next_leaves >= ROUND_LEAVES || self.next_bytes >= ROUND_BYTES {
+            self.submit();
+        }
+    }
+
+    fn submit(&mut self) {
+        if self.next.is_empty() {
+            return;
+        }
+        (self.next_leaves, self.next_bytes) = (0, 0);
+        let (mut round, mut appends) = (Vec::new(), Vec::new());
+        let turn = self.service.policy.turn();
+        for (place, planned, Made { leaves, views, .. }) in self.next.drain(..) {
+            if !turn.allows(&planned.plan.audit.bundles) {
+                self.done.insert(place, Outcome::Refused(Box::new(planned), PublishError::PolicyChanged));
+                continue;
+            }
+            let (sender, answer) = sync_channel(1);
+            let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
+            // If nobody waits any more the answer is of no use.
+            appends.push(Append { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
+            // Unavailable is true until the writer answers, and stays true if it stops.
+            let published = Published { planned, views, release: 0, leaf_hashes, answer: AppendAnswer::Unavailable };
+            round.push((place, published, answer));
+        }
+        self.service.log.writer.append_all(appends, self.lane);
+        drop(turn);
+        self.under_way.push_back(round);
+        while self.under_way.len() > ROUNDS_UNDER_WAY {
+            self.wait_for_oldest();
+        }
+    }
+
+    fn wait_for_all(&mut self) {
+        self.submit();
+        while !self.under_way.is_empty() {
+            self.wait_for_oldest();
+        }
+        self.uuids.clear();
+    }
+
+    fn wait_for_oldest(&mut self) {
+        for (place, published, answer) in self.under_way.pop_front().into_iter().flatten() {
+            let answer = answer.recv().unwrap_or(AppendAnswer::Unavailable);
+            self.is_stuck |=
+                matches!(answer, AppendAnswer::Busy | AppendAnswer::Refused(_) | AppendAnswer::Unavailable);
+            self.done.insert(place, Outcome::Published(Box::new(Published { answer, ..published })));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn single_objects_are_signed_soon_and_leave_the_room_of_alerts_free() {
+        let full = WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
+        assert_eq!([lane(false, 1, 0), lane(false, 1, full - 1), lane(true, 9, full)], [Lane::Urgent; 3]);
+        assert_eq!([lane(false, 2, 0), lane(false, 1, full)], [Lane::Normal; 2]);
+    }
+}

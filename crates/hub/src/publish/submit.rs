@@ -1,0 +1,327 @@
+//! Publishing as the control API offers it: at once, after a hold window, or exactly as planned before.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_policy::Addressing;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::{DiskTrouble, StoreError};
+use data_encoding::BASE64;
+
+use super::Publisher;
+use crate::error::ServiceError;
+use crate::membership::Snapshot;
+use crate::order::PublishOrder;
+use crate::policy::national;
+use crate::publish::hold::{self, HOLD_SECONDS_MAX};
+use crate::publish::intake::{self, Options};
+use crate::publish::report::{hold_answer, outcome_answer, plan_answer, planned_answer};
+use crate::publish::request::{Lane, PublishQuery};
+use crate::publish::response::{PlanOut, PublishAnswer, PublishedObject};
+use crate::publish::{self, ApprovedPlan, Planned};
+use crate::review;
+
+#[cfg(test)]
+mod tests;
+
+/// How often a document is planned while the membership changes.
+const ATTEMPTS: usize = 3;
+
+/// What a document is published under.
+pub enum Terms {
+    /// To whom it is addressed.
+    Order(PublishOrder),
+    /// A plan that was made before.
+    Plan(Box<ApprovedPlan>),
+}
+
+/// A document on its way out.
+pub struct Request {
+    /// The normalised document.
+    pub native: Arc<Vec<u8>>,
+    /// To whom it goes.
+    pub terms: Terms,
+    /// Unix user who publishes, if the kernel tells.
+    pub publisher: Option<u32>,
+    /// Hold window in seconds; the configured one if absent.
+    pub hold_s: Option<u64>,
+    /// Store what no other hub may get, instead of only saying why.
+    pub keep_at_home: bool,
+}
+
+impl Publisher {
+    /// Publishes a native document, or explains what would be published. A plan that it is to follow, or policies that are to be tried,
+    /// stand before it in the body.
+    pub async fn publish(
+        self: &Arc<Self>,
+        user: Option<u32>,
+        mut body: Vec<u8>,
+        query: PublishQuery,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
+        if let Some(length) = query.policy_bytes {
+            if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
+                return Err(ServiceError::usage("under policies that are not in force there is only a dry run"));
+            }
+            let policies = String::from_utf8(take_front(&mut body, length)?)
+                .map_err(|_| ServiceError::usage("the policies are no text"))?;
+            let (native, order) = self.take_in(body, options, user, self.order(&query)?).await?;
+            return self.try_out(policies, native, order).await;
+        }
+        let (native, terms) = match query.plan_bytes {
+            None => {
+                let (native, order) = self.take_in(body, options, user, self.order(&query)?).await?;
+                (native, Terms::Order(order))
+            }
+            Some(_) if query.is_addressed() || query.dry_run || options != Options::default() => {
+                return Err(ServiceError::usage("a plan says itself to whom and how urgently it is released"));
+            }
+            Some(length) => {
+                let plan = self.approved(user, &take_front(&mut body, length)?)?;
+                let options = Options::of_plan(&plan.file);
+                let (native, _) = self.take_in(body, options, user, PublishOrder::default()).await?;
+                (native, Terms::Plan(Box::new(plan)))
+            }
+        };
+        match terms {
+            Terms::Order(order) if query.dry_run => self.plan_only(native, order, query.plan_out).await,
+            terms => {
+                let (native, hold_s) = (Arc::new(native), query.hold_s);
+                self.release(Request { native, terms, publisher: user, hold_s, keep_at_home: false }).await
+            }
+        }
+    }
+
+    /// Publishes a document of the national side as it is. No Unix user asks: whoever hands events in can approve nothing. What no
+    /// other hub may get is published at this one.
+    pub async fn publish_handed_in(self: &Arc<Self>, native: Arc<Vec<u8>>) -> Result<PublishAnswer, ServiceError> {
+        let terms = Terms::Order(PublishOrder::default());
+        self.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
+    }
+
+    /// Passes a file through the intake, and notes in the order what the options did to it.
+    pub async fn take_in(
+        self: &Arc<Self>,
+        bytes: Vec<u8>,
+        options: Options,
+        user: Option<u32>,
+        order: PublishOrder,
+    ) -> Result<(Vec<u8>, PublishOrder), ServiceError> {
+        let service = self.clone();
+        let (native, amendments) = blocking(move || Ok(intake::take_in(&service, bytes, options, user)?)).await?;
+        Ok((native, PublishOrder { amendments, ..order }))
+    }
+
+    async fn plan_only(
+        self: &Arc<Self>,
+        native: Vec<u8>,
+        order: PublishOrder,
+        plan_out: bool,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let service = self.clone();
+        blocking(move || {
+            let mut plans = publish::plan(&service, &native, &order)?;
+            plans.iter_mut().try_for_each(|planned| publish::preview(&service, planned, &order))?;
+            let objects = plans.iter().map(|planned| planned_answer(&service, planned, Vec::new(), None)).collect();
+            let plan = if plan_out { Some(write_down(&service, &plans)?) } else { None };
+            Ok(PublishAnswer { objects, plan, hold: None })
+        })
+        .await
+    }
+
+    /// What would be published if these were the national policies.
+    async fn try_out(
+        self: &Arc<Self>,
+        policies: String,
+        native: Vec<u8>,
+        order: PublishOrder,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let service = self.clone();
+        blocking(move || {
+            let engine = national::try_out(&service.policy, &policies)?;
+            let plans = publish::plan_as_if(&service, &engine, &native, &order)?;
+            let objects = plans.iter().map(|planned| plan_answer(&engine, planned)).collect();
+            Ok(PublishAnswer { objects, plan: None, hold: None })
+        })
+        .await
+    }
+
+    /// Publishes a document now, or puts it on hold.
+    pub async fn release(self: &Arc<Self>, request: Request) -> Result<PublishAnswer, ServiceError> {
+        self.first_contact.check(self.log.now())?;
+        self.log.leaving.check()?;
+        self.disk_takes_writes()?;
+        let service = self.clone();
+        blocking(move || release(&service, &request)).await
+    }
+
+    /// Resolves the hubs and groups that a request names.
+    pub fn order(&self, query: &PublishQuery) -> Result<PublishOrder, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        let mut addressing = Addressing { only: query.only, ..Addressing::default() };
+        for text in words(&query.to) {
+            let hub = snapshot.roster.find(text).map_err(|error| ServiceError::usage(error.to_string()))?;
+            addressing.to.insert(hub.id);
+        }
+        for text in words(&query.group) {
+            let named = snapshot.groups.values().find(|group| group.name == text || group.id.to_string() == text);
+            let group = named.ok_or_else(|| {
+                ServiceError::usage(format!("this hub is in no sharing group `{text}`"))
+                    .hint("`cresset status` lists its groups")
+            })?;
+            addressing.groups.insert(group.id);
+        }
+        Ok(PublishOrder { addressing, urgent: query.lane == Lane::Urgent, ..PublishOrder::default() })
+    }
+
+    /// Refuses at once what could only fail after a while.
+    pub(crate) fn disk_takes_writes(&self) -> Result<(), ServiceError> {
+        match self.store.trouble() {
+            Some(DiskTrouble::Full) => Err(StoreError::DiskFull { path: self.store.path().to_owned() }.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Reads `--label` and `--distribution`.
+pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<Options, ServiceError> {
+    let distribution = distribution.map(|name| match name.trim().to_lowercase().as_str() {
+        "connected" | "2" => Ok(2),
+        "all" | "3" => Ok(3),
+        _ => Err(ServiceError::usage("a distribution is `connected` (2) or `all` (3)")),
+    });
+    Ok(Options { label: label.map(colour).transpose()?, distribution: distribution.transpose()? })
+}
+
+fn colour(text: &str) -> Result<Tlp, ServiceError> {
+    let name = text.to_uppercase().replace(' ', "").replace("WHITE", "CLEAR");
+    let name = format!("TLP:{}", name.trim_start_matches("TLP:"));
+    let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label() == name);
+    tlp.ok_or_else(|| ServiceError::usage("a label is clear, green, amber, amber+strict or red"))
+}
+
+/// Splits off what stands before the document.
+fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
+    let length = usize::try_from(length).ok().filter(|length| *length <= body.len());
+    let document = body.split_off(length.ok_or_else(|| ServiceError::usage("the body is shorter than it says"))?);
+    Ok(std::mem::replace(body, document))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("publishing stopped"))?
+}
+
+fn write_down(service: &Publisher, plans: &[Planned]) -> Result<PlanOut, ServiceError> {
+    let file = publish::write_down(service, plans)?;
+    let bytes = file.to_bytes().map_err(|error| ServiceError::usage(error.to_string()))?;
+    Ok(PlanOut { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
+}
+
+/// What becomes of a document under one state of the membership.
+struct Draft {
+    membership: Arc<Snapshot>,
+    plans: Vec<Planned>,
+    order: PublishOrder,
+}
+
+impl Draft {
+    fn of(service: &Publisher, request: &Request) -> Result<Self, ServiceError> {
+        let membership = service.membership.snapshot();
+        let (plans, order) = match &request.terms {
+            Terms::Order(order) => (publish::plan(service, &request.native, order)?, order.clone()),
+            Terms::Plan(approved) => publish::plan_again(service, &request.native, approved)?,
+        };
+        Ok(Self { membership, plans, order })
+    }
+}
+
+fn release(service: &Publisher, request: &Request) -> Result<PublishAnswer, ServiceError> {
+    carry_out(service, request, Draft::of(service, request)?)
+}
+
+fn carry_out(service: &Publisher, request: &Request, mut draft: Draft) -> Result<PublishAnswer, ServiceError> {
+    for _ in 1..ATTEMPTS {
+        let membership = draft.membership.clone();
+        let answer = hold_or_release(service, request, draft);
+        let is_same = Arc::ptr_eq(&membership, &service.membership.snapshot());
+        if answer.is_ok() || is_same || matches!(request.terms, Terms::Plan(_)) {
+            return answer;
+        }
+        // It changed between plan and execution: nothing has gone out, and nobody has to publish it again for that. The new plan may
+        // release what the first one kept, so that all is decided anew, the hold window as well.
+        draft = Draft::of(service, request)?;
+    }
+    hold_or_release(service, request, draft)
+}
+
+fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Result<PublishAnswer, ServiceError> {
+    let Draft { mut plans, order, .. } = draft;
+    let window_s = match request.hold_s {
+        Some(asked) => asked,
+        None if order.urgent => 0,
+        None => service.checks.window_s(plans.iter().map(|planned| &planned.quality)),
+    };
+    if window_s > HOLD_SECONDS_MAX {
+        return Err(ServiceError::usage(format!("a publish is held for {} days at most", HOLD_SECONDS_MAX / 86_400)));
+    }
+    if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
+        return at_once(service, request, plans, &order);
+    }
+    plans.iter_mut().try_for_each(|planned| {
+        publish::preview(service, planned, &order)?;
+        publish::check_second_person(service, planned)?;
+        publish::check_quality(service, planned)
+    })?;
+    let objects = plans.iter().map(|planned| planned_answer(service, planned, Vec::new(), None)).collect();
+    let plan = match &request.terms {
+        Terms::Plan(approved) => ApprovedPlan::clone(approved),
+        Terms::Order(_) => ApprovedPlan {
+            file: publish::write_down(service, &plans)?,
+            publisher: request.publisher,
+            approvers: BTreeSet::new(),
+        },
+    };
+    let (number, held) = hold::put(service, &request.native, plan, window_s)?;
+    Ok(PublishAnswer { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
+}
+
+fn at_once(
+    service: &Publisher,
+    request: &Request,
+    mut plans: Vec<Planned>,
+    order: &PublishOrder,
+) -> Result<PublishAnswer, ServiceError> {
+    // What waits for an answer is on the desk before anything else happens: a crash forgets none of it.
+    let settled = review::note(&service.review, &request.native, &publish::decided(&plans), order, request.publisher)
+        .map_err(publish::PublishError::from)?;
+    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
+        // An earlier version that is still on hold must find the stricter one in the store when its time comes.
+        let holds = hold::list(service).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
+        for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
+            let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
+            planned.keep_at_home = request.keep_at_home || on_hold.range(earlier).next().is_some();
+        }
+    }
+    let alone = plans.len() == 1;
+    let (mut objects, mut refused) = (Vec::new(), BTreeSet::new());
+    for outcome in publish::execute(service, plans, order) {
+        objects.push(match outcome_answer(service, outcome) {
+            Err((_, error)) if alone => return Err(error),
+            Err((plan, error)) => {
+                refused.extend(ObjectUuid::parse_hyphenated(&plan.uuid));
+                PublishedObject { refused: Some(error.to_string()), ..*plan }
+            }
+            Ok(answer) => answer,
+        });
+    }
+    settled.clear(&service.review, &refused)?;
+    Ok(PublishAnswer { objects, plan: None, hold: None })
+}
+
+fn words(list: &Option<String>) -> impl Iterator<Item = &str> {
+    list.as_deref().unwrap_or_default().split(',').map(str::trim).filter(|word| !word.is_empty())
+}

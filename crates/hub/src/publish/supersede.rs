@@ -1,0 +1,199 @@
+//! What a new version does to the earlier ones.
+//!
+//! The own hub stores it even if nobody else may get it, and so stops serving the earlier one. A hub that holds an earlier version and
+//! gets nothing of this one is sent a notice: an empty version of the event, marked like the one that it holds. The notice is an ordinary
+//! object with a decision of its own, so every release reads it and the auditor replays it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_interop::Parsed;
+use cresset_interop::misp::superseded;
+use cresset_policy::{Addressing, MarkingClass};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::{codec, domain};
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::own_log::PublishKey;
+
+use super::{Holders, Planned, PublishError, Publisher, plan_as_marked};
+use crate::catalog::ownership::{own_versions, release_table};
+use crate::order::PublishOrder;
+
+/// What publishing a version takes beside its views.
+#[derive(Default)]
+pub(super) struct Succession {
+    /// It releases nothing, and is stored all the same.
+    pub(super) keep: bool,
+    /// Hubs that are left with an earlier version.
+    pub(super) holders: Vec<Holders>,
+    /// Notices that have not been sent before.
+    pub(super) notices: Vec<Notice>,
+}
+
+/// Tells the holders of one version that it is superseded.
+pub(super) struct Notice {
+    /// The version that they hold.
+    pub(super) held: ObjectVersion,
+    pub(super) planned: Planned,
+}
+
+/// Says in a plan that is not executed yet which hubs would be left with an earlier version.
+pub(crate) fn preview(service: &Publisher, planned: &mut Planned, order: &PublishOrder) -> Result<(), PublishError> {
+    planned.earlier = match examine(service, planned, order) {
+        Ok(succession) => succession.holders,
+        Err(error) if error.is_passing() => return Err(error),
+        // It is refused when it is published.
+        Err(_) => Vec::new(),
+    };
+    Ok(())
+}
+
+pub(super) fn examine(
+    service: &Publisher,
+    planned: &Planned,
+    order: &PublishOrder,
+) -> Result<Succession, PublishError> {
+    let (uuid, version) = (planned.plan.object, planned.plan.version);
+    let records = own_versions(&service.catalog, &uuid)?;
+    let newest = records.last().map(|record| record.object.version);
+    let is_stored = newest == Some(version);
+    let is_later = newest.is_some_and(|newest| newest < version);
+    let keep = planned.plan.releases_nothing() && !is_stored && (is_later || planned.keep_at_home);
+    let mut succession = Succession { keep, ..Succession::default() };
+    if !is_stored && !is_later {
+        return Ok(succession);
+    }
+    let (recipients, others): (Vec<_>, Vec<_>) = planned.plan.hubs.iter().partition(|hub| hub.view.is_some());
+    let mut wanted: BTreeSet<HubId> = others.iter().map(|hub| hub.hub).collect();
+    let recipients: BTreeSet<HubId> = recipients.iter().map(|hub| hub.hub).collect();
+    if is_stored {
+        refuse_stricter_label(service, planned, &records)?;
+        wanted.extend(&recipients);
+    }
+    for (held, (class, mut hubs)) in newest_held(service, &records, wanted)? {
+        if held == version {
+            continue;
+        }
+        // The notice stands just below the new version, so that its holders can still be given that one.
+        let before = ObjectVersion(version.0 - 1);
+        let notice_version = if before > held { before } else { version };
+        let has_taken_version = notice_version == version && !hubs.is_disjoint(&recipients);
+        if has_taken_version && was_sent(service, &uuid, held, &Vec::from_iter(hubs.iter().copied()))? {
+            return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
+        }
+        hubs.retain(|hub| !recipients.contains(hub));
+        if !hubs.is_empty() {
+            let notice = plan_notice(service, (uuid, notice_version), &class, &hubs, order.urgent)?;
+            succession.add(service, Notice { held, planned: notice }, class.tlp, hubs)?;
+        }
+    }
+    Ok(succession)
+}
+
+impl Succession {
+    fn add(
+        &mut self,
+        service: &Publisher,
+        notice: Notice,
+        tlp: Tlp,
+        hubs: BTreeSet<HubId>,
+    ) -> Result<(), PublishError> {
+        let plan = &notice.planned.plan;
+        let mut is_sent = !plan.views.is_empty();
+        for view in &plan.views {
+            is_sent &= was_sent(service, &plan.object, notice.held, &view.hubs)?;
+        }
+        // Nobody is there to approve a notice, and an emergency stop covers it like any release.
+        let may_go = !plan.audit.needs_second_person() && service.membership.snapshot().stopped.is_none();
+        let is_reached = |hub: &HubId| (is_sent || may_go) && plan.views.iter().any(|view| view.hubs.contains(hub));
+        let (reached, missed): (Vec<HubId>, Vec<HubId>) = hubs.into_iter().partition(is_reached);
+        let groups = [(reached, true), (missed, false)].into_iter().filter(|(hubs, _)| !hubs.is_empty());
+        self.holders.extend(groups.map(|(hubs, notified)| Holders { version: notice.held, tlp, hubs, notified }));
+        if may_go && !is_sent && !plan.views.is_empty() {
+            self.notices.push(notice);
+        }
+        Ok(())
+    }
+}
+
+/// These hubs by the newest version that each was given, with the class of its container.
+fn newest_held(
+    service: &Publisher,
+    records: &[ObjectRecord],
+    mut hubs: BTreeSet<HubId>,
+) -> Result<BTreeMap<ObjectVersion, (MarkingClass, BTreeSet<HubId>)>, PublishError> {
+    let mut held = BTreeMap::new();
+    for record in records.iter().rev() {
+        if hubs.is_empty() {
+            break;
+        }
+        let Some(table) = release_table(&service.catalog, record)? else { continue };
+        let Some(class) = table.container_class().and_then(|class| table.classes.get(class as usize)) else { continue };
+        for hub in table.groups_of_recipients().into_values().flatten().filter(|hub| hubs.remove(hub)) {
+            held.entry(record.object.version).or_insert_with(|| (class.clone(), BTreeSet::new())).1.insert(hub);
+        }
+    }
+    Ok(held)
+}
+
+/// A stricter label under the version that is stored cannot be obeyed, and must not pass as "nothing to release".
+fn refuse_stricter_label(service: &Publisher, planned: &Planned, records: &[ObjectRecord]) -> Result<(), PublishError> {
+    let stated = planned.obstacle.as_ref().and_then(|obstacle| obstacle.stated);
+    let (Some(stated), Some(record)) = (stated, records.last()) else { return Ok(()) };
+    let table = release_table(&service.catalog, record)?;
+    let stored = table.and_then(|table| Some(table.classes.get(table.container_class()? as usize)?.tlp));
+    match stored.is_some_and(|stored| stored < stated) {
+        true => {
+            Err(PublishError::OtherContent { uuid: record.object.uuid.hyphenated(), version: record.object.version })
+        }
+        false => Ok(()),
+    }
+}
+
+fn plan_notice(
+    service: &Publisher,
+    (uuid, version): (ObjectUuid, ObjectVersion),
+    class: &MarkingClass,
+    hubs: &BTreeSet<HubId>,
+    urgent: bool,
+) -> Result<Planned, PublishError> {
+    let marking = marking_of(class).map_err(|error| PublishError::Parse(error.into()))?;
+    let object = superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
+    // A notice has no secrets. With a fixed seed one that is sent twice has one root, and is no contradiction.
+    let seed = AttributeSeed::new(object.native_digest);
+    let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
+    let order = PublishOrder { addressing, urgent, ..PublishOrder::default() };
+    let planned = plan_as_marked(service, Parsed { object, warnings: Vec::new() }, &order)?.pop();
+    Ok(Planned { seed: Some(seed), ..planned.ok_or(PublishError::NotListed)? })
+}
+
+/// Whoever could read the earlier version learns that it is superseded, and nobody else learns that it existed.
+fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object::marking::MarkingError> {
+    let class = class.clone();
+    Marking::stated(Handling {
+        pap: class.pap,
+        releasable_to: class.releasable_to,
+        not_releasable_to: class.not_releasable_to,
+        releasable_to_hubs: class.releasable_to_hubs,
+        not_releasable_to_hubs: class.not_releasable_to_hubs,
+        groups: class.groups,
+        purposes: class.purposes,
+        lawful_bases: class.lawful_bases,
+        licences: class.licences,
+        exercise: class.exercise,
+        destroy_by: class.destroy_by,
+        strip_attribution: class.strip_attribution,
+        tlp_is_default: class.tlp_is_default,
+        ..Handling::new(class.tlp)
+    })
+}
+
+fn was_sent(service: &Publisher, uuid: &ObjectUuid, held: ObjectVersion, hubs: &[HubId]) -> Result<bool, PublishError> {
+    Ok(service.store.publish_state(&notice_key(uuid, held, hubs))?.is_some())
+}
+
+/// The holders of a version are told once, however many versions follow that they do not get.
+pub(super) fn notice_key(uuid: &ObjectUuid, held: ObjectVersion, hubs: &[HubId]) -> PublishKey {
+    PublishKey(domain::NATIVE.digest(&[b"superseded", &codec::encode(&(uuid, held, hubs))]))
+}

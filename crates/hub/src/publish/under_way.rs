@@ -1,0 +1,66 @@
+//! Events that are being published: two ways out at once would give one version two contents.
+
+use std::collections::BTreeSet;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+
+use cresset_protocol::ids::ObjectUuid;
+
+/// The objects between the look at what is out and the log's answer.
+#[derive(Debug, Default)]
+pub struct UnderWay {
+    objects: Mutex<BTreeSet<ObjectUuid>>,
+    ended: Condvar,
+}
+
+/// Keeps others from publishing the same objects, until this is dropped.
+pub(super) struct Passage<'w> {
+    under_way: &'w UnderWay,
+    objects: BTreeSet<ObjectUuid>,
+}
+
+impl UnderWay {
+    /// Waits until nobody publishes any of these. All are taken in one go, so that no two wait for each other.
+    pub(super) fn enter(&self, objects: BTreeSet<ObjectUuid>) -> Passage<'_> {
+        let is_busy = |taken: &mut BTreeSet<ObjectUuid>| !taken.is_disjoint(&objects);
+        let mut taken = self.ended.wait_while(self.lock(), is_busy).unwrap_or_else(PoisonError::into_inner);
+        taken.extend(&objects);
+        drop(taken);
+        Passage { under_way: self, objects }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<ObjectUuid>> {
+        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Passage<'_> {
+    fn drop(&mut self) {
+        self.under_way.lock().retain(|object| !self.objects.contains(object));
+        self.under_way.ended.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn nobody_publishes_what_somebody_else_is_publishing() {
+        let (under_way, inside) = (UnderWay::default(), [const { AtomicUsize::new(0) }; 4]);
+        let publish = |first: usize| {
+            for round in 0..200 {
+                let objects = [first, (first + round) % 4];
+                let passage = under_way.enter(objects.iter().map(|n| ObjectUuid([*n as u8; 16])).collect());
+                let counted: BTreeSet<usize> = objects.into();
+                assert!(counted.iter().all(|n| inside[*n].fetch_add(1, Ordering::SeqCst) == 0));
+                std::thread::yield_now();
+                assert!(counted.iter().all(|n| inside[*n].fetch_sub(1, Ordering::SeqCst) == 1));
+                drop(passage);
+            }
+        };
+        std::thread::scope(|scope| (0..4).for_each(|first| drop(scope.spawn(move || publish(first)))));
+        assert!(under_way.lock().is_empty());
+    }
+}

@@ -1,0 +1,184 @@
+//! What waits for a person: objects of other hubs that were not taken as they came, and units of our own that nobody gets until
+//! somebody has said whose they are or how they are marked. Each has a clock.
+
+mod answer;
+pub mod not_taken;
+mod own;
+pub mod quality;
+mod report;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_protocol::codec::{self, CodecError};
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::desk::Desk;
+use cresset_provenance::objects::ObjectRef;
+use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use crate::log::LocalLog;
+use crate::review::not_taken::NotTaken;
+
+pub use answer::{Answer, AnswerError, correct};
+pub(crate) use own::open_number;
+pub use own::{Decided, NoteError, OwnCase, note, settle};
+pub use report::{HeldByRule, HeldSource, by_source};
+
+/// Cases of one list.
+pub(crate) const CASES_MAX: usize = 10_000;
+/// Objects of one log among them: no hub fills the queue of another.
+pub const CASES_PER_LOG_MAX: usize = 500;
+/// Encoded case.
+const CASE_BYTES_MAX: usize = 16 << 20;
+
+/// The queue of objects that wait for a person.
+pub struct ReviewQueue {
+    /// This hub.
+    pub me: HubId,
+    /// The database.
+    pub store: Arc<Store>,
+    /// The local log.
+    pub log: Arc<LocalLog>,
+    /// Deadline and size limit.
+    pub terms: ReviewTerms,
+    /// What accounts are still working on.
+    pub drafts: Arc<dyn Drafts>,
+}
+
+impl ReviewQueue {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(log: Arc<LocalLog>, terms: ReviewTerms, drafts: Arc<dyn Drafts>) -> Self {
+        Self { me: log.me, store: log.store.clone(), log, terms, drafts }
+    }
+}
+
+/// Something that waits for a person.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Case {
+    /// Another hub's object.
+    #[n(0)]
+    Received(#[n(0)] ReceivedCase),
+    /// An own object.
+    #[n(1)]
+    Own(#[n(0)] OwnCase),
+}
+
+/// Another hub's object, stored and not served.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ReceivedCase {
+    /// The object.
+    #[n(0)]
+    pub object: ObjectRef,
+    /// Why it was not taken.
+    #[n(1)]
+    pub reason: NotTaken,
+    /// The same in words.
+    #[n(2)]
+    pub words: String,
+    /// Since when it waits.
+    #[n(3)]
+    pub since: UnixSeconds,
+}
+
+impl Case {
+    /// The bytes for the store.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Reads what the store gave back.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+        codec::decode(bytes, CASE_BYTES_MAX)
+    }
+
+    /// Since when it waits.
+    pub const fn since(&self) -> UnixSeconds {
+        match self {
+            Self::Received(case) => case.since,
+            Self::Own(case) => case.since,
+        }
+    }
+
+    /// The object that it is about.
+    pub const fn object(&self) -> (ObjectUuid, ObjectVersion) {
+        match self {
+            Self::Received(case) => (case.object.uuid, case.object.version),
+            Self::Own(case) => (case.uuid, case.version),
+        }
+    }
+}
+
+/// Everything that waits, oldest first. An entry that cannot be read hides no other.
+pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, Case)>, StoreError> {
+    let rows = queue.store.on_desk(Desk::Review, CASES_MAX)?;
+    let read = |(number, entry): (QueueNumber, Vec<u8>)| match Case::from_bytes(&entry) {
+        Ok(case) => Some((number, case)),
+        Err(error) => {
+            tracing::error!(number = number.0, %error, "an entry of the review queue cannot be read");
+            None
+        }
+    };
+    Ok(rows.into_iter().filter_map(read).collect())
+}
+
+/// Objects of other hubs that wait, by their log.
+pub fn received_by_log(queue: &ReviewQueue) -> Result<BTreeMap<LogId, usize>, StoreError> {
+    let mut counts: BTreeMap<LogId, usize> = BTreeMap::new();
+    for (_, case) in cases(queue)? {
+        if let Case::Received(case) = case {
+            *counts.entry(case.object.log).or_default() += 1;
+        }
+    }
+    Ok(counts)
+}
+
+/// How much waits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Waiting {
+    /// Objects of other hubs.
+    pub received: u64,
+    /// Own objects.
+    pub own: u64,
+    /// Those of both that wait longer than they should.
+    pub overdue: u64,
+    /// Since when the oldest waits.
+    pub oldest: Option<UnixSeconds>,
+}
+
+/// Counts what waits.
+pub fn waiting(queue: &ReviewQueue) -> Result<Waiting, StoreError> {
+    let now = queue.log.now();
+    let count = |mut all: Waiting, (_, case): (QueueNumber, Case)| {
+        match case {
+            Case::Received(_) => all.received += 1,
+            Case::Own(_) => all.own += 1,
+        }
+        all.overdue += u64::from(due(queue, &case) <= now);
+        all.oldest = Some(all.oldest.map_or(case.since(), |oldest| oldest.min(case.since())));
+        all
+    };
+    Ok(cases(queue)?.into_iter().fold(Waiting::default(), count))
+}
+
+/// Until when somebody should have looked.
+pub fn due(queue: &ReviewQueue, case: &Case) -> UnixSeconds {
+    UnixSeconds(case.since().0.saturating_add(queue.terms.due_s))
+}
+
+/// How people's queues are kept.
+#[derive(Clone, Copy, Debug)]
+pub struct ReviewTerms {
+    /// Seconds in which somebody should look.
+    pub(crate) due_s: u64,
+    /// Units of another hub's object, beyond which a person decides.
+    pub units_max: u64,
+}
+
+/// Objects that accounts of a gateway are working on. Their distribution is the choice of their authors, not a question for review.
+pub trait Drafts: Send + Sync {
+    /// Whether an account has, or may have, a contribution to this object.
+    fn may_have(&self, store: &Store, object: &ObjectUuid) -> bool;
+}

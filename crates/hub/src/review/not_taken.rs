@@ -1,0 +1,96 @@
+//! Why another hub's object was not taken, or not as it came: one list of codes for records, metrics and people
+//! (`docs/reference/not-taken.md`).
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use minicbor::{Decode, Encode};
+
+macro_rules! reasons {
+    ($($(#[$doc:meta])* $number:literal $name:ident = $code:literal, $remedy:expr;)*) => {
+        /// A reason. What is refused leaves no copy; what is held waits for a person.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+        #[cbor(index_only)]
+        pub enum NotTaken { $($(#[$doc])* #[n($number)] $name),* }
+
+        impl NotTaken {
+            /// Every reason.
+            pub const ALL: &'static [Self] = &[$(Self::$name),*];
+
+            /// Its code.
+            pub const fn code(self) -> &'static str {
+                match self { $(Self::$name => $code),* }
+            }
+
+            /// What ends it, where a person cannot simply release the object.
+            pub const fn remedy(self) -> Option<&'static str> {
+                match self { $(Self::$name => $remedy),* }
+            }
+        }
+    };
+}
+
+reasons! {
+    /// The envelope does not open as its leaf commits to it.
+    0 NotOpened = "not-opened", Some("its owner publishes it again");
+    /// It opens, and is not what its record says.
+    1 NotVerified = "not-verified", Some("its owner publishes it again");
+    /// No roster in force lists the hub of its log.
+    2 UnknownOrigin = "unknown-origin", Some("the next roster lists the hub, or does not");
+    /// A rule of the policy in force.
+    3 Policy = "policy", None;
+    /// A marking that contradicts itself, or with which its hub should not have released it.
+    4 Marking = "marking", None;
+    /// Another hub published this UUID first.
+    5 OtherOwner = "other-owner", Some("its hub publishes it under a UUID of its own");
+    /// The same version came with another content before.
+    6 OtherContent = "other-content", Some("its owner publishes the next version, which replaces both");
+    /// Its log signed two histories, and it stands in one of them only.
+    7 Fork = "fork", Some("its hub continues in the next generation of its log and publishes it again");
+    /// This version of the program cannot give it back in its native form.
+    8 Format = "format", None;
+    /// More units than `[review] units_max`.
+    9 Size = "size", None;
+    /// It carries a classification mark, for which this network is not approved.
+    10 Classified = "classified", Some("its owner withdraws it");
+}
+
+/// How often each was met since the start.
+#[derive(Debug, Default)]
+pub struct NotTakenCounts([AtomicU64; NotTaken::ALL.len()]);
+
+impl NotTakenCounts {
+    pub(crate) fn count(&self, reason: NotTaken) {
+        if let Some(count) = self.0.get(reason as usize) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// By code; every code is there.
+    pub fn by_code(&self) -> BTreeMap<&'static str, u64> {
+        let counts = self.0.iter().map(|count| count.load(Ordering::Relaxed));
+        NotTaken::ALL.iter().map(|reason| reason.code()).zip(counts).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str = include_str!("../../../../docs/reference/not-taken.md");
+
+    #[test]
+    fn the_table_for_people_has_every_code_in_order() {
+        let codes = TABLE.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`')).map(|(code, _)| code);
+        assert_eq!(codes.collect::<Vec<_>>(), NotTaken::ALL.iter().map(|reason| reason.code()).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn every_reason_has_its_own_count() {
+        let counts = NotTakenCounts::default();
+        NotTaken::ALL.iter().for_each(|reason| counts.count(*reason));
+        counts.count(NotTaken::Fork);
+        assert_eq!((counts.by_code()["fork"], counts.by_code()["size"]), (2, 1));
+        assert_eq!(counts.by_code().len(), NotTaken::ALL.len());
+    }
+}

@@ -1,0 +1,282 @@
+//! Own objects that wait: nobody gets some of their units until a person has answered.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_interop::ParseError;
+use cresset_interop::misp::texts_of;
+use cresset_policy::{Overrides, ReleasePlan};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
+use cresset_provenance::StoreError;
+use cresset_provenance::desk::{Desk, NewEntry};
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::queues::QueueNumber;
+use minicbor::{Decode, Encode};
+
+use super::answer::element_of;
+use super::{CASES_MAX, Case, ReviewQueue};
+use crate::catalog::observables;
+use crate::catalog::ownership::versions_taken;
+use crate::order::{PublishOrder, distribution_words};
+
+/// Names the question about a MISP distribution, where others name a rule.
+const DISTRIBUTION: &str = "misp-distribution";
+
+/// An own object with open questions. The document lies beside it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct OwnCase {
+    /// The object.
+    #[n(0)]
+    pub uuid: ObjectUuid,
+    /// Its version.
+    #[n(1)]
+    pub version: ObjectVersion,
+    /// Its title.
+    #[n(2)]
+    pub title: String,
+    /// The organisation that made it: who can answer. Empty if the document does not say.
+    #[n(3)]
+    pub source: String,
+    /// What is open.
+    #[n(4)]
+    pub questions: Vec<Question>,
+    /// To whom it was published.
+    #[n(5)]
+    pub order: PublishOrder,
+    /// Since when it waits, whatever version came since.
+    #[n(6)]
+    pub since: UnixSeconds,
+    /// What the operator has overridden in the document so far.
+    #[n(7)]
+    pub overrides: Option<Overrides>,
+}
+
+/// One rule that asks about some units.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Question {
+    /// Its id.
+    #[n(0)]
+    pub rule: String,
+    /// Its words.
+    #[n(1)]
+    pub words: String,
+    /// Indices of the units.
+    #[n(2)]
+    pub units: Vec<u32>,
+}
+
+impl OwnCase {
+    /// Whether it is the operator's own file, held by its distribution.
+    pub fn asks_distribution(&self) -> bool {
+        self.questions.iter().any(|question| question.rule == DISTRIBUTION)
+    }
+
+    /// Every unit that somebody asks about, once.
+    pub fn units(&self) -> BTreeSet<u32> {
+        self.questions.iter().flat_map(|question| &question.units).copied().collect()
+    }
+
+    /// The units that wait to hear whose they are, and can be told. What stands inside an attribute follows it.
+    pub fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
+        let asked = self.units();
+        let open = object.units.numbered(&asked).filter(|(_, unit)| {
+            unit.marking.identifier_role == Some(IdentifierRole::Unknown) && element_of(object, unit).is_some()
+        });
+        open.map(|(position, _)| position).collect()
+    }
+}
+
+/// Remembers that nobody has to be asked about this version any more: a feed may bring it again.
+pub fn settle(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
+    queue.store.set_cursor(&settled_key(uuid), &version.0.to_be_bytes())
+}
+
+fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
+    Ok(mark(queue, &settled_key(uuid))?.is_some_and(|upto| version.0 <= upto))
+}
+
+/// The entry about an object, if there is one. Its mark is a hint that outlives it.
+fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, OwnCase)>, StoreError> {
+    let Some(number) = mark(queue, &open_key(uuid))?.map(QueueNumber) else { return Ok(None) };
+    let entry = queue.store.desk_entry(Desk::Review, number)?;
+    Ok(match entry.map(|entry| Case::from_bytes(&entry)) {
+        Some(Ok(Case::Own(case))) if case.uuid == *uuid => Some((number, case)),
+        _ => None,
+    })
+}
+
+/// The number under which an object waits.
+pub(crate) fn open_number(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<QueueNumber>, StoreError> {
+    Ok(open_case(queue, uuid)?.map(|(number, _)| number))
+}
+
+fn mark(queue: &ReviewQueue, name: &str) -> Result<Option<u64>, StoreError> {
+    Ok(queue.store.cursor(name)?.and_then(|bytes| Some(u64::from_be_bytes(*bytes.first_chunk()?))))
+}
+
+fn settled_key(uuid: &ObjectUuid) -> String {
+    format!("review-settled/{}", uuid.hyphenated())
+}
+
+fn open_key(uuid: &ObjectUuid) -> String {
+    format!("review-open/{}", uuid.hyphenated())
+}
+
+/// Entries that a publish answers, once it has worked.
+#[must_use]
+#[derive(Debug, Default)]
+pub struct Settled(Vec<Answered>);
+
+#[derive(Debug)]
+struct Answered {
+    uuid: ObjectUuid,
+    number: QueueNumber,
+    /// The earlier version, where a later one answers for it.
+    version: Option<ObjectVersion>,
+}
+
+impl Settled {
+    /// Takes them off the desk, but for those of objects that were refused.
+    pub fn clear(self, queue: &ReviewQueue, refused: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
+        let mut numbers = Vec::new();
+        for answered in self.0.into_iter().filter(|answered| !refused.contains(&answered.uuid)) {
+            if let Some(version) = answered.version {
+                settle(queue, &answered.uuid, version)?;
+            }
+            numbers.push(answered.number);
+        }
+        if numbers.is_empty() { Ok(()) } else { queue.store.clear_desk(Desk::Review, &numbers) }
+    }
+}
+
+/// Notes what of the objects of a document waits for an answer; gives the entries that they settle.
+pub fn note(
+    queue: &ReviewQueue,
+    native: &[u8],
+    plans: &[Decided<'_>],
+    order: &PublishOrder,
+    publisher: Option<u32>,
+) -> Result<Settled, NoteError> {
+    // By object: of two versions in one document the later one counts.
+    let (mut new, mut settled) = (BTreeMap::new(), Settled::default());
+    for planned in plans {
+        let (uuid, version) = (planned.plan.object, planned.plan.version);
+        if is_settled(queue, &uuid, version)? {
+            continue;
+        }
+        let before = open_case(queue, &uuid)?;
+        // The same file without the options that released it asks nothing new.
+        let is_out = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
+        if planned.plan.releases_nothing() && versions_taken(&queue.store, &uuid)?.iter().any(is_out) {
+            continue;
+        }
+        // A member's distribution is the member's decision, and a MISP server has many such events.
+        let distribution = planned.distribution;
+        let distribution = match distribution.filter(|_| publisher.is_some()) {
+            Some(level) if !queue.drafts.may_have(&queue.store, &uuid) => Some(level),
+            _ => None,
+        };
+        let case = case(queue, planned, order, distribution, before.as_ref().map(|(_, case)| case.since));
+        if let Some((number, before)) = before {
+            // A feed brings the same every few minutes, and sometimes what is older.
+            if before.version > version || Some(&before) == case.as_ref() {
+                continue;
+            }
+            let version = (before.version < version).then_some(before.version);
+            settled.0.push(Answered { uuid, number, version });
+        }
+        new.extend(case.map(|case| (uuid, (case, planned.object))));
+    }
+    put(queue, native, new, settled.0.len())?;
+    Ok(settled)
+}
+
+/// `leaving` entries go as soon as these are there.
+fn put(
+    queue: &ReviewQueue,
+    native: &[u8],
+    new: BTreeMap<ObjectUuid, (OwnCase, &CtiObject)>,
+    leaving: usize,
+) -> Result<(), NoteError> {
+    if new.is_empty() {
+        return Ok(());
+    }
+    let max = CASES_MAX + leaving;
+    if queue.store.desk_len(Desk::Review, max)? >= max {
+        let objects = new.len();
+        tracing::error!(objects, "the review queue is full: what waits for an answer stands in the publisher's alone");
+        return Ok(());
+    }
+    // The publisher's document may hold other objects beside each.
+    let texts = texts_of(native).map_err(NoteError::Parse)?;
+    let (mut uuids, mut entries) = (Vec::new(), Vec::new());
+    for (uuid, (case, object)) in new {
+        let text = texts.get(&object.native_digest).ok_or(StoreError::Inconsistent { what: "document for review" })?;
+        let document = queue.store.new_document(Desk::Review, &[text.as_bytes()])?;
+        uuids.push(uuid);
+        entries.push(NewEntry { entry: Case::Own(case).to_bytes(), document });
+    }
+    for (uuid, number) in uuids.iter().zip(queue.store.put_on_desk(Desk::Review, entries)?) {
+        queue.store.set_cursor(&open_key(uuid), &number.0.to_be_bytes())?;
+    }
+    Ok(())
+}
+
+fn case(
+    queue: &ReviewQueue,
+    planned: &Decided<'_>,
+    order: &PublishOrder,
+    distribution: Option<u8>,
+    since: Option<UnixSeconds>,
+) -> Option<OwnCase> {
+    let mut questions: Vec<Question> = planned
+        .plan
+        .unclear()
+        .into_iter()
+        .map(|open| Question { rule: open.rule.id.clone(), words: open.rule.words.clone(), units: open.units })
+        .collect();
+    questions.extend(distribution.map(|level| Question {
+        rule: DISTRIBUTION.to_owned(),
+        words: distribution_words(level),
+        units: vec![0],
+    }));
+    let object = planned.object;
+    // What is classified is copied nowhere, not even for whoever could answer.
+    let is_classified =
+        |marking: &Marking| marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty();
+    let is_open = !questions.is_empty() && !object.units.markings().any(is_classified);
+    is_open.then(|| OwnCase {
+        uuid: object.uuid,
+        version: object.version,
+        title: observables::title(&object.units),
+        source: observables::source(&object.units),
+        questions,
+        order: PublishOrder { addressing: order.addressing.clone(), urgent: order.urgent, ..PublishOrder::default() },
+        since: since.unwrap_or_else(|| queue.log.now()),
+        overrides: planned.plan.audit.overrides,
+    })
+}
+
+/// An object with the decision on it.
+pub struct Decided<'a> {
+    /// The object.
+    pub object: &'a CtiObject,
+    /// Who gets which of its units.
+    pub plan: &'a ReleasePlan,
+    /// The distribution level that keeps it at this hub, if one does.
+    pub distribution: Option<u8>,
+}
+
+/// Why a case could not be added to the queue.
+#[derive(Debug, thiserror::Error)]
+pub enum NoteError {
+    /// The document cannot be split into its objects.
+    #[error(transparent)]
+    Parse(ParseError),
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

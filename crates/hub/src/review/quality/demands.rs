@@ -1,0 +1,139 @@
+//! What an operator wants every published object to say: `[publish.quality]`.
+
+use std::collections::{BTreeSet, HashSet};
+
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::units::Units;
+use serde::Deserialize;
+
+use super::indicator::{is_dated, is_for_detection, place};
+use crate::catalog::observables;
+use crate::review::quality::report::Lack;
+
+/// `[publish.quality]`
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Demands {
+    /// What becomes of an object that lacks something.
+    gate: Gate,
+    /// What it must say, beside its labels.
+    needs: BTreeSet<Need>,
+    /// Taxonomies of which it must have a label; with `|` between them, of one of several.
+    labels: Vec<String>,
+}
+
+impl Default for Demands {
+    fn default() -> Self {
+        let needs = BTreeSet::from([Need::Title, Need::Confidence, Need::Seen]);
+        Self { gate: Gate::Off, needs, labels: vec!["rsit".to_owned()] }
+    }
+}
+
+/// What becomes of an object that lacks something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Gate {
+    /// Nobody looks.
+    #[default]
+    Off,
+    /// It goes out, and the publisher is told.
+    Warn,
+    /// It stays here.
+    Require,
+}
+
+/// Something that readers want to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Need {
+    /// What it is about.
+    Title,
+    /// How sure its author is.
+    Confidence,
+    /// When its indicators were seen.
+    Seen,
+}
+
+/// Taxonomies that say how sure somebody is.
+const CONFIDENCE: &str =
+    "estimative-language:confidence-in-analytic-judgment|misp:confidence-level|admiralty-scale:information-credibility";
+
+impl Demands {
+    /// Whether what lacks something stays here.
+    pub(super) fn are_required(&self) -> bool {
+        self.gate == Gate::Require
+    }
+
+    /// What an object lacks.
+    pub(super) fn lacks(&self, object: &CtiObject) -> Vec<Lack> {
+        if self.gate == Gate::Off {
+            return Vec::new();
+        }
+        let labels = labels_of(&object.units);
+        let needs = self.needs.iter().filter_map(|need| match need {
+            Need::Title => title(&object.units),
+            Need::Confidence => {
+                label(CONFIDENCE, &labels).map(|lack| Lack { what: "a statement of confidence".to_owned(), ..lack })
+            }
+            Need::Seen => seen(&object.units),
+        });
+        needs.chain(self.labels.iter().filter_map(|choice| label(choice, &labels))).collect()
+    }
+}
+
+fn title(units: &Units) -> Option<Lack> {
+    let advice = "say in `info` what it is about".to_owned();
+    observables::title(units).trim().is_empty().then(|| Lack { what: "a title".to_owned(), advice, units: Vec::new() })
+}
+
+fn label(choice: &str, labels: &BTreeSet<String>) -> Option<Lack> {
+    let is_of = |taxonomy: &str, label: &str| {
+        label.strip_prefix(&taxonomy.to_lowercase()).is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '=']))
+    };
+    let mut taxonomies = choice.split('|').map(str::trim);
+    if taxonomies.any(|taxonomy| labels.iter().any(|label| is_of(taxonomy, label))) {
+        return None;
+    }
+    let names = choice.split('|').map(|taxonomy| format!("`{}`", taxonomy.trim())).collect::<Vec<_>>().join(" or ");
+    Some(Lack {
+        what: format!("a label of {names}"),
+        advice: format!("add a tag of {names} to the event"),
+        units: Vec::new(),
+    })
+}
+
+/// Labels of the event itself, in small letters.
+fn labels_of(units: &Units) -> BTreeSet<String> {
+    let name = |attribute: &Attribute| {
+        let path = match attribute.path.split_first() {
+            Some((PathStep::Key(wrapper), inner)) if wrapper == "Event" => inner,
+            _ => &attribute.path,
+        };
+        let [PathStep::Key(list), _, PathStep::Key(field)] = path else { return None };
+        let is_label = list == "Tag" && field == "name";
+        is_label
+            .then(|| serde_json::from_str::<String>(&attribute.value).ok())
+            .flatten()
+            .map(|name| name.to_lowercase())
+    };
+    units.iter().flat_map(|unit| unit.attributes.iter().filter_map(name).collect::<Vec<_>>()).collect()
+}
+
+/// Indicators that do not say when they were seen, nor does the object that they stand in.
+fn seen(units: &Units) -> Option<Lack> {
+    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(unit));
+    let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| place(&unit).map(<[_]>::to_vec)).collect();
+    // Behind the object's own place come the list and the attribute in it.
+    let is_in_dated = |unit: &Unit| {
+        let object = place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
+        object.is_some_and(|object| dated.contains(object))
+    };
+    let undated =
+        units.iter().enumerate().filter(|(_, unit)| is_for_detection(unit) && !is_dated(unit) && !is_in_dated(unit));
+    let undated: Vec<usize> = undated.map(|(position, _)| position).collect();
+    (!undated.is_empty()).then(|| Lack {
+        what: format!("`first_seen` and `last_seen` of {} indicators", undated.len()),
+        advice: "say when each was seen, or the object that it stands in".to_owned(),
+        units: undated,
+    })
+}

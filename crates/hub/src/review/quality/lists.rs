@@ -1,0 +1,86 @@
+//! Reads a folder of warning lists: a copy of misp-warninglists, or files of one's own.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use cresset_interop::misp::warninglist::{LIST_BYTES_MAX, WarningList, WarningListError, WarningLists};
+use thiserror::Error;
+
+/// Lists of a folder; the published collection has about a hundred.
+const LISTS_MAX: usize = 1_000;
+/// Bytes of all of them.
+const BYTES_MAX: usize = 512 << 20;
+
+/// Reads `lists/NAME/list.json`, `NAME/list.json` and `NAME.json`.
+pub(super) fn read(folder: &Path) -> Result<WarningLists, ListsError> {
+    let inner = folder.join("lists");
+    let folder = if inner.is_dir() { inner } else { folder.to_owned() };
+    let at = |path: &Path| {
+        let path = path.to_owned();
+        move |source| ListsError::Read { path, source }
+    };
+    let entries = std::fs::read_dir(&folder).map_err(at(&folder))?;
+    let mut paths: Vec<PathBuf> =
+        entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>().map_err(at(&folder))?;
+    paths.sort();
+    let (mut lists, mut bytes) = (Vec::new(), 0);
+    for path in paths.into_iter().filter_map(list_at) {
+        let json = read_file(&path).map_err(at(&path))?;
+        bytes += json.len();
+        if bytes > BYTES_MAX || lists.len() >= LISTS_MAX {
+            return Err(ListsError::TooMany { folder });
+        }
+        let list = WarningList::parse(&json).map_err(|source| ListsError::List { path: path.clone(), source })?;
+        if list.unusable > 0 {
+            tracing::warn!(list = list.name, entries = list.unusable, "a warning list has entries that are not used");
+        }
+        lists.push(list);
+    }
+    if lists.is_empty() { Err(ListsError::Empty { folder }) } else { Ok(WarningLists::new(lists)) }
+}
+
+fn list_at(path: PathBuf) -> Option<PathBuf> {
+    let list = if path.is_dir() { path.join("list.json") } else { path };
+    (list.extension().is_some_and(|extension| extension == "json") && list.is_file()).then_some(list)
+}
+
+/// No further than one list may go, which then refuses it.
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut bytes, limit) = (Vec::new(), u64::try_from(LIST_BYTES_MAX).unwrap_or(u64::MAX));
+    File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Why there are no warning lists.
+#[derive(Debug, Error)]
+pub enum ListsError {
+    /// A file or the folder.
+    #[error("cannot read `{}`", path.display())]
+    Read {
+        /// Which.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// A file that is none.
+    #[error("`{}` is no warning list", path.display())]
+    List {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: WarningListError,
+    },
+    /// Nothing in it.
+    #[error("`{}` holds no list; hint: name a copy of misp-warninglists, or a folder with files NAME.json", folder.display())]
+    Empty {
+        /// The folder.
+        folder: PathBuf,
+    },
+    /// Too much in it.
+    #[error("`{}` holds more than {LISTS_MAX} lists or {BYTES_MAX} bytes", folder.display())]
+    TooMany {
+        /// The folder.
+        folder: PathBuf,
+    },
+}

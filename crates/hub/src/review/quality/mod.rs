@@ -1,0 +1,98 @@
+//! What is checked before an object goes out: whether its values are likely false positives, and whether it says what its readers
+//! need. Policy decides who gets it; this says whether it is worth getting.
+
+mod demands;
+mod indicator;
+mod lists;
+pub mod report;
+
+use cresset_interop::misp::warninglist::WarningLists;
+use cresset_interop::observable::values;
+use cresset_policy::ReleasePlan;
+use cresset_policy::render::kind_name;
+use cresset_protocol::object::cti::{CtiObject, Unit};
+
+use crate::config::Publish;
+use crate::review::quality::report::{ListedValue, Quality};
+
+pub use demands::Demands;
+pub use lists::ListsError;
+
+/// Listed values that are told of one object.
+const LISTED_MAX: usize = 1_000;
+
+/// The checks, as `[publish]` sets them.
+#[derive(Debug)]
+pub struct Checks {
+    lists: WarningLists,
+    /// The hold window of an ordinary publish, in seconds.
+    hold_s: u64,
+    hold_listed_s: u64,
+    demands: Demands,
+}
+
+impl Checks {
+    /// Reads the warning lists.
+    pub fn load(settings: &Publish) -> Result<Self, ListsError> {
+        let lists = settings.warninglists.as_deref().map(lists::read).transpose()?;
+        Ok(Self {
+            lists: lists.unwrap_or_default(),
+            hold_s: settings.hold,
+            hold_listed_s: settings.hold_listed,
+            demands: settings.quality.clone(),
+        })
+    }
+
+    /// The warning lists.
+    pub fn lists(&self) -> &WarningLists {
+        &self.lists
+    }
+
+    /// What is to be said of an object with this plan. Values that go to nobody harm nobody.
+    pub fn examine(&self, object: &CtiObject, plan: &ReleasePlan) -> Quality {
+        let views = plan.views.iter().filter(|_| !self.lists.is_empty());
+        let mut released: Vec<u32> = views.flat_map(|view| view.units.iter().copied()).collect();
+        released.sort_unstable();
+        released.dedup();
+        let units = object.units.numbered(&released);
+        let listed = units.flat_map(|(at, unit)| self.listed(at as usize, &unit)).take(LISTED_MAX);
+        Quality { listed: listed.collect(), lacks: self.demands.lacks(object) }
+    }
+
+    /// Context may name what is harmless; what detection is to act on may not.
+    fn listed(&self, position: usize, unit: &Unit) -> Vec<ListedValue> {
+        if !indicator::is_for_detection(unit) {
+            return Vec::new();
+        }
+        let label = || format!("{} {}", kind_name(unit.kind), unit.type_name);
+        let of_value = |value: String| {
+            let found = self.lists.find(&unit.type_name, &value).into_iter();
+            found.map(|found| (found.list.name.clone(), found.entry)).collect::<Vec<_>>()
+        };
+        let entries = values(unit).flat_map(of_value);
+        entries.map(|(list, entry)| ListedValue { position, label: label(), list, entry }).collect()
+    }
+
+    /// What every object has to say: another text means that another answer is possible.
+    pub fn demands_in_words(&self) -> String {
+        format!("{:?}", self.demands)
+    }
+
+    /// Why an object stays here, if what it lacks is required.
+    pub fn refusal(&self, quality: &Quality) -> Option<String> {
+        let lacks = quality.lacks.iter().map(|lack| lack.what.as_str()).collect::<Vec<_>>();
+        (self.demands.are_required() && !lacks.is_empty()).then(|| lacks.join("; "))
+    }
+
+    /// For how long a publish can be taken back: longer where a value is on a list.
+    pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a Quality>) -> u64 {
+        if objects.any(|quality| !quality.listed.is_empty()) {
+            self.hold_s.max(self.hold_listed_s)
+        } else {
+            self.hold_s
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,144 @@
+//! What is held only because it is unlabelled or unclear, by the organisation that could clear it up, with a request to send.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use serde::{Deserialize, Serialize};
+
+use super::OwnCase;
+
+/// Objects that a request lists; the others are counted.
+const OBJECTS_LISTED: usize = 50;
+
+/// One report per source, the one with most units first.
+pub fn by_source(cases: &[OwnCase]) -> Vec<HeldSource> {
+    let mut sources: BTreeMap<&str, Vec<&OwnCase>> = BTreeMap::new();
+    cases.iter().for_each(|case| sources.entry(&case.source).or_default().push(case));
+    let mut reports: Vec<HeldSource> = sources.into_iter().map(|(source, cases)| report(source, &cases)).collect();
+    reports.sort_by_key(|report| std::cmp::Reverse(report.units));
+    reports
+}
+
+fn report(source: &str, cases: &[&OwnCase]) -> HeldSource {
+    let mut rules: BTreeMap<&str, HeldByRule> = BTreeMap::new();
+    for question in cases.iter().flat_map(|case| &case.questions) {
+        let rule = rules.entry(&question.rule).or_insert_with(|| HeldByRule {
+            rule: question.rule.clone(),
+            words: question.words.clone(),
+            objects: 0,
+            units: 0,
+        });
+        rule.objects += 1;
+        rule.units += question.units.len() as u64;
+    }
+    HeldSource {
+        source: source.to_owned(),
+        objects: cases.len() as u64,
+        units: cases.iter().map(|case| case.units().len() as u64).sum(),
+        oldest: cases.iter().map(|case| case.since.0).min().unwrap_or_default(),
+        rules: rules.into_values().collect(),
+        request: request(source, cases),
+    }
+}
+
+/// Names objects by UUID and title, which their own maker knows, and no value of them.
+fn request(source: &str, cases: &[&OwnCase]) -> String {
+    let mut text = format!("Subject: please label {} of your objects\n\n", cases.len());
+    let _ =
+        writeln!(text, "Dear colleagues{},\n", if source.is_empty() { String::new() } else { format!(" of {source}") });
+    text.push_str("parts of these objects reach nobody, because nothing says how they may be shared or whose identifiers they hold:\n\n");
+    for case in cases.iter().take(OBJECTS_LISTED) {
+        let _ = writeln!(text, "* {} {}", case.uuid.hyphenated(), case.title);
+        for question in &case.questions {
+            let _ = writeln!(text, "  {} elements: {}", question.units.len(), question.words);
+        }
+    }
+    if cases.len() > OBJECTS_LISTED {
+        let _ = writeln!(text, "* and {} more", cases.len() - OBJECTS_LISTED);
+    }
+    text.push_str(
+        "\nPlease add to each what is missing and publish it again, or tell us:\n\n\
+         * a TLP label, exactly `tlp:clear`, `tlp:green`, `tlp:amber`, `tlp:amber+strict` or `tlp:red`, in place of none or of one that\n  \
+         cannot be read;\n\
+         * on attributes that may name a person, and on the event for its title, the tag `cresset:identifier=\"attacker\"`, or `\"victim\"`\n  \
+         or `\"bystander\"`.\n",
+    );
+    if cases.iter().any(|case| case.asks_distribution()) {
+        text.push_str("\nWhere the distribution is too narrow, please set \"Connected communities\" if other hubs may have the event.\n");
+    }
+    text
+}
+
+/// What one organisation could clear up.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HeldSource {
+    /// Its name; empty where documents do not say.
+    pub source: String,
+    /// Objects.
+    pub objects: u64,
+    /// Units.
+    pub units: u64,
+    /// POSIX seconds since when the oldest waits.
+    pub oldest: u64,
+    /// By rule.
+    pub rules: Vec<HeldByRule>,
+    /// A request that can be sent to it as it is.
+    pub request: String,
+}
+
+/// What one rule holds of it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HeldByRule {
+    /// Its id.
+    pub rule: String,
+    /// Its words.
+    pub words: String,
+    /// Objects.
+    pub objects: u64,
+    /// Units.
+    pub units: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+
+    use super::super::own::Question;
+    use super::*;
+    use crate::order::PublishOrder;
+
+    fn case(n: u8, source: &str, units: &[u32]) -> OwnCase {
+        let question =
+            Question { rule: "unlabelled-not-addressed".into(), words: "no TLP stated".into(), units: units.to_vec() };
+        OwnCase {
+            uuid: ObjectUuid([n; 16]),
+            version: ObjectVersion(1),
+            title: format!("Beacon {n}"),
+            source: source.into(),
+            questions: vec![question],
+            order: PublishOrder::default(),
+            since: UnixSeconds(u64::from(n)),
+            overrides: None,
+        }
+    }
+
+    #[test]
+    fn each_source_is_asked_about_its_own_objects() {
+        let reports = by_source(&[case(1, "A", &[0]), case(2, "B", &[0, 1, 2]), case(3, "A", &[4])]);
+        let counts: Vec<_> = reports.iter().map(|r| (r.source.as_str(), r.objects, r.units, r.oldest)).collect();
+        assert_eq!(counts, [("B", 1, 3, 2), ("A", 2, 2, 1)]);
+        assert_eq!((reports[1].rules.len(), reports[1].rules[0].objects), (1, 2));
+        let request = &reports[1].request;
+        assert!(
+            request.contains("of A,") && request.contains("Beacon 3") && !request.contains("Beacon 2"),
+            "{request}"
+        );
+    }
+
+    #[test]
+    fn a_long_request_says_how_many_more() {
+        let cases: Vec<OwnCase> = (0..60).map(|n| case(n, "", &[0])).collect();
+        let request = &by_source(&cases)[0].request;
+        assert!(request.contains("and 10 more") && request.contains("Dear colleagues,"), "{request}");
+    }
+}

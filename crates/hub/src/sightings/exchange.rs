@@ -1,0 +1,215 @@
+//! Between hubs: whoever has an attribute learns that it was seen, and nobody else hears of it.
+//!
+//! Only its owner knows who got which attribute of an event. So a hub tells the owner, and nobody else, what was seen of another's event;
+//! and the owner tells those who have the attribute, without naming who saw it. What goes out is an object like any other: release
+//! policy decides on each sighting under the marking of its attribute. TLP:AMBER+STRICT and TLP:RED stay where they are.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use cresset_interop::Parsed;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::sightings::{BATCH_MAX, MarkedSighting, batch};
+use cresset_policy::Addressing;
+use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::units::Units;
+use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::sightings::SightingName;
+use tokio::time::MissedTickBehavior;
+
+use super::{Reported, Reporter, Sightings, find};
+use crate::catalog::stored_view;
+use crate::error::{ErrorKind, ServiceError};
+use crate::log::is_kept;
+use crate::order::PublishOrder;
+use crate::publish::history::Published;
+use crate::publish::{self, Outcome};
+
+/// How long sightings gather before they go out together.
+const PERIOD: Duration = Duration::from_secs(10);
+/// Sightings looked at in one period.
+const DUE_MAX: usize = 10_000;
+/// Different sets of hubs that hear of sightings within an hour. Each may cost an audience key, and most of those are for alerts.
+const CIRCLES_MAX: usize = 16;
+const HOUR_S: u64 = 3_600;
+
+/// Tells other hubs what was seen, as long as the node runs.
+pub async fn run(service: Arc<Sightings>) {
+    let mut tick = tokio::time::interval(PERIOD);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let circles = Arc::new(Mutex::new(RecentAudiences::default()));
+    loop {
+        tick.tick().await;
+        let (work, circles) = (service.clone(), circles.clone());
+        let told = move || tell(&work, &mut circles.lock().unwrap_or_else(PoisonError::into_inner));
+        match tokio::task::spawn_blocking(told).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "sightings wait, and are tried again"),
+            Err(_) => tracing::error!("telling other hubs of sightings stopped unexpectedly"),
+        }
+    }
+}
+
+/// Sets of hubs that heard of sightings lately, under which roster and since when.
+#[derive(Default)]
+pub(super) struct RecentAudiences(BTreeMap<(RosterDigest, BTreeSet<HubId>), UnixSeconds>);
+
+impl RecentAudiences {
+    /// Whether these hubs may hear of something now.
+    pub(super) fn admit(&mut self, roster: RosterDigest, hubs: &BTreeSet<HubId>, now: UnixSeconds) -> bool {
+        self.0.retain(|_, since| now.0 < since.0.saturating_add(HOUR_S));
+        let circle = (roster, hubs.clone());
+        let fits = self.0.contains_key(&circle) || self.0.len() < CIRCLES_MAX;
+        if fits {
+            self.0.entry(circle).or_insert(now);
+        }
+        fits
+    }
+}
+
+/// Who hears of some sightings.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Audience {
+    hubs: BTreeSet<HubId>,
+    /// Exercise data never mixes with real data.
+    exercise: bool,
+}
+
+pub(super) fn tell(service: &Sightings, circles: &mut RecentAudiences) -> Result<(), ServiceError> {
+    let due = service.store.sightings_due(DUE_MAX)?;
+    if due.is_empty() {
+        return Ok(());
+    }
+    service.publisher.first_contact.check(service.log.now())?;
+    service.log.leaving.check()?;
+    let mut letters = BTreeMap::<Audience, Vec<(SightingName, MarkedSighting)>>::new();
+    let (mut staying, mut told) = (Vec::new(), Ok(()));
+    for names in due.chunk_by(|one, next| one.event == next.event) {
+        let reach = match names.first().map(|name| Reach::of(service, &name.event)).transpose() {
+            Ok(reach) => reach.unwrap_or_default(),
+            Err(error) => {
+                told = Err(error);
+                continue;
+            }
+        };
+        for name in names {
+            let reported = find(&service.store, name)?;
+            match reported.and_then(|reported| reach.letter(service, reported)) {
+                Some((audience, sighting)) => letters.entry(audience).or_default().push((*name, sighting)),
+                None => staying.push(*name),
+            }
+        }
+    }
+    service.store.settle_sightings(&staying)?;
+    let roster = service.membership.snapshot().roster.digest();
+    for (audience, letters) in letters {
+        if !circles.admit(roster, &audience.hubs, service.log.now()) {
+            continue;
+        }
+        // One that cannot go now holds up no other.
+        for batch in letters.chunks(BATCH_MAX) {
+            told = told.and(send(service, &audience, batch));
+        }
+    }
+    told
+}
+
+fn send(service: &Sightings, audience: &Audience, all: &[(SightingName, MarkedSighting)]) -> Result<(), ServiceError> {
+    let (names, sightings): (Vec<SightingName>, Vec<MarkedSighting>) = all.iter().cloned().unzip();
+    let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+    let object = batch(uuid, service.log.now(), audience.exercise, &sightings);
+    let addressing = Addressing { to: audience.hubs.clone(), only: true, ..Addressing::default() };
+    let order = PublishOrder { addressing, ..PublishOrder::default() };
+    let mut planned = publish::plan_as_marked(&service.publisher, Parsed { object, warnings: Vec::new() }, &order)?;
+    planned.retain(|planned| !planned.plan.releases_nothing());
+    for outcome in publish::execute(&service.publisher, planned, &order) {
+        match outcome {
+            Outcome::Published(published) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
+            Outcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
+            Outcome::Refused(_, error) => tracing::warn!(%error, "sightings stay at this hub"),
+            Outcome::Published(_) | Outcome::Unreleased(_) => {}
+        }
+    }
+    Ok(service.store.settle_sightings(&names)?)
+}
+
+/// Whom this hub may tell what was seen of one event: for each attribute its effective marking, and hubs that have it.
+#[derive(Default)]
+struct Reach {
+    is_own: bool,
+    attributes: HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)>,
+}
+
+impl Reach {
+    /// Nobody hears anything of an event that is not here, or whose copy is damaged.
+    fn of(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
+        let counts = |record: &ObjectRecord| {
+            matches!(record.standing, ObjectStanding::Own | ObjectStanding::Admitted)
+                && record.format == MISP_MEDIA_TYPE
+        };
+        let versions = service.store.object_versions(event)?.into_iter().filter(counts);
+        let newest = versions.max_by_key(|record| (record.object.version, record.units, record.object.index));
+        let reach = match newest {
+            Some(record) if record.origin == service.me => Self::of_own(service, event),
+            Some(record) => Self::of_others(service, &record),
+            None => Ok(Self::default()),
+        };
+        match reach {
+            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Integrity) => {
+                tracing::warn!(event = %event.hyphenated(), %error, "other hubs do not hear of sightings of this event");
+                Ok(Self::default())
+            }
+            reach => reach,
+        }
+    }
+
+    /// Whoever was given an attribute hears of it.
+    fn of_own(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
+        let published = Published::find(&service.publisher, event)?;
+        let given: Vec<(HubId, BTreeSet<u32>)> = published
+            .releases
+            .iter()
+            .flat_map(|release| {
+                let recipients = release.table.recipients.iter().enumerate();
+                recipients.map(|(at, recipient)| (recipient.hub, release.given(at)))
+            })
+            .collect();
+        let with = |unit: u32| given.iter().filter(|(_, units)| units.contains(&unit)).map(|(hub, _)| *hub).collect();
+        Ok(Self { is_own: true, attributes: attributes(&published.units, with) })
+    }
+
+    /// The owner alone hears of it: who else has the attribute is not for this hub to know.
+    fn of_others(service: &Sightings, record: &ObjectRecord) -> Result<Self, ServiceError> {
+        let view =
+            stored_view::open(&service.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the event"))?;
+        Ok(Self { is_own: false, attributes: attributes(view.units(), |_| [record.origin].into()) })
+    }
+
+    /// Who hears of a sighting, and what they read; `None` if it stays here.
+    fn letter(&self, service: &Sightings, reported: Reported) -> Option<(Audience, MarkedSighting)> {
+        let (marking, hubs) = self.attributes.get(&reported.sighting.attribute)?;
+        let (marking, limit, is_passed_on) = match &reported.reporter {
+            Reporter::Account { .. } => (marking.clone(), Tlp::Amber, false),
+            // Another hub's TLP:AMBER is for this hub and those behind it; and of what it was not given it can have seen nothing.
+            Reporter::Hub { hub, marking: stated, .. } if self.is_own && hubs.contains(hub) => {
+                (marking.merge(stated), Tlp::Green, true)
+            }
+            Reporter::Hub { .. } => return None,
+        };
+        let snapshot = service.membership.snapshot();
+        // Its reporter is among them and knows it already: a set without it would cost an audience key of its own.
+        let hears = |hub: &&HubId| **hub != service.me && snapshot.may_receive(hub);
+        let audience = Audience { hubs: hubs.iter().filter(hears).copied().collect(), exercise: marking.exercise };
+        let letter = MarkedSighting { sighting: reported.sighting, is_passed_on, marking };
+        (letter.marking.tlp <= limit && !audience.hubs.is_empty()).then_some((audience, letter))
+    }
+}
+
+fn attributes(units: &Units, hubs: impl Fn(u32) -> BTreeSet<HubId>) -> HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)> {
+    let Some(container) = units.iter().find(|unit| unit.kind == UnitKind::Container) else { return HashMap::new() };
+    let attributes = (0u32..).zip(units.iter()).filter(|(_, unit)| unit.kind == UnitKind::Attribute);
+    attributes.filter_map(|(at, unit)| Some((unit.uuid?, (unit.marking.merge(&container.marking), hubs(at))))).collect()
+}

@@ -1,0 +1,79 @@
+//! Sightings: which attributes were seen, by accounts of this hub and at others. An event's owner alone changes it, so that they are
+//! kept beside it.
+//!
+//! [`reported`] is what this hub keeps of one, [`exchange`] tells other hubs. Who sees which of them is for the national side to ask
+//! policy.
+
+mod exchange;
+mod reported;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use cresset_interop::sightings;
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::sightings::SightingName;
+use cresset_provenance::{Store, StoreError};
+
+use crate::catalog::Catalog;
+use crate::log::LocalLog;
+use crate::membership::Membership;
+use crate::publish::Publisher;
+
+pub use exchange::run;
+pub use reported::{Reported, Reporter};
+
+/// Forwards sightings to the hubs that hold what was seen.
+pub struct Sightings {
+    /// This hub.
+    pub me: HubId,
+    /// The database.
+    pub store: Arc<Store>,
+    /// Roster and groups.
+    pub membership: Arc<Membership>,
+    /// The local log.
+    pub log: Arc<LocalLog>,
+    /// The stored objects.
+    pub catalog: Arc<Catalog>,
+    /// Publishes objects of this hub.
+    pub publisher: Arc<Publisher>,
+}
+
+impl Sightings {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, publisher: Arc<Publisher>) -> Self {
+        Self { me: log.me, store: log.store.clone(), membership: log.membership.clone(), log, catalog, publisher }
+    }
+}
+
+/// Adds sightings, and gives the UUIDs of those that are new. Each one counts once.
+pub fn add(store: &Store, reported: &[Reported]) -> Result<Vec<ObjectUuid>, StoreError> {
+    if reported.is_empty() {
+        return Ok(Vec::new());
+    }
+    let new: Vec<_> = reported.iter().map(Reported::to_new).collect();
+    Ok(store.add_sightings(&new)?.into_iter().map(|name| name.uuid).collect())
+}
+
+/// What was seen of an event.
+pub fn of_event(store: &Store, event: &ObjectUuid) -> Result<Vec<Reported>, StoreError> {
+    store.sightings(event)?.iter().map(|row| Reported::from_row(row)).collect()
+}
+
+/// One sighting.
+pub fn find(store: &Store, name: &SightingName) -> Result<Option<Reported>, StoreError> {
+    store.sighting(name)?.map(|row| Reported::from_row(&row)).transpose()
+}
+
+/// The sightings in an object of another hub; none if it is something else.
+pub fn received(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<Reported> {
+    let marked = sightings::read(view).unwrap_or_default();
+    let reported = marked.into_iter().map(|marked| Reported {
+        sighting: marked.sighting,
+        stored: now,
+        reporter: Reporter::Hub { hub, marking: marked.marking, is_passed_on: marked.is_passed_on },
+    });
+    reported.collect()
+}

@@ -1,0 +1,131 @@
+//! A sighting as this hub keeps it, with who reported it.
+
+use cresset_interop::sightings::{Sighting, SightingKind};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::Marking;
+use cresset_provenance::StoreError;
+use cresset_provenance::sightings::{NewSighting, SightingName};
+use minicbor::{Decode, Encode};
+
+use crate::access::AccountId;
+
+/// Encoded sighting: its marking is the largest part.
+const ROW_BYTES_MAX: usize = 1 << 20;
+
+/// A sighting and where it comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reported {
+    /// The sighting.
+    pub sighting: Sighting,
+    /// When it came here.
+    pub stored: UnixSeconds,
+    /// Who reported it.
+    pub reporter: Reporter,
+}
+
+/// Who reported a sighting.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(flat)]
+pub enum Reporter {
+    /// An account of this hub.
+    #[n(0)]
+    Account {
+        /// Its pseudonym.
+        #[n(0)]
+        account: AccountId,
+        /// Its organisation.
+        #[n(1)]
+        organisation: ObjectUuid,
+        /// What saw it, in the organisation's own words. Never leaves this hub: nobody marked it.
+        #[n(2)]
+        source: String,
+    },
+    /// Another hub, or this one before it lost its disk.
+    #[n(1)]
+    Hub {
+        /// The hub.
+        #[n(0)]
+        hub: HubId,
+        /// What it said about handling.
+        #[n(1)]
+        marking: Marking,
+        /// Whether it passed on what yet another hub reported.
+        #[n(2)]
+        is_passed_on: bool,
+    },
+}
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct Row {
+    #[n(0)]
+    uuid: ObjectUuid,
+    #[n(1)]
+    event: ObjectUuid,
+    #[n(2)]
+    attribute: ObjectUuid,
+    #[n(3)]
+    seen: UnixSeconds,
+    #[n(4)]
+    kind: u8,
+    #[n(5)]
+    stored: UnixSeconds,
+    #[n(6)]
+    reporter: Reporter,
+}
+
+impl Reported {
+    pub(super) fn to_new(&self) -> NewSighting {
+        let Sighting { uuid, event, attribute, seen, kind } = self.sighting;
+        let (stored, reporter) = (self.stored, self.reporter.clone());
+        let row = Row { uuid, event, attribute, seen, kind: kind.number(), stored, reporter };
+        let reporter = match &self.reporter {
+            Reporter::Account { organisation, .. } => organisation.0,
+            Reporter::Hub { hub, .. } => hub.0,
+        };
+        NewSighting { name: self.name(), reporter, seen, sighting: codec::encode(&row) }
+    }
+
+    /// Reads a row of our own making.
+    pub(super) fn from_row(bytes: &[u8]) -> Result<Self, StoreError> {
+        let row = codec::decode::<Row>(bytes, ROW_BYTES_MAX).ok();
+        let sighting = row.and_then(|Row { uuid, event, attribute, seen, kind, stored, reporter }| {
+            let kind = SightingKind::of_number(kind)?;
+            Some(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter })
+        });
+        sighting.ok_or(StoreError::Inconsistent { what: "sighting" })
+    }
+
+    /// Its name in the store.
+    pub fn name(&self) -> SightingName {
+        SightingName { event: self.sighting.event, uuid: self.sighting.uuid }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::marking::Tlp;
+
+    use super::*;
+
+    #[test]
+    fn what_was_reported_reads_back() {
+        let sighting = Sighting {
+            uuid: ObjectUuid([1; 16]),
+            event: ObjectUuid([2; 16]),
+            attribute: ObjectUuid([3; 16]),
+            seen: UnixSeconds(4),
+            kind: SightingKind::Expired,
+        };
+        let account = AccountId::generate().unwrap();
+        for reporter in [
+            Reporter::Account { account, organisation: ObjectUuid([5; 16]), source: "sensor".to_owned() },
+            Reporter::Hub { hub: HubId([6; 16]), marking: Marking::new(Tlp::Green), is_passed_on: true },
+        ] {
+            let reported = Reported { sighting, stored: UnixSeconds(7), reporter };
+            assert_eq!(Reported::from_row(&reported.to_new().sighting).unwrap(), reported);
+        }
+        assert!(Reported::from_row(b"x").is_err());
+    }
+}

@@ -1,0 +1,128 @@
+//! Who hears of a sighting, with a whole node behind it.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::sightings::{SIGHTINGS_MEDIA_TYPE, Sighting, SightingKind};
+use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_provenance::objects::ObjectRecord;
+use serde_json::json;
+
+use super::exchange::{RecentAudiences, tell};
+use super::*;
+use crate::access::AccountId;
+use crate::publish::history::Published;
+use crate::publish::request::PublishQuery;
+use crate::startup::fixture::TestHub;
+
+const EVENT: ObjectUuid = ObjectUuid([7; 16]);
+const LABELS: [&str; 4] = ["tlp:green", "tlp:amber", "tlp:amber+strict", "tlp:red"];
+
+fn attribute(number: usize) -> ObjectUuid {
+    ObjectUuid([number as u8 + 1; 16])
+}
+
+/// An event of this hub whose TLP:AMBER goes to Luxembourg, and whose TLP:GREEN goes to everybody.
+async fn published() -> TestHub {
+    let alone = TestHub::start(|_| ()).await;
+    let attributes = LABELS.iter().enumerate().map(|(number, label)| {
+        json!({ "uuid": attribute(number).hyphenated(), "type": "domain", "value": format!("{number}.example.org"), "Tag": [{ "name": label }] })
+    });
+    let event = json!({
+        "uuid": EVENT.hyphenated(), "info": "x", "timestamp": "1790000000", "Tag": [{ "name": "tlp:green" }],
+        "Attribute": attributes.collect::<Vec<_>>(),
+    });
+    let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
+    alone.services.publisher.publish(None, json!({ "Event": event }).to_string().into_bytes(), query).await.unwrap();
+    alone
+}
+
+fn hub(service: &Sightings, country: &str) -> HubId {
+    service.membership.snapshot().roster.find(country).unwrap().id
+}
+
+fn seen(number: usize, reporter: Reporter) -> Reported {
+    let sighting = Sighting {
+        uuid: ObjectUuid(uuid::Uuid::new_v4().into_bytes()),
+        event: EVENT,
+        attribute: attribute(number),
+        seen: UnixSeconds(1_790_000_000),
+        kind: SightingKind::Seen,
+    };
+    Reported { sighting, stored: UnixSeconds(1_790_000_000), reporter }
+}
+
+fn by_account() -> Reporter {
+    let source = "sensor in the cellar".to_owned();
+    Reporter::Account { account: AccountId::generate().unwrap(), organisation: ObjectUuid([9; 16]), source }
+}
+
+/// Tells other hubs; gives who heard of how many sightings.
+fn told(service: &Sightings) -> BTreeSet<(String, usize)> {
+    let is_batch = |record: &ObjectRecord| record.format == SIGHTINGS_MEDIA_TYPE;
+    let batches = || -> BTreeSet<ObjectUuid> {
+        let records = service.store.objects_from(&ObjectUuid([0; 16])).map(Result::unwrap);
+        records.filter(is_batch).map(|record| record.object.uuid).collect()
+    };
+    let before = batches();
+    tokio::task::block_in_place(|| tell(service, &mut RecentAudiences::default())).unwrap();
+    let mut heard = BTreeSet::new();
+    for batch in &batches() - &before {
+        let published = Published::find(&service.publisher, &batch).unwrap();
+        assert!(!format!("{:?}", published.units).contains("cellar"));
+        for release in &published.releases {
+            for (at, recipient) in release.table.recipients.iter().enumerate() {
+                // The container is one of the units.
+                let sightings = release.given(at).len().saturating_sub(1);
+                heard.extend((sightings > 0).then(|| (recipient.country.to_string(), sightings)));
+            }
+        }
+    }
+    assert!(service.store.sightings_due(1).unwrap().is_empty());
+    heard
+}
+
+fn countries(heard: &[(&str, usize)]) -> BTreeSet<(String, usize)> {
+    heard.iter().map(|(country, sightings)| ((*country).to_owned(), *sightings)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hubs_hear_of_what_they_have() {
+    let alone = published().await;
+    let service = &alone.services.sightings;
+    let store = |reported: Vec<Reported>| assert_eq!(add(&service.store, &reported).unwrap().len(), reported.len());
+    store(vec![seen(0, by_account()), seen(0, by_account())]);
+    assert_eq!(told(service), countries(&[("EE", 2), ("LU", 2)]));
+    store(vec![seen(1, by_account())]);
+    assert_eq!(told(service), countries(&[("LU", 1)]));
+    // Stricter content stays here, and so does what nobody has.
+    store(vec![seen(2, by_account()), seen(3, by_account()), seen(9, by_account())]);
+    assert_eq!(told(service), countries(&[]));
+    assert_eq!(of_event(&service.store, &EVENT).unwrap().len(), 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_owner_passes_on_what_the_community_may_know() {
+    let alone = published().await;
+    let service = &alone.services.sightings;
+    let of_luxembourg =
+        |tlp| Reporter::Hub { hub: hub(service, "LU"), marking: Marking::new(tlp), is_passed_on: false };
+    add(&service.store, &[seen(0, of_luxembourg(Tlp::Green)), seen(1, of_luxembourg(Tlp::Amber))]).unwrap();
+    assert_eq!(told(service), countries(&[("EE", 1), ("LU", 1)]));
+    // Estonia never had what is TLP:AMBER, and can have seen nothing of it.
+    let estonia = Reporter::Hub { hub: hub(service, "EE"), marking: Marking::new(Tlp::Green), is_passed_on: false };
+    add(&service.store, &[seen(1, estonia)]).unwrap();
+    assert_eq!(told(service), countries(&[]));
+    // Not if its reporter said that it is for this hub alone.
+    add(&service.store, &[seen(0, of_luxembourg(Tlp::Amber))]).unwrap();
+    assert_eq!(told(service), countries(&[]));
+}
+
+/// Sightings leave most audience keys of an hour to alerts.
+#[test]
+fn few_sets_of_hubs_hear_of_sightings_within_an_hour() {
+    let (mut circles, roster) = (RecentAudiences::default(), RosterDigest([1; 32]));
+    let mut admitted = |at: u64, number: u8| circles.admit(roster, &[HubId([number; 16])].into(), UnixSeconds(at));
+    let first = (0..100).filter(|number| admitted(1_000, *number)).count();
+    assert_eq!((first, admitted(4_599, 0), admitted(4_599, 99), admitted(4_600, 99)), (16, true, false, true));
+}

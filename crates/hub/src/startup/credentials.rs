@@ -1,0 +1,56 @@
+//! Who a hub is by its files, and its network: all that there is before the database is open.
+
+use std::sync::Arc;
+
+use cresset_crypto::Verifier;
+use cresset_network::transport::Clock;
+use cresset_network::{Network, NetworkParts, Serve};
+use cresset_protocol::ids::HubId;
+use cresset_token::KeyStore;
+use rustls::pki_types::CertificateDer;
+
+use super::StartError;
+use crate::config::HubConfig;
+use crate::lifecycle::renewal::connection_keys;
+use crate::membership::Membership;
+use crate::state::data_dir::{DataDir, wrapping_key};
+
+/// What other hubs recognise this one by.
+pub(super) struct Credentials {
+    pub(super) me: HubId,
+    pub(super) data_dir: DataDir,
+    pub(super) membership: Arc<Membership>,
+    chain: Vec<CertificateDer<'static>>,
+}
+
+impl Credentials {
+    pub(super) fn read(config: &HubConfig, keys: &dyn KeyStore, clock: &Clock) -> Result<Self, StartError> {
+        let data_dir = DataDir::new(config);
+        let me = data_dir.manifest()?.value().hub;
+        let certificates = data_dir.certificates()?;
+        let encryption_keys = data_dir.encryption_keys(keys, &wrapping_key()?)?;
+        let groups = data_dir.group_documents(keys)?;
+        let membership = Membership::open(me, data_dir.clone(), certificates.root, encryption_keys, groups, clock())?;
+        let chain = certificates.chain.into_iter().map(CertificateDer::from).collect();
+        Ok(Self { me, data_dir, membership: Arc::new(membership), chain })
+    }
+
+    /// Listens and dials.
+    pub(super) fn connect(
+        &self,
+        config: &HubConfig,
+        keys: &Arc<dyn KeyStore>,
+        clock: &Clock,
+        serve: Arc<dyn Serve>,
+    ) -> Result<Network, StartError> {
+        Ok(Network::start(NetworkParts {
+            identity: connection_keys::identity(self.me, keys, self.chain.clone())?,
+            membership: self.membership.transport(),
+            clock: clock.clone(),
+            verifier: Arc::new(Verifier),
+            serve,
+            listen: config.network.listen.clone(),
+            networks: config.network.networks.clone(),
+        })?)
+    }
+}

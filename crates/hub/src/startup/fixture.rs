@@ -1,0 +1,257 @@
+//! A whole node for tests: real files, keys in files, a roster of three hubs of which no other runs, and a clock that tests move.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use cresset_crypto::{EncryptionKeyPair, Verifier};
+use cresset_interop::Format;
+use cresset_interop::misp::MispFormat;
+use cresset_network::transport::Clock;
+use cresset_network::transport::fixture::{Consortium, NOW, hub_params, name};
+use cresset_policy::detectors::Detectors;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{Country, ObjectUuid, PolicyDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::membership::chain::{RosterChain, RosterFile};
+use cresset_protocol::membership::digest::{consortium_id, roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::roster::{HubEntry, Officer, RosterBody, RosterSignature, SignedRoster};
+use cresset_protocol::membership::welcome::CertificateDer;
+use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
+use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
+use cresset_protocol::suite::Suite;
+use cresset_provenance::Store;
+use cresset_token::{FileConfig, FileKeyStore, KeyStore, KeyStoreConfig};
+use zeroize::Zeroizing;
+
+use super::{Services, Setup};
+use crate::catalog::stored_view;
+use crate::config::HubConfig;
+use crate::lifecycle::enrol::request::{Order, designation, make};
+use crate::log::LocalLog;
+use crate::membership::MembershipError;
+use crate::review::Drafts;
+use crate::review::quality::Checks;
+use crate::state::data_dir::DataDir;
+
+/// The files of hub AT, enrolled in a roster of three hubs, with a clock that tests move.
+pub struct TestConsortium {
+    /// The configuration of AT.
+    pub config: HubConfig,
+    now: Arc<AtomicU64>,
+    officer: FileKeyStore,
+    founding: RosterBody,
+    _directory: tempfile::TempDir,
+}
+
+impl TestConsortium {
+    /// Founds the consortium and enrols AT, EE and LU.
+    pub fn found(configure: impl FnOnce(&mut HubConfig)) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let authority = Consortium::found(0);
+        let founding =
+            RosterBody { version: RosterVersion(0), consortium: None, quorum: 1, ..authority.roster.clone() };
+        let officer = FileKeyStore::open(directory.path().join("officer")).unwrap();
+        let founding = RosterBody { officers: vec![officer_of(&officer)], ..founding };
+        let mut config = config(directory.path(), "AT");
+        configure(&mut config);
+        let hubs: Vec<HubEntry> = ["AT", "EE", "LU"]
+            .iter()
+            .map(|country| enrol(&config, directory.path(), country, &founding, &authority))
+            .collect();
+        let listed = RosterBody {
+            version: RosterVersion(1),
+            consortium: Some(consortium_id(&codec::encode(&founding))),
+            predecessors: vec![roster_digest(&codec::encode(&founding))],
+            hubs: {
+                let mut hubs = hubs;
+                hubs.sort_by_key(|hub| hub.id);
+                hubs
+            },
+            ..founding.clone()
+        };
+        let rosters = [&founding, &listed].map(|body| sign(&officer, &founding, body)).to_vec();
+        let consortium = consortium_id(&codec::encode(&founding));
+        let chain = RosterChain::verify_file(&consortium, &RosterFile { rosters }, NOW, &Verifier).unwrap();
+        DataDir::new(&config).set_chain(&chain).unwrap();
+        Self { config, now: Arc::new(AtomicU64::new(NOW.0)), officer, founding, _directory: directory }
+    }
+
+    /// The clock that [`Self::pass`] moves.
+    pub fn clock(&self) -> Clock {
+        let now = self.now.clone();
+        Arc::new(move || UnixSeconds(now.load(Ordering::SeqCst)))
+    }
+
+    /// The keys of AT.
+    pub fn keys(&self) -> Arc<dyn KeyStore> {
+        cresset_token::open(&self.config.keys).unwrap()
+    }
+
+    /// Moves the clock.
+    pub fn pass(&self, seconds: u64) {
+        self.now.fetch_add(seconds, Ordering::SeqCst);
+    }
+
+    /// The file of the roster that officers make after this one, otherwise equal to it.
+    pub fn roster_after(&self, body: &RosterBody) -> Vec<u8> {
+        self.roster_with_policy(body, body.policy)
+    }
+
+    /// The same, with another policy bundle of the consortium.
+    pub(crate) fn roster_with_policy(&self, body: &RosterBody, policy: Option<PolicyDigest>) -> Vec<u8> {
+        let next = RosterBody {
+            version: RosterVersion(body.version.0 + 1),
+            predecessors: vec![roster_digest(&codec::encode(body))],
+            policy,
+            ..body.clone()
+        };
+        self.signed_roster(&next)
+    }
+
+    /// The file of a roster version, signed by the officer.
+    pub fn signed_roster(&self, body: &RosterBody) -> Vec<u8> {
+        RosterFile { rosters: vec![sign(&self.officer, &self.founding, body)] }.to_bytes()
+    }
+}
+
+/// The running services of AT. No other hub runs.
+pub struct TestHub {
+    /// The services.
+    pub services: Services,
+    consortium: TestConsortium,
+}
+
+impl TestHub {
+    /// Starts the hub and waits until its log is signed.
+    pub async fn start(configure: impl FnOnce(&mut HubConfig)) -> Self {
+        Self::run(TestConsortium::found(configure)).await
+    }
+
+    /// Stops the hub and starts it again on the same files.
+    pub async fn restart(self) -> Self {
+        self.services.stop().await;
+        Self::run(self.consortium).await
+    }
+
+    /// Accepts a roster file, as if a peer had sent it.
+    pub fn adopt_roster(&self, file: &[u8]) -> Result<bool, MembershipError> {
+        let log = &self.services.log;
+        log.membership.accept(&RosterFile::from_bytes(file).unwrap().rosters, log.now())
+    }
+
+    async fn run(consortium: TestConsortium) -> Self {
+        let setup = Setup {
+            keys: consortium.keys(),
+            clock: consortium.clock(),
+            detectors: Detectors::default(),
+            checks: Checks::load(&consortium.config.publish).unwrap(),
+            drafts: Arc::new(NoDrafts),
+        };
+        let services = Services::start(&consortium.config, setup).await.unwrap();
+        until_signed(&services.log).await;
+        Self { services, consortium }
+    }
+}
+
+impl Deref for TestHub {
+    type Target = TestConsortium;
+
+    fn deref(&self) -> &TestConsortium {
+        &self.consortium
+    }
+}
+
+struct NoDrafts;
+
+impl Drafts for NoDrafts {
+    fn may_have(&self, _: &Store, _: &ObjectUuid) -> bool {
+        false
+    }
+}
+
+/// Waits until the log has its first signature and takes leaves.
+pub async fn until_signed(log: &LocalLog) {
+    let begins = async {
+        while !log.writer.status().gate_open || log.writer.status().signed.is_none() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), begins).await.expect("its log does not begin");
+}
+
+fn config(directory: &std::path::Path, country: &str) -> HubConfig {
+    let keys = KeyStoreConfig::File(FileConfig { directory: directory.join(format!("{country}-keys")) });
+    let mut config = HubConfig::new(directory.join(country), keys);
+    config.network.listen.clear();
+    config.log.gate_wait_s = 0;
+    config
+}
+
+/// Makes a hub's files, and its certificate for the one that will run.
+fn enrol(
+    own: &HubConfig,
+    directory: &std::path::Path,
+    country: &str,
+    founding: &RosterBody,
+    authority: &Consortium,
+) -> HubEntry {
+    let config = if country == "AT" { own.clone() } else { config(directory, country) };
+    let data_dir = DataDir::new(&config);
+    data_dir.create().unwrap();
+    data_dir.set_consortium(&consortium_id(&codec::encode(founding))).unwrap();
+    let domain = format!("{}.hub.example", country.to_lowercase());
+    let order = Order {
+        country: Country::parse(country).unwrap(),
+        jurisdiction: Country::parse(country).unwrap(),
+        // The discard port: nobody answers there.
+        endpoints: vec!["127.0.0.1:9".parse().unwrap()],
+        domain: domain.clone(),
+        designation: designation(b"the act"),
+        recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
+    };
+    let keys = FileKeyStore::open(directory.join(format!("{country}-keys"))).unwrap();
+    let (_, request) = make(&data_dir, &keys, order, NOW).unwrap();
+    let leaf = authority.issue(&hub_params(&domain), request.body().tls_key.as_bytes());
+    let chain = [&leaf, &authority.issuing, &authority.root].map(|der| CertificateDer(der.to_vec()));
+    data_dir.set_certificates(&chain).unwrap();
+    request.to_hub_entry()
+}
+
+fn officer_of(store: &FileKeyStore) -> Officer {
+    let keys = OfficerKeys {
+        p384: store.generate_p384(&name("officer-p384")).unwrap(),
+        ml_dsa_87: store.generate_ml_dsa_87(&name("officer-ml-dsa")).unwrap(),
+    };
+    Officer { role: "officer-1".into(), keys, encryption: EncryptionKeyPair::generate().unwrap().public().clone() }
+}
+
+fn sign(officer: &FileKeyStore, founding: &RosterBody, body: &RosterBody) -> SignedRoster {
+    let bytes = codec::encode(body);
+    let consortium = consortium_id(&codec::encode(founding));
+    let message = roster_signing_bytes(&consortium, body.version, &roster_digest(&bytes));
+    let signatures = OfficerSignatures {
+        p384: officer.sign_p384(&name("officer-p384"), &message).unwrap(),
+        ml_dsa_87: officer.sign_ml_dsa_87(&name("officer-ml-dsa"), &message).unwrap(),
+    };
+    SignedRoster::new(bytes, vec![RosterSignature { role: "officer-1".into(), signatures }])
+}
+
+/// An event as its owner sees it, whole: share and payload.
+pub fn view_of(event: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let object = MispFormat.parse(event).unwrap();
+    let tree = AttributeTree::build(&object, AttributeSeed::new([7; 32])).unwrap();
+    let of_object = PublishedObject::new(&object, &tree);
+    let strictest = object.strictest_marking();
+    let share = PublishShare::new(Suite::Hybrid2026, of_object, strictest).to_bytes();
+    (share, tree.full_view().to_bytes())
+}
+
+/// The same as the store keeps it.
+pub fn stored_view_of(event: &[u8]) -> Zeroizing<Vec<u8>> {
+    let ((share, payload), mut stored) = (view_of(event), Vec::new());
+    stored_view::write_front(&share, payload.len() as u64, &mut stored).unwrap();
+    stored.extend(payload);
+    Zeroizing::new(stored)
+}

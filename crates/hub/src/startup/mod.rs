@@ -1,0 +1,323 @@
+//! Builds the services of a hub from its configuration, and starts and stops their background tasks.
+
+mod credentials;
+#[cfg(any(test, feature = "test-util"))]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
+pub mod fixture;
+mod writer;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use cresset_crypto::{RandomnessError, SelfTestError, self_test};
+use cresset_network::NetworkError;
+use cresset_network::transport::Clock;
+use cresset_policy::detectors::Detectors;
+use cresset_policy::{EngineError, PolicyBundle};
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_provenance::erasure::DataKeys;
+use cresset_provenance::store::Identity as StoreIdentity;
+use cresset_provenance::{Store, StoreError, StoreOptions};
+use cresset_token::{KeyStore, KeyStoreError};
+use thiserror::Error;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::task::JoinHandle;
+
+use crate::catalog::{Catalog, observables, unreadable};
+use crate::config::HubConfig;
+use crate::ingest::{self, Ingest};
+use crate::lifecycle::{Lifecycle, current_log, leaving, own_envelopes, pull, renewal, repair, republish, succession};
+use crate::log::audiences::{self, Audiences};
+use crate::log::departure::Leaving;
+use crate::log::status::LogState;
+use crate::log::{LocalLog, erasures};
+use crate::membership::first_contact::FirstContact;
+use crate::membership::{Membership, MembershipError};
+use crate::policy::{self, Policy};
+use crate::publish::{Publisher, hold};
+use crate::review::quality::Checks;
+use crate::review::{Drafts, ReviewQueue, ReviewTerms};
+use crate::sightings::{self, Sightings};
+use crate::state::clock::system_clock;
+use crate::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use crate::sync::heartbeat::HeartbeatWriter;
+use crate::sync::replicate::{Replication, ReplicationStatus};
+use crate::sync::serve::StoreServer;
+use crate::sync::{Replicator, announce, contacts, deliver, gate};
+use credentials::Credentials;
+
+const DAY_S: u64 = 86_400;
+/// Writer events that wait for the announcer; the writer thread waits beyond it.
+const WRITER_EVENTS_MAX: usize = 1_024;
+/// Notes of deliveries that wait to be compared; beyond it they are dropped, since heads are compared anyway.
+const SEEN_NOTES_MAX: usize = 64;
+/// How long the start waits for the check of the data keys; in a large store it goes on beside everything else.
+const KEY_CHECK_WAIT: Duration = Duration::from_secs(5);
+/// How often envelopes past their retention and expired audience keys are looked for.
+const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
+const EXPIRED_PER_ROUND: usize = 4_096;
+/// How long a stopping node waits for its database to close, and how often it looks.
+const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
+const CLOSE_LOOK_PERIOD: Duration = Duration::from_millis(20);
+
+/// What the node prepares for the hub, besides its configuration.
+pub struct Setup {
+    /// The keys of the hub.
+    pub keys: Arc<dyn KeyStore>,
+    /// The wall clock.
+    pub clock: Clock,
+    /// What is looked for in objects before they are decided on.
+    pub detectors: Detectors,
+    /// Quality checks before a release.
+    pub checks: Checks,
+    /// What accounts of the gateways are working on.
+    pub drafts: Arc<dyn Drafts>,
+}
+
+/// The services of a running hub. Only the code that wires them holds this value; everything else gets the services that it needs.
+pub struct Services {
+    /// The local log.
+    pub log: Arc<LocalLog>,
+    /// The policy in force.
+    pub policy: Arc<Policy>,
+    /// The stored objects.
+    pub catalog: Arc<Catalog>,
+    /// The review queue.
+    pub review: Arc<ReviewQueue>,
+    /// Publishing.
+    pub publisher: Arc<Publisher>,
+    /// Sightings.
+    pub sightings: Arc<Sightings>,
+    /// Receiving.
+    pub ingest: Arc<Ingest>,
+    /// Replication.
+    pub sync: Arc<Replicator>,
+    /// Key rotation, recovery and leaving.
+    pub lifecycle: Arc<Lifecycle>,
+    /// How far replication is.
+    pub replication: watch::Receiver<ReplicationStatus>,
+    /// Microseconds that the last signature pair took.
+    pub sign_us: Arc<AtomicU64>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Services {
+    /// Opens everything and starts every task.
+    pub async fn start(config: &HubConfig, setup: Setup) -> Result<Self, StartError> {
+        let Setup { keys, clock, detectors, checks, drafts } = setup;
+        self_test()?;
+        if config.former_keys.is_some() {
+            take_over_wrapping(config, &*keys)?;
+        }
+        let credentials = Credentials::read(config, &*keys, &clock)?;
+        succession::adopt(&credentials.data_dir, &credentials.membership.snapshot().roster, &credentials.me)?;
+        let manifest = credentials.data_dir.manifest()?;
+        let id = LogManifest::log_id(&manifest);
+        let store = open_store(config, &*keys, &credentials.membership, &manifest)?;
+        let server = Arc::new(StoreServer::default());
+        let network = credentials.connect(config, &keys, &clock, server.clone())?;
+        let Credentials { me, data_dir, membership, .. } = credentials;
+        let detectors = Detectors { pseudonyms: Some(data_dir.pseudonym_key(&*keys)?), ..detectors };
+
+        let (events, writer_events) = mpsc::channel(WRITER_EVENTS_MAX);
+        let log = Arc::new(LocalLog {
+            writer: writer::prepare(config, &store, keys.clone(), &membership, id, clock.clone(), events)?,
+            me,
+            consortium: membership.snapshot().consortium(),
+            id,
+            origin: manifest.value().origin.clone(),
+            clock,
+            store: store.clone(),
+            membership: membership.clone(),
+            audiences: Audiences::default(),
+            state: LogState::default(),
+            leaving: Leaving::resume(data_dir.leaving()?),
+            data_dir,
+            outbox: Notify::new(),
+        });
+        let peers = network.handle.clone();
+        let first_contact = FirstContact::new(membership, peers.clone());
+        let policy = Arc::new(Policy::open(log.clone())?);
+        let catalog = Arc::new(Catalog::new(me, store.clone()));
+        let terms = ReviewTerms { due_s: config.review.due, units_max: config.review.units_max };
+        let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
+        let publisher = Arc::new(Publisher::new(
+            log.clone(),
+            policy.clone(),
+            catalog.clone(),
+            review.clone(),
+            first_contact.clone(),
+            detectors,
+            checks,
+        ));
+        let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));
+        let retention_s = u64::from(config.storage.relay_retention_days) * DAY_S;
+        let ingest = Arc::new(Ingest::new(log.clone(), policy.clone(), catalog.clone(), review.clone(), retention_s));
+        let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);
+        let sync =
+            Arc::new(Replicator::new(log.clone(), peers.clone(), first_contact, policy.clone(), ingest.clone(), notes));
+        let lifecycle = Arc::new(Lifecycle::new(log.clone(), keys, peers.clone(), publisher.clone(), sync.clone()));
+
+        log.state.begin(log.now());
+        erasures::apply(&log)?;
+        ingest::resume_deferred(&ingest)?;
+        DataKeys::after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
+        server.attach(sync.clone());
+        writer::start(&lifecycle, &manifest)?;
+
+        let (noteworthy, changes) = mpsc::channel(1);
+        let (status, replication) = watch::channel(ReplicationStatus::default());
+        let replicating = Replication::resume(sync.clone(), noteworthy, status)?;
+        let sign_us = Arc::new(AtomicU64::new(0));
+        let (keys_checked, key_check) = oneshot::channel();
+        let tasks = vec![
+            network.task,
+            tokio::spawn(unreadable::watch(store, config.erase_dir(), keys_checked)),
+            tokio::spawn(replicating.run(network.events, seen_notes)),
+            tokio::spawn(announce::run(sync.clone(), writer_events, sign_us.clone())),
+            tokio::spawn(pull::run(lifecycle.clone())),
+            tokio::spawn(own_envelopes::run(lifecycle.clone())),
+            tokio::spawn(gate::watch(sync.clone())),
+            tokio::spawn(policy::run(policy.clone(), peers)),
+            tokio::spawn(republish::run(lifecycle.clone())),
+            tokio::spawn(hold::run(publisher.clone())),
+            tokio::spawn(deliver::run(sync.clone())),
+            tokio::spawn(ingest::revisit_refusals(ingest.clone())),
+            tokio::spawn(contacts::run(sync.clone())),
+            tokio::spawn(sightings::run(sightings.clone())),
+            tokio::spawn(observables::keep_current(catalog.clone())),
+            tokio::spawn(HeartbeatWriter::resume(sync.clone()).run(changes)),
+            tokio::spawn(housekeeping(log.clone(), config.storage.relay_bytes)),
+            tokio::spawn(repair::run(lifecycle.clone())),
+            tokio::spawn(renewal::run(lifecycle.clone())),
+            tokio::spawn(leaving::run(lifecycle.clone())),
+            tokio::spawn(renewal::certificate::run(lifecycle.clone(), config.certificate.desk.clone())),
+        ];
+        // The first response should already know what is unreadable.
+        let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
+        Ok(Self {
+            log,
+            policy,
+            catalog,
+            review,
+            publisher,
+            sightings,
+            ingest,
+            sync,
+            lifecycle,
+            replication,
+            sign_us,
+            tasks,
+        })
+    }
+
+    /// Stops every task and waits until the database is closed, so that another node can open it. What is durable stays;
+    /// what is pending is signed after the next start.
+    pub async fn stop(mut self) {
+        let store = Arc::downgrade(&self.log.store);
+        self.tasks.iter().for_each(JoinHandle::abort);
+        for task in self.tasks.drain(..) {
+            // Aborted, or ended before.
+            let _ = task.await;
+        }
+        drop(self);
+        // Blocking work under way holds the store a little longer.
+        let closed = async {
+            while store.strong_count() > 0 {
+                tokio::time::sleep(CLOSE_LOOK_PERIOD).await;
+            }
+        };
+        if tokio::time::timeout(CLOSE_DEADLINE, closed).await.is_err() {
+            tracing::warn!("the database is still in use while the node stops");
+        }
+    }
+}
+
+/// Learns from peers which log this hub writes now, before anything of it is opened.
+pub async fn find_log(config: &HubConfig, keys: Arc<dyn KeyStore>) -> Result<(), StartError> {
+    let clock = system_clock();
+    let credentials = Credentials::read(config, &*keys, &clock)?;
+    // Peers that ask are told that this hub is busy.
+    let network = credentials.connect(config, &keys, &clock, Arc::new(StoreServer::default()))?;
+    let found = current_log::find(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;
+    network.task.abort();
+    // Its port is free again when it has ended.
+    let _ = network.task.await;
+    Ok(found?)
+}
+
+/// What the former token has wrapped is wrapped by the new one. Its signing keys change through the roster.
+fn take_over_wrapping(config: &HubConfig, keys: &dyn KeyStore) -> Result<(), StartError> {
+    let wrapping = wrapping_key()?;
+    match keys.generate_wrapping(&wrapping) {
+        Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    DataDir::new(config).rewrap(keys)?;
+    Ok(DataKeys::rewrap(&config.erase_dir(), keys, &wrapping)?)
+}
+
+fn open_store(
+    config: &HubConfig,
+    keys: &dyn KeyStore,
+    membership: &Membership,
+    manifest: &cresset_protocol::codec::Canonical<LogManifest>,
+) -> Result<Arc<Store>, StartError> {
+    let store = Store::create(&config.database_dir(), &StoreOptions::default())?;
+    let snapshot = membership.snapshot();
+    let log = LogManifest::log_id(manifest);
+    store.bind(&StoreIdentity { consortium: snapshot.consortium(), hub: manifest.value().hub, log })?;
+    store.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;
+    store.attach_data_keys(DataKeys::open(&config.erase_dir(), keys, &wrapping_key()?)?);
+    let baseline = PolicyBundle::baseline();
+    store.put_policy(&baseline.digest(), &baseline.to_bytes())?;
+    Ok(Arc::new(store))
+}
+
+async fn housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {
+    let mut tick = tokio::time::interval(HOUSEKEEPING_PERIOD);
+    loop {
+        tick.tick().await;
+        tokio::task::block_in_place(|| audiences::expiry::run(&local));
+        let expired =
+            tokio::task::block_in_place(|| local.store.expire_envelopes(local.now(), relay_bytes, EXPIRED_PER_ROUND));
+        match expired {
+            Ok(0) => {}
+            Ok(count) => tracing::info!(count, "envelopes of others are past their retention"),
+            Err(error) => tracing::error!(%error, "old envelopes cannot be dropped"),
+        }
+    }
+}
+
+/// Why a node does not start.
+#[derive(Debug, Error)]
+pub enum StartError {
+    /// A primitive gives a wrong answer.
+    #[error(transparent)]
+    SelfTest(#[from] SelfTestError),
+    /// The hub's files.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The token.
+    #[error(transparent)]
+    KeyStore(#[from] KeyStoreError),
+    /// Membership.
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The network.
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+    /// Policy.
+    #[error(transparent)]
+    Policy(#[from] EngineError),
+    /// No randomness.
+    #[error(transparent)]
+    Randomness(#[from] RandomnessError),
+    /// The roster does not name this log's keys.
+    #[error("the roster names no keys for this hub's log now\nhint: import the roster that enrols it")]
+    LogNotListed,
+}

@@ -1,0 +1,155 @@
+//! The writer of the hub's own log at start, and the first leaves of a new log.
+
+use std::sync::Arc;
+
+use cresset_crypto::RandomnessError;
+use cresset_network::transport::Clock;
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::domain;
+use cresset_protocol::ids::{Binding, LogId};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::manifest::{LogManifest, Prologue};
+use cresset_protocol::log::public::{ContinuesShare, GenesisShare, PublicShare, RosterShare};
+use cresset_protocol::log::writer::Pace;
+use cresset_protocol::suite::Suite;
+use cresset_provenance::log_writer::{Lane, LogWriterConfig};
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::{LogWriter, NewLeaf, Store, StoreError, WriterEvent};
+use cresset_token::KeyStore;
+use tokio::sync::mpsc;
+
+use super::StartError;
+use crate::config::HubConfig;
+use crate::lifecycle::{Lifecycle, pull};
+use crate::log::log_keys;
+use crate::log::records::LeafMaker;
+use crate::log::status::LogStatus;
+use crate::membership::Membership;
+use crate::policy;
+
+/// A paused writer of the hub's log.
+#[allow(clippy::too_many_arguments, reason = "one call, at start")]
+pub(super) fn prepare(
+    config: &HubConfig,
+    store: &Arc<Store>,
+    keys: Arc<dyn KeyStore>,
+    membership: &Membership,
+    log: LogId,
+    clock: Clock,
+    events: mpsc::Sender<WriterEvent>,
+) -> Result<LogWriter, StartError> {
+    let snapshot = membership.snapshot();
+    // A hub that has left signs nothing more, and still shows its log and answers its auditor.
+    let is_over = store.is_closed(&log)?;
+    let listed = snapshot.roster.log(&log).map(|(_, log)| log).filter(|log| is_over || log.keys_at(clock()).is_some());
+    let listed = listed.ok_or(StartError::LogNotListed)?;
+    let origin = Origin::parse(&listed.origin).map_err(|_| StartError::LogNotListed)?;
+    let writer_config = LogWriterConfig {
+        log,
+        origin,
+        keys: log_keys::held(&*keys, listed)?,
+        active_hubs: snapshot.active().len(),
+        pace: Pace {
+            sign_wait_ms: config.log.sign_wait_s.saturating_mul(1_000),
+            gate_wait_ms: config.log.gate_wait_s.saturating_mul(1_000),
+            ..Pace::default()
+        },
+        fence_dir: config.fence_dir(),
+        clock,
+    };
+    let forward = Box::new(move |event| {
+        // The announcer only stops when the node does.
+        let _ = events.blocking_send(event);
+    });
+    Ok(LogWriter::paused(store.clone(), keys, writer_config, forward))
+}
+
+/// Starts the writer, unless the log has to be pulled back first.
+pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
+    if lifecycle.store.head(&lifecycle.log.id)?.is_some() {
+        lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
+    } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin) {
+        // The database may be older than this generation: what the one before has queued is made again, and not signed here.
+        if let Some(before) =
+            manifest.value().prologue.as_ref().filter(|_| !matches!(pull::is_wanted(lifecycle), Ok(true)))
+        {
+            close(lifecycle, before)?;
+        }
+        pull::mark_lost(&lifecycle.store)?;
+    }
+    if pull::is_wanted(lifecycle)? {
+        lifecycle.log.state.behind.notify_one();
+        return Ok(());
+    }
+    if lifecycle.log.data_dir.awaits_next_generation()? {
+        lifecycle.log.state.set(LogStatus::Ending);
+        return Ok(());
+    }
+    let is_new = lifecycle.store.log_size(&lifecycle.log.id)?.0 == 0;
+    if let Some(before) = manifest.value().prologue.as_ref().filter(|_| is_new) {
+        close(lifecycle, before)?;
+    }
+    policy::take_back(&lifecycle.store, &lifecycle.log.id)?;
+    lifecycle.log.writer.resume()?;
+    if is_new { open_log(lifecycle, manifest) } else { Ok(()) }
+}
+
+/// Ends the generation before where the new one says. A hub that lost its database has nothing of it to end.
+fn close(lifecycle: &Lifecycle, before: &Prologue) -> Result<(), StartError> {
+    match lifecycle.store.close_generation(&before.log, before.size) {
+        Ok(cut) => tracing::warn!(origin = %before.origin, size = %before.size, cut, "the log before is closed"),
+        Err(StoreError::UnknownLog { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
+/// First leaves of a new log: GENESIS twice, in a later generation CONTINUES, then the policy, if it is known, and roster in force.
+fn open_log(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
+    let maker = LeafMaker {
+        consortium: &lifecycle.log.consortium,
+        log: &lifecycle.log.id,
+        time: lifecycle.log.now(),
+        urgent: false,
+    };
+    let suite = Suite::Hybrid2026;
+    let genesis =
+        |copy| PublicShare::Genesis(GenesisShare { kind: KindTag, suite, copy, manifest: manifest.bytes().to_vec() });
+    let roster = lifecycle.membership.snapshot().roster.clone();
+    let mut shares = vec![genesis(0), genesis(1)];
+    shares.extend(manifest.value().prologue.clone().map(|before| {
+        PublicShare::Continues(ContinuesShare {
+            kind: KindTag,
+            suite,
+            log: before.log,
+            origin: before.origin,
+            size: before.size,
+            root: before.root,
+            reason: before.reason,
+            roster_version: roster.version(),
+            roster_digest: roster.digest(),
+        })
+    }));
+    shares.extend(lifecycle.publisher.policy.to_begin_with().map(|engine| PublicShare::Policy(policy::share(&engine))));
+    shares.push(PublicShare::Roster(RosterShare {
+        kind: KindTag,
+        suite,
+        version: roster.version(),
+        digest: roster.digest(),
+        successor: None,
+    }));
+    // A restart before the first flush finds these leaves in the durable queue: the key keeps them from being written twice.
+    let key = PublishKey(domain::LOG.digest(&[b"opening", manifest.bytes()]));
+    let leaf = |share: &PublicShare| {
+        let leaf = maker.public(share, share.binding().unwrap_or(Binding([0; 32])))?;
+        Ok(NewLeaf { publish_key: Some(key), ..leaf })
+    };
+    let leaves: Result<Vec<_>, RandomnessError> = shares.iter().map(leaf).collect();
+    let is_first = lifecycle.store.publish_state(&key)?.is_none();
+    lifecycle.log.writer.append(leaves?, Lane::Urgent, Box::new(|answer| tracing::info!(?answer, "log opened")));
+    if is_first {
+        lifecycle.publisher.policy.log_begins();
+    }
+    Ok(())
+}

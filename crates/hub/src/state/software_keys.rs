@@ -1,0 +1,170 @@
+//! ML-DSA keys of a token without ML-DSA. They are files, wrapped by the token, so a lost disk takes them along: backups, the
+//! recovery file and its supplements each hold a snapshot.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use cresset_protocol::ids::UnixSeconds;
+use cresset_token::KeyStoreConfig;
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+
+use crate::config::HubConfig;
+use crate::state::data_dir::{self, DataDirError};
+
+/// Names of the folders of `[keys]` and `[former_keys]` in backups and snapshots.
+const FOLDERS: [&str; 2] = ["software-keys", "former-software-keys"];
+/// Longest key file, as in the key store.
+const KEY_FILE_BYTES_MAX: usize = 4 << 10;
+
+/// The `software_keys` directories of a configuration.
+#[derive(Clone, Debug)]
+pub struct SoftwareKeys(Vec<(&'static str, PathBuf)>);
+
+/// All wrapped key files at one time. Only the token can use them.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct KeySnapshot {
+    /// When it was taken.
+    #[n(0)]
+    pub taken: UnixSeconds,
+    /// Folder and name, for example `software-keys/auth.ml-dsa-65.key`, and content; ascending by name.
+    #[n(1)]
+    files: Vec<(String, ByteVec)>,
+}
+
+impl SoftwareKeys {
+    /// Key files of `kind = "file"` are not among them: those are not wrapped, and stand in for the token.
+    pub fn new(config: &HubConfig) -> Self {
+        let stores = FOLDERS.into_iter().zip([Some(&config.keys), config.former_keys.as_ref()]);
+        let directory = |(name, store): (&'static str, Option<&KeyStoreConfig>)| match store? {
+            KeyStoreConfig::Pkcs11(token) => Some((name, token.software_keys.clone()?)),
+            KeyStoreConfig::File(_) => None,
+        };
+        Self(stores.filter_map(directory).collect())
+    }
+
+    /// The folders of a backup, found through `locate`.
+    pub fn of_backup(locate: impl Fn(&str) -> PathBuf) -> Self {
+        Self(FOLDERS.map(|name| (name, locate(name))).to_vec())
+    }
+
+    /// Each directory with its name in a backup.
+    pub fn folders(&self) -> impl Iterator<Item = (&str, &Path)> {
+        self.0.iter().map(|(name, directory)| (*name, directory.as_path()))
+    }
+
+    /// `None` if there is no key file.
+    pub fn snapshot(&self, taken: UnixSeconds) -> Result<Option<KeySnapshot>, DataDirError> {
+        let mut files = Vec::new();
+        for (folder, directory) in self.folders() {
+            for (name, path) in key_files(directory)? {
+                files.push((format!("{folder}/{name}"), data_dir::read(&path, KEY_FILE_BYTES_MAX)?.into()));
+            }
+        }
+        files.sort();
+        Ok((!files.is_empty()).then_some(KeySnapshot { taken, files }))
+    }
+
+    /// Writes the keys of a snapshot into each directory that has no newer key, and returns how many. The files get the snapshot's
+    /// time, so that the newest snapshot wins in whatever order they are applied. A key that is replaced is kept under another name.
+    pub fn restore(&self, snapshot: &KeySnapshot) -> Result<usize, DataDirError> {
+        let Some(taken) = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(snapshot.taken.0)) else {
+            return Ok(0);
+        };
+        let is_newer = |path: &PathBuf| {
+            let modified = fs::metadata(path).and_then(|file| file.modified());
+            modified.is_ok_and(|modified| modified.duration_since(taken).is_ok_and(|later| later.as_secs() > 0))
+        };
+        let mut written = 0;
+        for (folder, directory) in self.folders() {
+            if key_files(directory)?.values().any(is_newer) {
+                continue;
+            }
+            for (name, content) in snapshot.files_of(folder) {
+                let path = directory.join(name);
+                match fs::read(&path) {
+                    Ok(there) if there == content => continue,
+                    Ok(there) => {
+                        data_dir::write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &there)?
+                    }
+                    Err(_) => data_dir::create_private(directory)?,
+                }
+                data_dir::write(&path, content)?;
+                File::open(&path).and_then(|file| file.set_modified(taken)).map_err(io_error(&path))?;
+                written += 1;
+            }
+        }
+        Ok(written)
+    }
+
+    /// Whether the configuration has a directory for every key of a snapshot.
+    pub fn has_place_for(&self, snapshot: &KeySnapshot) -> bool {
+        self.folders().map(|(folder, _)| snapshot.files_of(folder).count()).sum::<usize>() == snapshot.files.len()
+    }
+}
+
+impl KeySnapshot {
+    fn files_of<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+        self.files.iter().filter_map(move |(path, content)| {
+            let (_, name) = path.split_once('/').filter(|(of, name)| *of == folder && is_key_file(name))?;
+            Some((name, content.as_slice()))
+        })
+    }
+}
+
+fn is_key_file(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
+    name.ends_with(".key") && name.bytes().all(is_plain)
+}
+
+fn key_files(directory: &Path) -> Result<BTreeMap<String, PathBuf>, DataDirError> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
+        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(io_error(directory))?,
+    };
+    let named = entries.iter().filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())));
+    Ok(named.filter(|(name, _)| is_key_file(name)).collect())
+}
+
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> DataDirError {
+    move |source| DataDirError::Io { path: path.to_owned(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn snapshot(taken: u64, files: &[(&str, &str)]) -> KeySnapshot {
+        let file =
+            |(name, content): &(&str, &str)| (format!("software-keys/{name}"), content.as_bytes().to_vec().into());
+        KeySnapshot { taken: UnixSeconds(taken), files: files.iter().map(file).collect() }
+    }
+
+    #[test]
+    fn the_newest_snapshot_wins_in_any_order() {
+        let old = snapshot(1_000, &[("auth.ml-dsa-65.key", "first")]);
+        let new = snapshot(2_000, &[("auth.ml-dsa-65.key", "fourth"), ("log-2.ml-dsa-65.key", "log")]);
+        for order in [[&old, &new], [&new, &old]] {
+            let root = tempfile::tempdir().unwrap();
+            let keys = SoftwareKeys::of_backup(|name| root.path().join("data").join(name));
+            for snapshot in order {
+                keys.restore(snapshot).unwrap();
+            }
+            assert_eq!(keys.snapshot(new.taken).unwrap().as_ref(), Some(&new));
+        }
+    }
+
+    #[test]
+    fn a_snapshot_writes_only_key_files_and_only_into_its_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let keys = SoftwareKeys::of_backup(|name| root.path().join(name));
+        let odd = snapshot(1, &[("../outside.key", "x"), ("notes.txt", "x")]);
+        assert!(!keys.has_place_for(&odd));
+        assert_eq!(keys.restore(&odd).unwrap(), 0);
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+    }
+}

@@ -1,0 +1,93 @@
+//! Tells peers what was signed, and people what the writer says.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cresset_protocol::envelope::EnvelopeHeader;
+use cresset_protocol::sync::announcement::{Announcement, choose_inline};
+use cresset_provenance::WriterEvent;
+use cresset_provenance::log_writer::FlushSigned;
+use tokio::sync::mpsc;
+
+use super::Replicator;
+use crate::log::relay::may_gossip;
+use crate::log::status::LogStatus;
+
+/// Announces signed flushes and tells people what the writer says.
+pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<WriterEvent>, sign_us: Arc<AtomicU64>) {
+    while let Some(event) = events.recv().await {
+        match event {
+            WriterEvent::FlushSigned(flush) => {
+                if flush.first.0 == 0
+                    && let Err(error) = sync.log.data_dir.mark_log_begun(&sync.log.origin)
+                {
+                    tracing::error!(%error, "the beginning of the log cannot be noted");
+                }
+                sign_us.store(flush.sign_us, Ordering::Relaxed);
+                if let Some(announcement) = tokio::task::block_in_place(|| announcement(&sync, flush))
+                    && let Err(error) = sync.network.publish_announcement(announcement.to_bytes()).await
+                {
+                    tracing::debug!(%error, "an announcement was not gossiped; heads will tell");
+                }
+                sync.log.outbox.notify_one();
+            }
+            WriterEvent::AskPeers => sync.log.state.ask.notify_one(),
+            WriterEvent::GateOpened(opening) => {
+                sync.log.state.set(LogStatus::Writer);
+                tracing::info!(?opening, "the log may be signed");
+            }
+            WriterEvent::Restored { hub, head } => {
+                tracing::warn!(%hub, size = head.size.0, "a peer holds more of this log: this disk was restored; pulling the log back");
+                sync.log.state.behind.notify_one();
+            }
+            WriterEvent::Diverged { hub, head } => {
+                tracing::error!(%hub, size = head.size.0, "a peer holds another history of this log; nothing is signed");
+                sync.log.state.set(LogStatus::Diverged { hub, size: head.size });
+            }
+            WriterEvent::Unaccounted { head } => {
+                tracing::error!(
+                    size = head.size.0,
+                    "the fence names a head of this log that neither the disk nor the peers hold; nothing is signed until a hub shows its leaves, or two operators open the gate"
+                );
+                sync.log.state.set(LogStatus::Unaccounted { size: head.size });
+            }
+            WriterEvent::Halted => {
+                tracing::error!(
+                    "another process moved the fence, or this log signed two histories; nothing is signed any more"
+                )
+            }
+            // The key store says when a token goes and comes back; this is heard twice a second in between.
+            WriterEvent::TokenTrouble(error) if error.is_transient() => {
+                tracing::debug!(%error, "the token did not sign")
+            }
+            WriterEvent::TokenTrouble(error) => tracing::error!(%error, "the token did not sign; trying again"),
+            WriterEvent::NoKeys { at } => tracing::error!(
+                time = at.0,
+                "the roster lists log keys for this time that the token does not hold; nothing is signed"
+            ),
+            WriterEvent::StorageTrouble(error) => {
+                tracing::error!(error = error.with_causes(), "the disk refused a write; trying again");
+            }
+        }
+    }
+}
+
+/// `None` if the roster does not name the keys any more: nobody could verify it.
+fn announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcement> {
+    let directory = sync.membership.snapshot().directory.clone();
+    let is_known = directory.log(&sync.log.id)?.parse_note(&flush.note).is_ok();
+    let stopped = sync.membership.snapshot().stopped.is_some();
+    let inline = choose_inline(flush.first, &flush.entries, |_, entry| {
+        let header = EnvelopeHeader::from_wire(entry.header.as_ref()?, &sync.log.consortium, &sync.log.id).ok()?;
+        (!stopped && may_gossip(&sync.log, header.terms().relay))
+            .then(|| sync.store.envelope(&header.digest()).ok().flatten())?
+    });
+    is_known.then_some(Announcement {
+        log: sync.log.id,
+        note: flush.note,
+        first: flush.first,
+        frontier: flush.before.hashes().to_vec(),
+        entries: flush.entries,
+        inline,
+    })
+}

@@ -1,0 +1,257 @@
+//! Whom to call at the other hubs, and at this one (`protocol-spec/05-membership.md` section 17).
+//!
+//! A card goes to each active hub by direct delivery, behind a PRIVATE leaf, and takes the place of the one before. Nobody else ever
+//! holds it: it is not announced, relayed or searched, and hubs that leave lose it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_crypto::RandomnessError;
+use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, encrypt_direct};
+use cresset_protocol::codec;
+use cresset_protocol::envelope::Relay;
+use cresset_protocol::ids::{Binding, HeaderDigest, HubId, LogId, UnixSeconds};
+use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::membership::contacts::ContactsShare;
+use cresset_protocol::suite::Suite;
+use cresset_provenance::contacts::StoredContacts;
+use cresset_provenance::envelopes::{EnvelopeHolding, EnvelopeStanding};
+use cresset_provenance::log_writer::Lane;
+use cresset_provenance::queues::Delivery;
+use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use minicbor::{Decode, Encode};
+use thiserror::Error;
+
+use super::Replicator;
+use crate::log::audiences::{AudienceError, named_keys, roster_terms};
+use crate::log::records::{LeafMaker, record};
+use crate::membership::Snapshot;
+
+/// Row that says who was sent what.
+const SENT: &str = "contacts/sent";
+const SENT_BYTES_MAX: usize = 64 << 10;
+/// Envelopes remembered before it is asked which of them are there: each try while nothing can be written adds some that never will.
+const ENVELOPES_UNASKED_MAX: usize = 256;
+/// How often it is looked whether somebody lacks this hub's card, without a ring or another roster.
+const LOOK_PERIOD: Duration = Duration::from_secs(60);
+/// A card is sent again after so long: a hub whose disk was lost has it back by then.
+const RESEND_SECONDS: u64 = 30 * 86_400;
+/// A card that did not come again for so long is destroyed: nobody tells a hub that was removed, and it forgets all the same.
+const CARD_LIFE_SECONDS: u64 = 2 * RESEND_SECONDS;
+/// Hubs that share one envelope. Each stanza is as long as a short card, and every recipient gets all of them.
+const HUBS_PER_ENVELOPE: usize = 16;
+
+/// How far the newest card got.
+#[derive(Clone, Default, Encode, Decode)]
+#[cbor(map)]
+struct Sent {
+    /// The card.
+    #[n(0)]
+    issued: UnixSeconds,
+    /// Hubs to which it was sent.
+    #[n(1)]
+    to: BTreeSet<HubId>,
+    /// Its envelopes, which this hub destroys with the next card.
+    #[n(2)]
+    envelopes: Vec<HeaderDigest>,
+    /// The log that binds them. Who writes another one sends the card again: nobody takes anything more from the last.
+    #[n(3)]
+    log: Option<LogId>,
+}
+
+/// Sends this hub's card to whoever lacks it, and destroys those of hubs that have left, for as long as the node runs.
+pub async fn run(sync: Arc<Replicator>) {
+    let mut changes = sync.membership.changes();
+    loop {
+        let outcome = tokio::task::block_in_place(|| {
+            forget_strangers(&sync)?;
+            send(&sync)
+        });
+        if let Err(error) = outcome {
+            tracing::debug!(%error, "contacts wait");
+        }
+        tokio::select! {
+            () = sync.contacts.notified() => {}
+            _ = changes.changed() => {}
+            () = tokio::time::sleep(LOOK_PERIOD) => {}
+        }
+    }
+}
+
+/// Puts a card in the place of this hub's last one, and has it sent.
+pub fn state(sync: &Replicator, card: &[u8]) -> Result<(), StoreError> {
+    let now = sync.log.now();
+    let last = own(sync)?.map_or(UnixSeconds(0), |held| held.issued).max(sent(sync)?.issued);
+    // A card that was stated under a wrong clock holds back none.
+    let last = if is_after(last, now) { UnixSeconds(0) } else { last };
+    sync.store.put_contacts(&sync.me, UnixSeconds(now.0.max(last.0.saturating_add(1))), now, card)?;
+    sync.contacts.notify_one();
+    Ok(())
+}
+
+/// Hubs that lack this hub's newest card.
+pub fn waiting(sync: &Replicator) -> Result<usize, StoreError> {
+    let sent = sent(sync)?;
+    let issued = own(sync)?.map(|held| held.issued);
+    let lacks = |hub: &HubId| issued.is_some() && (issued != Some(sent.issued) || !sent.to.contains(hub));
+    Ok(recipients(&sync.membership.snapshot(), &sync.me).iter().filter(|hub| lacks(hub)).count())
+}
+
+/// Whether a card is dated after our clock, by more than clocks differ.
+fn is_after(issued: UnixSeconds, now: UnixSeconds) -> bool {
+    issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)
+}
+
+fn own(sync: &Replicator) -> Result<Option<StoredContacts>, StoreError> {
+    Ok(sync.store.contacts()?.into_iter().find(|held| held.hub == sync.me))
+}
+
+/// Who may hold contacts: hubs that may be given anything.
+fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<HubId> {
+    let active = snapshot.active().into_iter().map(|hub| hub.id);
+    active.filter(|hub| hub != me && snapshot.may_receive(hub)).collect()
+}
+
+/// A hub that left loses all cards but its own, and every other hub loses its card. So does whoever hears of it no more.
+fn forget_strangers(sync: &Replicator) -> Result<(), ContactsError> {
+    let roster = sync.membership.snapshot().roster.clone();
+    let belongs = |hub: &HubId| roster.hub(hub).is_some_and(|hub| hub.status.in_standing());
+    for held in sync.store.contacts()? {
+        let is_fresh = sync.log.now().0.saturating_sub(held.issued.0) < CARD_LIFE_SECONDS;
+        let stays = held.hub == sync.me || is_fresh && belongs(&held.hub) && belongs(&sync.me);
+        if !stays {
+            sync.store.erase_contacts(&held.hub)?;
+            tracing::info!(hub = %held.hub, "contacts of a hub are destroyed: it or this one has left, or it is silent");
+        }
+    }
+    Ok(())
+}
+
+fn send(sync: &Replicator) -> Result<(), ContactsError> {
+    let Some(mut card) = own(sync)? else { return Ok(()) };
+    let snapshot = sync.membership.snapshot();
+    let is_silent = sync.log.leaving.is_ordered() || snapshot.stopped.is_some() || !snapshot.may_receive(&sync.me);
+    if is_silent || sync.first_contact.check(sync.log.now()).is_err() {
+        return Ok(erase_replaced(sync, &card)?);
+    }
+    let before = sent(sync)?;
+    let now = sync.log.now();
+    let is_old = now.0.saturating_sub(card.issued.0) >= RESEND_SECONDS;
+    if before.issued == card.issued && (is_old || is_after(card.issued, now)) {
+        sync.store.put_contacts(&sync.me, now, now, &card.card)?;
+        card.issued = now;
+    }
+    let is_new = before.issued != card.issued || before.log != Some(sync.log.id);
+    let mut next =
+        if is_new { Sent { issued: card.issued, log: Some(sync.log.id), ..Sent::default() } } else { before.clone() };
+    let lacking: Vec<HubId> =
+        recipients(&snapshot, &sync.me).into_iter().filter(|hub| !next.to.contains(hub)).collect();
+    if lacking.is_empty() && !is_new {
+        return Ok(());
+    }
+    let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
+    let mut leaves = Vec::new();
+    for hubs in lacking.chunks(HUBS_PER_ENVELOPE) {
+        let (header, leaf) = leaf(&maker, &snapshot, &card, hubs)?;
+        next.envelopes.push(header);
+        leaves.push(leaf);
+    }
+    next.to.extend(lacking);
+    // Noted before they exist: an envelope that nobody remembers would never be destroyed.
+    let mut replaced = before.envelopes.clone();
+    replaced.retain(|header| !next.envelopes.contains(header));
+    let noted = Sent { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..before };
+    sync.store.set_cursor(SENT, &codec::encode(&noted))?;
+    if !leaves.is_empty() {
+        match sync.log.writer.append_and_wait(leaves, Lane::Normal) {
+            AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued => {}
+            answer => return Err(ContactsError::NotWritten(format!("{answer:?}"))),
+        }
+    }
+    for header in &replaced {
+        sync.store.erase_envelope(header)?;
+    }
+    sync.store.set_cursor(SENT, &codec::encode(&next))?;
+    sync.log.outbox.notify_one();
+    Ok(())
+}
+
+/// Destroys what was sent of a card that has another in its place. A hub that sends nothing, perhaps never again, still owes that to its people.
+fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreError> {
+    let last = sent(sync)?;
+    if last.issued == card.issued {
+        return Ok(());
+    }
+    for header in &last.envelopes {
+        // This is looked at every minute, and must not write each time.
+        if !sync.store.envelope_standing(header)?.is_some_and(is_erased) {
+            sync.store.erase_envelope(header)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_erased(standing: EnvelopeStanding) -> bool {
+    standing.holding == EnvelopeHolding::Erased
+}
+
+/// The card behind a PRIVATE leaf, with one delivery a hub.
+fn leaf(
+    maker: &LeafMaker<'_>,
+    snapshot: &Snapshot,
+    card: &StoredContacts,
+    hubs: &[HubId],
+) -> Result<(HeaderDigest, NewLeaf), ContactsError> {
+    let share = ContactsShare { kind: KindTag, suite: Suite::Hybrid2026, issued: card.issued };
+    let record = record(codec::encode(&share), Vec::new())?;
+    let (period, keys) = named_keys(snapshot, hubs, maker.time)?;
+    let draft = Draft {
+        consortium: maker.consortium,
+        log: maker.log,
+        relay: Relay::Nobody,
+        opening: &record.opening,
+        payload: &card.card,
+    };
+    let mut body = Vec::new();
+    let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
+    let delivery =
+        |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: maker.time };
+    let deliveries = hubs.iter().map(delivery).collect();
+    let leaf = maker.private(record, Binding(header.digest().0));
+    Ok((header.digest(), NewLeaf { envelope: Some(body.into()), deliveries, ..leaf }))
+}
+
+/// What was sent. What cannot be read was not sent.
+fn sent(sync: &Replicator) -> Result<Sent, StoreError> {
+    let bytes = sync.store.cursor(SENT)?;
+    let mut sent: Sent = bytes.and_then(|bytes| codec::decode(&bytes, SENT_BYTES_MAX).ok()).unwrap_or_default();
+    if sent.envelopes.len() > ENVELOPES_UNASKED_MAX {
+        let mut known = Vec::new();
+        for header in sent.envelopes {
+            let standing = sync.store.envelope_standing(&header)?;
+            known.extend(standing.filter(|standing| !is_erased(*standing)).map(|_| header));
+        }
+        sent.envelopes = known;
+    }
+    Ok(sent)
+}
+
+/// Why a card is not sent yet.
+#[derive(Debug, Error)]
+enum ContactsError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Keys(#[from] AudienceError),
+    #[error(transparent)]
+    Encrypt(#[from] EncryptError),
+    #[error(transparent)]
+    Randomness(#[from] RandomnessError),
+    #[error("the writer says {0}")]
+    NotWritten(String),
+}
+
+#[cfg(test)]
+mod tests;

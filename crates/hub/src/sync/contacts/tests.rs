@@ -1,0 +1,55 @@
+//! A whole node sends its card to hubs that do not run.
+
+use cresset_protocol::log::manifest::EndReason;
+use cresset_protocol::log::public::{CloseShare, PublicShare};
+
+use super::*;
+use crate::startup::fixture::TestHub;
+use crate::state::orders::Order;
+
+/// Puts a card in the place of the last one. Nothing else than the test sends it.
+fn put(sync: &Replicator, seconds: u64, card: &[u8]) {
+    let now = sync.log.now();
+    assert!(sync.store.put_contacts(&sync.me, UnixSeconds(now.0 + seconds), now, card).unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_releases_nothing_still_destroys_the_card_before() {
+    let alone = TestHub::start(|_| ()).await;
+    let sync = &alone.services.sync;
+    put(sync, 0, b"call Alice");
+    send(sync).unwrap();
+    let sent = sent(sync).unwrap().envelopes;
+    let is_held = || sent.iter().any(|header| sync.store.holds_envelope(header).unwrap());
+    assert!(is_held());
+
+    let order = Order { uid: 1_000, at: sync.log.now(), reason: "odd traffic".into() };
+    sync.membership.order(sync.log.now(), |brake| brake.releases = Some(order)).unwrap();
+    send(sync).unwrap();
+    assert!(is_held(), "it is still the newest");
+    put(sync, 1, b"call nobody");
+    send(sync).unwrap();
+    assert!(!is_held());
+}
+
+/// The list doubled with each try, until it was too long to be read.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_try_that_fails_adds_its_own_envelopes_only() {
+    let alone = TestHub::start(|_| ()).await;
+    let sync = &alone.services.sync;
+    put(sync, 0, b"call Alice");
+    send(sync).unwrap();
+    // As if the others had joined since. The log ends, and takes nothing more.
+    let nobody = Sent { to: BTreeSet::new(), ..sent(sync).unwrap() };
+    sync.store.set_cursor(SENT, &codec::encode(&nobody)).unwrap();
+    let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
+    let (kind, suite, reason) = (KindTag, Suite::Hybrid2026, EndReason::Planned);
+    let close = PublicShare::Close(CloseShare { kind, suite, reason, successor: None, destruction: None });
+    let end = sync.log.writer.append_and_wait(vec![maker.public(&close, Binding([0; 32])).unwrap()], Lane::Normal);
+    assert!(matches!(end, AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. }), "{end:?}");
+
+    for tries in 1..=8 {
+        assert!(send(sync).is_err());
+        assert_eq!(sent(sync).unwrap().envelopes.len(), 1 + tries);
+    }
+}

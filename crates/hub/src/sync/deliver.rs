@@ -1,0 +1,247 @@
+//! Direct delivery: what may not be announced is handed to each named hub, until it says that it has it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cresset_network::{Delivery, DeliveryAck, DeliveryHead, Refusal, RequestError};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader, header_digest_of_wire};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
+use cresset_protocol::sync::directory::NoteRefused;
+use cresset_provenance::StoreError;
+use cresset_provenance::deferred::Retry;
+use cresset_provenance::envelopes::EnvelopeHolding;
+use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
+
+use super::Replicator;
+use crate::ingest::{self, Arrival, Disposition, Received};
+use crate::log::opening_backup;
+
+/// How often the outbox is looked at without a ring. Short, because the first try is often a moment before the recipient's
+/// mirror holds the leaf.
+const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
+/// After a start, deliveries wait for a hub that knows who was suspended or removed meanwhile. Where none but the recipient comes, they wait no
+/// longer than this: in a crisis it may be the only one that is left.
+const TELLING_MAX: Duration = Duration::from_secs(600);
+/// Deliveries to one hub in one round.
+const DELIVERIES_PER_ROUND: usize = 64;
+/// Rows of one hub's outbox looked at in one round.
+const OUTBOX_READ_MAX: usize = 4_096;
+/// How long the outbox waits for the slowest hub before it looks again.
+const ROUND_MAX: Duration = Duration::from_secs(30);
+/// A delivery that was refused for good stays for a person to see, and is tried again only when its recipient reconnects.
+const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
+/// Longest pause between two tries, in seconds.
+const BACKOFF_S_MAX: u64 = 300;
+/// Envelopes up to this size ride in the delivery itself.
+const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
+
+/// Empties the outbox for as long as the node runs.
+pub async fn run(sync: Arc<Replicator>) {
+    let start = Instant::now();
+    let mut connected = BTreeSet::new();
+    loop {
+        let _ = tokio::time::timeout(OUTBOX_PERIOD, sync.log.outbox.notified()).await;
+        let snapshot = sync.membership.snapshot();
+        if snapshot.stopped.is_some() {
+            continue;
+        }
+        let nobody_tells = snapshot.active().len() <= 2 || start.elapsed() >= TELLING_MAX;
+        let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
+        let hubs: BTreeSet<HubId> = hubs.collect();
+        for hub in hubs.difference(&connected) {
+            if let Err(error) = tokio::task::block_in_place(|| make_due(&sync, hub)) {
+                tracing::error!(%hub, %error, "the outbox cannot be written");
+            }
+        }
+        connected.clone_from(&hubs);
+        // The first to connect may be one that lost its rights while this hub was down.
+        let hubs = hubs.into_iter().filter(|hub| nobody_tells || sync.membership.is_confirmed_beside(hub));
+        // One task a hub: a peer that stalls holds up nobody else's deliveries.
+        let rounds: Vec<_> = hubs.map(|hub| tokio::spawn(round(sync.clone(), hub))).collect();
+        for round in rounds {
+            if tokio::time::timeout(ROUND_MAX, round).await.is_err() {
+                tracing::debug!("a hub takes its deliveries slowly");
+            }
+        }
+    }
+}
+
+/// A hub that reconnects may have been upgraded, and accept what it refused or could not read before.
+pub(crate) fn make_due(sync: &Replicator, hub: &HubId) -> Result<(), StoreError> {
+    let queued = sync.store.deliveries_to(hub, OUTBOX_READ_MAX)?;
+    let mut waiting = queued.into_iter().filter(|(_, delivery)| delivery.next_try > sync.log.now());
+    waiting.try_for_each(|(number, delivery)| {
+        sync.store.update_delivery(number, &Queued { next_try: UnixSeconds(0), ..delivery })
+    })
+}
+
+/// Sends one hub what is due.
+async fn round(sync: Arc<Replicator>, hub: HubId) {
+    let queued = tokio::task::block_in_place(|| sync.store.deliveries_to(&hub, OUTBOX_READ_MAX));
+    let queued = queued.unwrap_or_else(|error| {
+        tracing::error!(%error, "the outbox cannot be read");
+        Vec::new()
+    });
+    let due = queued.into_iter().filter(|(_, delivery)| delivery.next_try <= sync.log.now());
+    for (number, delivery) in due.take(DELIVERIES_PER_ROUND) {
+        send(&sync, number, delivery).await;
+    }
+}
+
+async fn send(sync: &Replicator, number: QueueNumber, queued: Queued) {
+    let to = queued.to;
+    let snapshot = sync.membership.snapshot();
+    if snapshot.stopped.is_some() || !snapshot.may_receive(&to) {
+        return;
+    }
+    let prepared = tokio::task::block_in_place(|| prepare(sync, &queued));
+    let outcome = match prepared {
+        Ok(Some(delivery)) => sync.network.deliver(to, &delivery).await,
+        Ok(None) => {
+            // Its checkpoint is not signed yet, or it was withdrawn and the recipient has nothing to get any more.
+            if is_withdrawn(sync, &queued) && sync.store.finish_delivery(&to, number).is_ok() {
+                tracing::debug!(%to, "a delivery is dropped: what it held was destroyed");
+            }
+            return;
+        }
+        Err(error) => return tracing::error!(%to, %error, "a delivery cannot be prepared"),
+    };
+    let done = match outcome {
+        Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => true,
+        Err(RequestError::Refused(refusal @ (Refusal::Invalid | Refusal::DoesNotVerify))) => {
+            tracing::error!(%to, %refusal, "a delivery was refused for good; it stays in the outbox for a person to see");
+            let _ = sync.store.update_delivery(number, &Queued { next_try: NEVER, ..queued });
+            return;
+        }
+        Err(error) => {
+            tracing::debug!(%to, %error, "a delivery waits");
+            false
+        }
+    };
+    let stored = if done {
+        sync.store.finish_delivery(&to, number)
+    } else {
+        let attempts = queued.attempts.saturating_add(1);
+        let pause = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
+        let next_try = UnixSeconds(sync.log.now().0 + pause);
+        sync.store.update_delivery(number, &Queued { attempts, next_try, ..queued })
+    };
+    if let Err(error) = stored {
+        tracing::error!(%to, %error, "the outbox cannot be written");
+    }
+}
+
+/// Leaf, header, newest note and proof of a queued delivery; `None` before the leaf is under a signed checkpoint.
+fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, StoreError> {
+    let Some(index) = queued.index else { return Ok(None) };
+    let Some((log, leaf, digest)) = find_leaf(sync, index, &queued.body) else { return Ok(None) };
+    let Some(head) = sync.store.head(&log)?.filter(|head| head.head.size.0 > index.0) else { return Ok(None) };
+    let Some(envelope) = sync.store.envelope(&digest)? else { return Ok(None) };
+    let tree = sync.store.tree(&log)?;
+    let Ok(proof) = prove_inclusion(&tree, index, head.head.size) else { return Ok(None) };
+    let (header, note) = (queued.body.clone(), head.note);
+    let head = DeliveryHead { log, index, leaf, header, note, proof, envelope_bytes: envelope.len() as u64 };
+    Ok(Some(Delivery { head, envelope }))
+}
+
+fn is_withdrawn(sync: &Replicator, queued: &Queued) -> bool {
+    let leaf = queued.index.and_then(|index| find_leaf(sync, index, &queued.body));
+    let standing = leaf.and_then(|(_, _, digest)| sync.store.envelope_standing(&digest).ok().flatten());
+    standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased)
+}
+
+/// The leaf that binds a header: in the log that this hub writes, or in a generation before.
+fn find_leaf(sync: &Replicator, index: LeafIndex, header: &[u8]) -> Option<(LogId, Leaf, HeaderDigest)> {
+    let roster = sync.membership.snapshot().roster.clone();
+    roster.hub(&sync.me)?.logs.iter().rev().find_map(|log| {
+        let leaf = sync.store.entry(&log.id, index).ok()?.leaf;
+        let digest = header_digest_of_wire(header, &sync.log.consortium, &log.id).ok()?;
+        (leaf.binding.0 == digest.0).then_some((log.id, leaf, digest))
+    })
+}
+
+/// Takes a delivery in: its leaf must stand under a checkpoint that verifies, its header must be the leaf's.
+pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<DeliveryAck, Refusal> {
+    // What it took now it would hold after it said that it holds nothing.
+    if sync.log.leaving.is_ordered() {
+        return Err(Refusal::NotAllowed);
+    }
+    let head = delivery.head;
+    let snapshot = sync.membership.snapshot();
+    let known = snapshot.directory.log(&head.log).filter(|known| known.hub == from).ok_or(Refusal::NotAllowed)?;
+    let kind = head.leaf.kind;
+    if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || (kind != LeafKind::Private && kind.is_known()) {
+        return Err(Refusal::Invalid);
+    }
+    let digest =
+        header_digest_of_wire(&head.header, &sync.log.consortium, &head.log).map_err(|_| Refusal::DoesNotVerify)?;
+    // `None` for a header from a later version: its digest can be checked, the body cannot.
+    let header = EnvelopeHeader::from_wire(&head.header, &sync.log.consortium, &head.log).ok();
+    if header.as_ref().is_some_and(|header| !matches!(header.terms().addressing, Addressing::Direct { .. })) {
+        return Err(Refusal::Invalid);
+    }
+    let header_fits = digest.0 == head.leaf.binding.0
+        && header.as_ref().is_none_or(|header| header.check_body(&delivery.envelope).is_ok());
+    let note = known.parse_note(&head.note).map_err(|error| match error {
+        // Our roster may be older than the sender's.
+        NoteRefused::UnknownKeys => Refusal::Busy,
+        _ => Refusal::DoesNotVerify,
+    })?;
+    let checkpoint = known.verify_note(note, &cresset_crypto::Verifier).map_err(|_| Refusal::DoesNotVerify)?;
+    // Nobody else may ever see this note: it is compared as any other head is.
+    let _ = sync.notes.try_send((from, head.log, head.note.clone()));
+    if !header_fits || !is_included(&head.leaf.hash(), head.index, &head.proof, &checkpoint) {
+        return Err(Refusal::DoesNotVerify);
+    }
+    // A leaf behind a fork counts nowhere, and the mirror may never reach it.
+    if sync.store.is_behind_fork(&head.log, head.index).map_err(|_| Refusal::Failed)? {
+        return Err(Refusal::DoesNotVerify);
+    }
+    // The mirror must agree: a checkpoint that only this delivery has seen would be a private history.
+    let mirrored = sync.store.entry(&head.log, head.index).map_err(|_| Refusal::Busy)?;
+    if mirrored.leaf != head.leaf {
+        return Err(Refusal::DoesNotVerify);
+    }
+    let (log, index, leaf) = (head.log, head.index, head.leaf);
+    let Some(header) = header else {
+        ingest::defer(&sync.ingest, &log, index, Retry::Delivery, "unknown envelope header")
+            .map_err(|_| Refusal::Failed)?;
+        return Err(Refusal::Busy);
+    };
+    // A keeper of the sender's backups keeps what only the recovery key opens.
+    let kept = (opening_backup::may_be_one(&header) && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me))
+        .then(|| (header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
+    let body = delivery.envelope.into();
+    match ingest::take(&sync.ingest, Received { log, index, leaf, header, body, arrival: Arrival::Delivered }) {
+        Ok(Disposition::Known) => Ok(DeliveryAck::Known),
+        // Not acknowledged: the sender keeps it and tries again, so that it arrives after an upgrade.
+        Ok(Disposition::Deferred) => Err(Refusal::Busy),
+        Ok(Disposition::NotForUs) => {
+            let (digest, kept) = kept.ok_or(Refusal::NotAllowed)?;
+            sync.store.keep_backup(&log, &digest, &kept).map(|()| DeliveryAck::Stored).map_err(|error| {
+                tracing::error!(%error, "another hub's opening backup cannot be stored");
+                Refusal::Failed
+            })
+        }
+        Ok(_) => Ok(DeliveryAck::Stored),
+        Err(error) => {
+            tracing::warn!(%log, %index, %error, "a delivery was not taken");
+            Err(if error.is_final() { Refusal::DoesNotVerify } else { Refusal::Failed })
+        }
+    }
+}
+
+fn is_included(
+    leaf: &cresset_protocol::ids::NodeHash,
+    index: LeafIndex,
+    proof: &[cresset_protocol::ids::NodeHash],
+    checkpoint: &SignedCheckpoint,
+) -> bool {
+    let size: TreeSize = checkpoint.checkpoint.size;
+    verify_inclusion(leaf, index, size, proof, &checkpoint.checkpoint.root).is_ok()
+}

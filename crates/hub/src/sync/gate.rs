@@ -1,0 +1,187 @@
+//! What peers hold of this hub's own log, for the writer's start-up gate and, once it is open, to notice a second node that
+//! signs with the same keys.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cresset_crypto::Verifier;
+use cresset_network::{Peer, Refusal, RequestError};
+use cresset_protocol::ids::{HubId, TreeSize};
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::log::writer::{Head, PeerView};
+use cresset_provenance::StoreError;
+use tokio::task::JoinSet;
+
+use super::Replicator;
+use crate::log::status::LogStatus;
+
+/// How often one peer is asked. Heads are compared with all of them every minute; this finds a second node sooner.
+const WATCH_PERIOD: Duration = Duration::from_secs(10);
+/// How often all are asked while the gate is closed: a peer that holds nothing yet soon has a mirror to tell of.
+const ROUND_PERIOD: Duration = Duration::from_secs(3);
+/// After a start peers connect one by one; the first of them is not to answer for all.
+const GATHERING: Duration = Duration::from_secs(1);
+/// A peer's subscription to announcements follows its hello at once.
+const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(2);
+const SUBSCRIPTION_PERIOD: Duration = Duration::from_millis(50);
+/// Nothing waits longer than this for a single peer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// While the gate is closed, asks all peers whenever one connects; once it is open, one peer after the other.
+pub async fn watch(sync: Arc<Replicator>) {
+    // Once a peer listens to this run, no other node has all sessions.
+    let mut heard = false;
+    loop {
+        let period = if sync.log.writer.status().gate_open { WATCH_PERIOD } else { ROUND_PERIOD };
+        let _ = tokio::time::timeout(period, sync.log.state.ask.notified()).await;
+        let is_open = sync.log.writer.status().gate_open;
+        heard |= full_peers(&sync).iter().any(|peer| sync.network.listens(peer));
+        // The gate may have opened before the first peer came.
+        if !(is_open && heard) && is_elsewhere(&sync).await {
+            wait_for_the_other(&sync);
+        } else if is_open {
+            ask_next(&sync).await;
+        } else {
+            go_on(&sync);
+            ask_all(&sync).await;
+        }
+    }
+}
+
+/// Whether every connected peer has a session with another node that has this hub's keys. Nobody would hear what this one signs.
+/// After a power cut it may be the run before, until the peers notice that it is dead.
+async fn is_elsewhere(sync: &Replicator) -> bool {
+    let end = Instant::now() + SUBSCRIPTION_TIMEOUT;
+    loop {
+        let peers = full_peers(sync);
+        if peers.is_empty() {
+            // Between two sessions nothing has changed.
+            return sync.log.state.standing() == LogStatus::Elsewhere;
+        }
+        let is_heard = peers.iter().any(|peer| sync.network.listens(peer));
+        if is_heard || Instant::now() >= end {
+            return !is_heard;
+        }
+        tokio::time::sleep(SUBSCRIPTION_PERIOD).await;
+    }
+}
+
+/// The gate must not open by itself meanwhile.
+fn wait_for_the_other(sync: &Replicator) {
+    if sync.log.state.standing() == LogStatus::Writer {
+        tracing::error!("another node is connected with this hub's keys; this one signs nothing until that is gone");
+        tokio::task::block_in_place(|| sync.log.writer.pause());
+        sync.log.state.set(LogStatus::Elsewhere);
+    }
+}
+
+fn go_on(sync: &Replicator) {
+    if sync.log.state.standing() == LogStatus::Elsewhere {
+        // What the other signed until now is no sign of a second node any more.
+        sync.log.state.begin(sync.log.now());
+        match tokio::task::block_in_place(|| sync.log.writer.resume()) {
+            Ok(()) => sync.log.state.set(LogStatus::Writer),
+            Err(error) => tracing::error!(%error, "the writer does not start; trying again"),
+        }
+    }
+}
+
+/// Asks every peer at once. The gate hears of the end of the round after every answer, unless more peers came meanwhile.
+async fn ask_all(sync: &Arc<Replicator>) {
+    let connected = || -> BTreeSet<HubId> { full_peers(sync).into_iter().map(|peer| peer.hub).collect() };
+    let asked = connected();
+    let mut questions = JoinSet::new();
+    for hub in asked.iter().copied() {
+        let sync = sync.clone();
+        questions.spawn(async move { ask_briefly(&sync, hub).await });
+    }
+    questions.join_all().await;
+    tokio::time::sleep(GATHERING).await;
+    if connected().is_subset(&asked) {
+        tokio::task::block_in_place(|| sync.log.writer.peers_asked());
+    }
+}
+
+/// Asks the peer whose turn it is. What the writer is given after this is signed only if that peer knows nothing newer.
+pub(crate) async fn ask_next(sync: &Arc<Replicator>) {
+    let peers = full_peers(sync);
+    let turn = sync.log.state.take_turn();
+    if let Some(peer) = peers.get(turn % peers.len().max(1)) {
+        ask_briefly(sync, peer.hub).await;
+    }
+}
+
+async fn ask_briefly(sync: &Replicator, hub: HubId) {
+    if tokio::time::timeout(ANSWER_TIMEOUT, ask(sync, hub)).await.is_err() {
+        tracing::debug!(%hub, "a peer takes long to tell its head of this log");
+    }
+}
+
+/// A peer's newest head of this log, both signatures verified; `None` if it has none.
+pub(crate) async fn head_at(sync: &Replicator, hub: HubId) -> Result<Option<SignedCheckpoint>, RequestError> {
+    match sync.network.request_checkpoint(hub, sync.log.id).await {
+        Ok(head) => {
+            let verified = tokio::task::block_in_place(|| verified(sync, &head.note));
+            if verified.is_none() {
+                tracing::warn!(%hub, "a peer's head of this log does not verify");
+            }
+            // What does not verify proves nothing, not even that the peer holds nothing.
+            verified.map(Some).ok_or(RequestError::UnexpectedAnswer)
+        }
+        Err(RequestError::Refused(Refusal::NotFound)) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Reports a verified head. A smaller one than this disk has signed must be a prefix of what is on disk.
+pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoint) {
+    if is_backdated(sync, head) {
+        return tracing::error!(hub = %from, "somebody signs this log with keys that were replaced; they were stolen");
+    }
+    match view_of(sync, head) {
+        Ok(view) => sync.log.writer.peer_head(from, view),
+        Err(error) => tracing::error!(%error, "a peer's head of this log cannot be compared"),
+    }
+}
+
+/// Asks a peer for its newest head of this log and reports the answer. No answer counts for nothing.
+async fn ask(sync: &Replicator, hub: HubId) {
+    match head_at(sync, hub).await {
+        Ok(Some(head)) => tokio::task::block_in_place(|| report_head(sync, hub, &head)),
+        Ok(None) => tokio::task::block_in_place(|| sync.log.writer.peer_head(hub, PeerView::Nothing)),
+        Err(error) => tracing::debug!(%hub, %error, "a peer did not tell its head of this log"),
+    }
+}
+
+/// Leaves beyond the newest note were never released, so that only what is below it can be contradicted.
+fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerView, StoreError> {
+    let told = Head { size: head.checkpoint.size, root: head.checkpoint.root };
+    let signed = sync.store.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
+    let tree = sync.store.tree(&sync.log.id)?;
+    let comparable = told.size < signed && told.size <= tree.size();
+    let agrees = !comparable || tree.frontier_at(told.size)?.root() == told.root;
+    Ok(if agrees { PeerView::Head(told) } else { PeerView::Contradicts(told) })
+}
+
+fn verified(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {
+    let directory = sync.membership.snapshot().directory.clone();
+    let known = directory.log(&sync.log.id)?;
+    let head = known.verify_note(known.parse_note(note).ok()?, &Verifier).ok()?;
+    (!is_backdated(sync, &head)).then_some(head)
+}
+
+/// More leaves under keys that this hub has changed since: somebody else has the old ones.
+fn is_backdated(sync: &Replicator, head: &SignedCheckpoint) -> bool {
+    let directory = sync.membership.snapshot().directory.clone();
+    let signed = sync.store.head(&sync.log.id).ok().flatten();
+    signed.zip(directory.log(&sync.log.id)).is_some_and(|(signed, known)| {
+        head.checkpoint.size > signed.head.size
+            && !LogKeyPeriod::may_extend(known.key_periods(), signed.timestamp, head.timestamp)
+    })
+}
+
+fn full_peers(sync: &Replicator) -> Vec<Peer> {
+    sync.network.peers().into_iter().filter(|peer| !peer.limited).collect()
+}

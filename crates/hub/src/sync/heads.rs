@@ -1,0 +1,67 @@
+//! Heads: comparing this hub's with a peer's, and answering peers that compare theirs.
+
+use cresset_network::{Head, PathRequest, RequestError};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::log::evidence::LeafPath;
+use cresset_protocol::log::heads::LogHead;
+use cresset_protocol::log::merkle::root_of;
+use cresset_protocol::sync::comparison::{
+    Comparison, NOTES_PER_REQUEST_MAX, QUESTIONS_PER_COMPARISON_MAX, Stretch, WantedNote,
+};
+use cresset_provenance::StoreError;
+use thiserror::Error;
+
+use super::Replicator;
+
+/// Asks a peer until all of its heads that are not this hub's are found.
+pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
+    let table = tokio::task::block_in_place(|| sync.store.heads())?;
+    let (mut news, mut questions) = (Vec::new(), vec![Stretch::whole(&table)]);
+    for _ in 0..QUESTIONS_PER_COMPARISON_MAX {
+        let Some(question) = questions.pop() else { break };
+        let follow_up = sync.network.compare_heads(hub, question).await?.follow_up(&table);
+        news.extend(follow_up.news);
+        questions.extend(follow_up.questions);
+    }
+    Ok(news)
+}
+
+/// Compares a peer's heads with this hub's.
+pub(super) fn answer(sync: &Replicator, asked: &Stretch) -> Result<Comparison, StoreError> {
+    Ok(Comparison::answer(&sync.store.heads()?, asked))
+}
+
+/// The notes that a peer wants, as far as they are here.
+pub(super) fn notes(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head>, StoreError> {
+    let mut notes = Vec::new();
+    for WantedNote { log, size } in wanted.iter().take(NOTES_PER_REQUEST_MAX) {
+        let stored = match size {
+            Some(size) => sync.store.checkpoint(log, *size),
+            None => sync.store.head(log),
+        };
+        match stored {
+            Ok(stored) => notes.extend(stored.map(|stored| Head { log: *log, note: stored.note })),
+            Err(StoreError::UnknownLog { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(notes)
+}
+
+/// A leaf of a tree, if this hub holds that very tree. Frozen logs answer too: this is how evidence is found.
+pub(super) fn path(sync: &Replicator, asked: &PathRequest) -> Option<LeafPath> {
+    let tree = sync.store.tree(&asked.log).ok()?;
+    let same = root_of(&tree, asked.size).ok()? == asked.root;
+    same.then(|| LeafPath::of(&tree, asked.index, asked.size).ok())?
+}
+
+/// Why heads were not compared.
+#[derive(Debug, Error)]
+pub(super) enum CompareError {
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The peer.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+}

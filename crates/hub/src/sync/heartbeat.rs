@@ -1,0 +1,267 @@
+//! The heartbeat's leaves: HEADS over all other logs, and the slot leaf with this hub's statements.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use cresset_crypto::random_bytes;
+use cresset_protocol::ids::{Binding, HubId, UnixSeconds};
+use cresset_protocol::limits::{HEADS_PER_LEAF_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_STATEMENTS_MAX};
+use cresset_protocol::log::heads::{HeadsTable, LogHead};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::merkle::Frontier;
+use cresset_protocol::log::public::{HeadsShare, PublicShare};
+use cresset_protocol::log::record::Blinding;
+use cresset_protocol::log::slot::{Slot, SlotAudit, Statement};
+use cresset_protocol::suite::Suite;
+use cresset_protocol::sync::heartbeat::{Due, Heartbeat};
+use cresset_provenance::log_writer::Lane;
+use cresset_provenance::queues::{Delivery, QueueNumber};
+use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use tokio::sync::mpsc;
+
+use super::Replicator;
+use crate::log::opening_backup::{self, OpeningBackupError};
+use crate::log::records::{LeafMaker, record};
+use crate::sync::gate;
+use crate::sync::replicate::statement;
+
+/// How often it is asked what is due.
+const TICK: Duration = Duration::from_secs(1);
+/// What is due is written at a random moment within this time. Two nodes with the same keys see the same changes and the same
+/// clock: in step they would sign the same size in the same second, before either could hear of the other.
+const SPREAD: Duration = Duration::from_secs(15);
+/// Name of the cursor that holds the start of the last slot written.
+const LAST_SLOT: &str = "pulse/last-slot";
+/// Heartbeat leaves that wait for the writer.
+const OVERDUE_MAX: usize = 16;
+/// Leaves read at a time when the own log's HEADS are collected at start.
+const ENTRIES_PER_READ: u64 = 1_024;
+/// Seed and CBOR heads around a slot's statements.
+const AUDIT_FRAMING_BYTES: usize = 256;
+
+/// Writes the heartbeat's leaves.
+pub struct HeartbeatWriter {
+    sync: Arc<Replicator>,
+    named: Mutex<Named>,
+}
+
+/// Heads as the first leaves of the own log have named them.
+#[derive(Clone, Default)]
+struct Named {
+    table: HeadsTable,
+    /// Those leaves. A log that was pulled back after a restore may have others in their place.
+    by: Frontier,
+}
+
+impl Named {
+    /// Reads what the log's newer HEADS leaves say.
+    fn catch_up(&mut self, sync: &Replicator) -> Result<(), StoreError> {
+        let size = sync.store.log_size(&sync.log.id)?;
+        let continues =
+            self.by.size() <= size && sync.store.tree(&sync.log.id)?.frontier_at(self.by.size())? == self.by;
+        if !continues {
+            *self = Self::default();
+        }
+        while self.by.size() < size {
+            let at = self.by.size().0;
+            let entries = sync.store.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
+            if entries.is_empty() {
+                return Ok(());
+            }
+            for entry in entries {
+                self.by.append(entry.leaf.hash());
+                let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Heads);
+                let share =
+                    opening.and_then(|opening| PublicShare::decode(&entry.leaf, &sync.log.id, &opening.share).ok());
+                if let Some(PublicShare::Heads(share)) = share {
+                    share.heads.into_iter().for_each(|head| {
+                        self.table.advance(head);
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl HeartbeatWriter {
+    /// Takes up the heartbeat. What the own log's HEADS leaves say is read when the first one is due: it takes the whole
+    /// log, which after damage may lack a part for a while.
+    pub(crate) fn resume(sync: Arc<Replicator>) -> Self {
+        Self { sync, named: Mutex::default() }
+    }
+
+    /// Beats for as long as the node runs.
+    pub async fn run(self, mut noteworthy: mpsc::Receiver<()>) {
+        let last_slot = self.sync.store.cursor(LAST_SLOT).ok().flatten();
+        let last_slot = last_slot.and_then(|bytes| Some(UnixSeconds(u64::from_be_bytes(bytes.try_into().ok()?))));
+        let mut heartbeat = Heartbeat::resume(None, last_slot);
+        let mut overdue = VecDeque::new();
+        let mut beat = None;
+        let mut tick = tokio::time::interval(TICK);
+        loop {
+            tokio::select! {
+                Some(()) = noteworthy.recv() => heartbeat.noteworthy_change(self.sync.log.now()),
+                _ = tick.tick() => {
+                    // While the gate is closed nothing may be signed: what is due waits here, not in the writer's queue.
+                    for due in heartbeat.tick(self.sync.log.now()) {
+                        if !overdue.contains(&due) {
+                            overdue.push_back(due);
+                        }
+                    }
+                    overdue.truncate(OVERDUE_MAX);
+                    let is_leaving = self.sync.log.leaving.is_ordered();
+                    if overdue.is_empty() || is_leaving || !self.sync.log.writer.status().gate_open {
+                        continue;
+                    }
+                    if Instant::now() >= *beat.get_or_insert_with(|| Instant::now() + some_of(SPREAD)) {
+                        beat = None;
+                        // These are the leaves of a hub that nobody uses: a forgotten second node writes nothing else.
+                        gate::ask_next(&self.sync).await;
+                        self.write_overdue(&mut overdue);
+                    }
+                }
+            }
+        }
+    }
+
+    fn write_overdue(&self, overdue: &mut VecDeque<Due>) {
+        while let Some(due) = overdue.front().copied() {
+            let done = tokio::task::block_in_place(|| match due {
+                Due::Heads => self.heads(),
+                Due::Slot { start } => self.slot(start),
+            });
+            if let Err(error) = done {
+                return tracing::warn!(?due, %error, "a heartbeat leaf waits");
+            }
+            overdue.pop_front();
+        }
+    }
+
+    /// Writes a HEADS leaf with the heads that moved since the last one.
+    fn heads(&self) -> Result<(), HeartbeatError> {
+        // What X covers is known when the one before has its place in the log.
+        if self.sync.log.writer.status().heads_wait {
+            return Err(HeartbeatError::FormerWaits);
+        }
+        let snapshot = self.sync.membership.snapshot();
+        let mut named = self.named.lock().unwrap_or_else(PoisonError::into_inner);
+        named.catch_up(&self.sync)?;
+        // X covers what HEADS leaves name, so what is remembered moves only with the log.
+        let mut table = named.table.clone();
+        let mut heads = Vec::new();
+        for record in self.sync.store.logs()?.into_iter().filter(|record| record.id != self.sync.log.id) {
+            let size = self.sync.store.log_size(&record.id)?;
+            let head = self.sync.store.head(&record.id)?.filter(|head| head.head.size == size);
+            // What is frozen is confirmed no further.
+            let head = head.filter(|_| matches!(self.sync.store.frozen_at(&record.id), Ok(None)));
+            heads.extend(head.map(|head| LogHead { log: record.id, size: head.head.size, root: head.head.root }));
+        }
+        let moved = table.name_moved(heads, HEADS_PER_LEAF_MAX);
+        let share = PublicShare::Heads(HeadsShare {
+            kind: KindTag,
+            suite: Suite::Hybrid2026,
+            heads: moved,
+            roster_version: snapshot.roster.version(),
+            roster_digest: snapshot.roster.digest(),
+        });
+        let leaf = self.maker().public(&share, table.root())?;
+        match self.append(leaf) {
+            // It may still be written; another one right behind it would say nothing new.
+            Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(()),
+            done => done,
+        }
+    }
+
+    /// Writes the slot leaf: everything that this hub has to state about others' leaves, padding, and the opening backup.
+    /// What does not fit one backup takes a further leaf of the same slot.
+    pub fn slot(&self, start: UnixSeconds) -> Result<(), HeartbeatError> {
+        loop {
+            let queued = fitting(self.sync.store.statements(SLOT_STATEMENTS_MAX)?);
+            let statements: Vec<Statement> = queued.iter().filter_map(|(_, bytes)| statement(bytes)).collect();
+            let seed = Blinding::new(random_bytes()?);
+            let slot = Slot::build(start, &seed, statements.clone())?;
+            let share = cresset_protocol::codec::encode(&slot.share(Suite::Hybrid2026));
+            // The auditor builds the slot again; each owner gets its own statements, with paths.
+            let record = record(share, SlotAudit { seed, statements }.to_bytes())?;
+            let backup = opening_backup::next(&self.sync.log, &record.opening)?;
+            let header = &backup.header;
+            let (next_try, body) = (self.sync.log.now(), header.to_wire());
+            let delivery = |to: &HubId| Delivery { to: *to, index: None, body: body.clone(), attempts: 0, next_try };
+            let leaf = self.maker().private(record, Binding(header.digest().0));
+            self.append(NewLeaf {
+                statements: queued.into_iter().map(|(number, _)| number).collect(),
+                envelope: Some(backup.body.clone().into()),
+                deliveries: backup.keepers.iter().map(delivery).collect(),
+                ..leaf
+            })?;
+            opening_backup::done(&self.sync.log, &backup)?;
+            if !backup.more {
+                break;
+            }
+        }
+        self.sync.store.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
+        Ok(())
+    }
+
+    fn maker(&self) -> LeafMaker<'_> {
+        LeafMaker {
+            consortium: &self.sync.log.consortium,
+            log: &self.sync.log.id,
+            time: self.sync.log.now(),
+            urgent: false,
+        }
+    }
+
+    /// In the lane that does not wait: what a peer has just said of this log's head grows old.
+    fn append(&self, leaf: NewLeaf) -> Result<(), HeartbeatError> {
+        match self.sync.log.writer.append_and_wait(vec![leaf], Lane::Urgent) {
+            // What is queued is written behind a flush that takes long.
+            AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued => Ok(()),
+            answer => Err(HeartbeatError::NotWritten(format!("{answer:?}"))),
+        }
+    }
+}
+
+/// A random part of a time; all of it where there is no randomness.
+fn some_of(whole: Duration) -> Duration {
+    whole * random_bytes::<1>().map_or(u32::from(u8::MAX), |[byte]| u32::from(byte)) / u32::from(u8::MAX)
+}
+
+/// The first statements that fit one slot's audit part; the others wait for the next leaf.
+fn fitting(mut queued: Vec<(QueueNumber, Vec<u8>)>) -> Vec<(QueueNumber, Vec<u8>)> {
+    let mut room = SLOT_AUDIT_BYTES_MAX - AUDIT_FRAMING_BYTES;
+    let fits = queued.iter().take_while(|(_, bytes)| {
+        let left = room.checked_sub(bytes.len());
+        room = left.unwrap_or(0);
+        left.is_some()
+    });
+    let count = fits.count();
+    queued.truncate(count);
+    queued
+}
+
+/// Why a heartbeat leaf is not written.
+#[derive(Debug, thiserror::Error)]
+pub enum HeartbeatError {
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// No randomness.
+    #[error(transparent)]
+    Randomness(#[from] cresset_crypto::RandomnessError),
+    /// The previous HEADS leaf is still queued.
+    #[error("the HEADS leaf before it still waits for its place in the log")]
+    FormerWaits,
+    /// The writer did not accept the leaf.
+    #[error("the writer says {0}")]
+    NotWritten(String),
+    /// The opening backup cannot be made.
+    #[error("there is no opening backup")]
+    Backup(#[from] OpeningBackupError),
+    /// The statements do not make a slot.
+    #[error(transparent)]
+    Slot(#[from] cresset_protocol::log::slot::SlotError),
+}

@@ -1,0 +1,78 @@
+//! Replication with other hubs: logs, envelopes, direct deliveries, rosters and contacts.
+
+pub mod announce;
+pub mod contacts;
+pub mod deliver;
+pub mod envelopes;
+pub mod evidence;
+pub mod gate;
+mod heads;
+pub mod heartbeat;
+pub mod replicate;
+mod roster_push;
+pub mod serve;
+
+use std::sync::Arc;
+
+use cresset_network::NetworkHandle;
+use cresset_protocol::ids::{HubId, LogId};
+use cresset_provenance::Store;
+use tokio::sync::{Notify, mpsc};
+
+use crate::ingest::Ingest;
+use crate::log::LocalLog;
+use crate::membership::Membership;
+use crate::membership::first_contact::FirstContact;
+use crate::policy::Policy;
+
+/// What the replication tasks and the server for peers share.
+pub struct Replicator {
+    /// This hub.
+    pub me: HubId,
+    /// The database.
+    pub store: Arc<Store>,
+    /// Roster and groups.
+    pub membership: Arc<Membership>,
+    /// The local log.
+    pub log: Arc<LocalLog>,
+    /// The peers.
+    pub network: NetworkHandle,
+    /// Holds releases back until the first roster is confirmed.
+    pub first_contact: FirstContact,
+    /// The policy in force.
+    pub policy: Arc<Policy>,
+    /// Takes the envelopes that arrive.
+    pub ingest: Arc<Ingest>,
+    /// Takes notes that came with a direct delivery, to be compared with the mirror.
+    pub notes: mpsc::Sender<SeenNote>,
+    /// Notified when the contacts of this hub change.
+    pub contacts: Notify,
+}
+
+impl Replicator {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(
+        log: Arc<LocalLog>,
+        network: NetworkHandle,
+        first_contact: FirstContact,
+        policy: Arc<Policy>,
+        ingest: Arc<Ingest>,
+        notes: mpsc::Sender<SeenNote>,
+    ) -> Self {
+        Self {
+            me: log.me,
+            store: log.store.clone(),
+            membership: log.membership.clone(),
+            contacts: Notify::new(),
+            log,
+            network,
+            first_contact,
+            policy,
+            ingest,
+            notes,
+        }
+    }
+}
+
+/// A note that a hub showed: who, of which log, the text.
+pub type SeenNote = (HubId, LogId, String);

@@ -1,0 +1,410 @@
+//! Drives the sync engine: network in, store and network out. One task owns the engine and the envelope queue.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_crypto::Verifier;
+use cresset_network::{EntriesRequest, NetworkEvent, PathRequest, RequestError};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::entry::{CheckedEntry, Entry};
+use cresset_protocol::log::evidence::LeafPath;
+use cresset_protocol::log::heads::LogHead;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::manifest::log_id_of;
+use cresset_protocol::log::public::{PublicShare, RosterShare};
+use cresset_protocol::log::writer::Head;
+use cresset_protocol::sync::comparison::WantedNote;
+use cresset_protocol::sync::engine::{Commit, Engine, Input, MirrorState, Offence, Output};
+use cresset_provenance::StoreError;
+use cresset_provenance::logs::StoredHead;
+use cresset_provenance::peers::Observation;
+use tokio::sync::mpsc;
+
+use super::Replicator;
+use crate::log::relay::may_fetch;
+use crate::sync::envelopes::{Answer, Envelopes};
+use crate::sync::roster_push::RosterPushers;
+use crate::sync::{SeenNote, evidence, gate, heads};
+
+/// Results of requests that wait for the engine.
+const RESULTS_WAITING_MAX: usize = 256;
+/// Answers with envelopes that wait, each of a few megabytes at most; requests wait beyond it.
+const ANSWERS_WAITING_MAX: usize = 4;
+const BAD_GENESIS: &str = "genesis leaf of a mirror";
+/// How often the engine and the inbox are told that time passes.
+const TICK: Duration = Duration::from_secs(1);
+
+/// Figures for status and metrics.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicationStatus {
+    /// Leaves known to exist and not yet held.
+    pub lag: u64,
+    /// Envelopes not yet fetched.
+    pub envelopes_missing: u64,
+    /// Refused messages by reason.
+    pub refused: BTreeMap<String, u64>,
+}
+
+/// What requests bring back to the engine.
+enum Arrived {
+    Heads(HubId, Vec<LogHead>),
+    Notes(HubId, Vec<(LogId, String)>),
+    Path(HubId, LogId, LeafIndex, Option<LeafPath>),
+    Package(HubId, LogId, Vec<u8>),
+    FetchEnded(HubId, LogId),
+}
+
+/// The task's own state.
+pub struct Replication {
+    sync: Arc<Replicator>,
+    engine: Engine,
+    envelopes: Envelopes,
+    fetched: mpsc::Receiver<Answer>,
+    arrived: mpsc::Sender<Arrived>,
+    inbox: mpsc::Receiver<Arrived>,
+    noteworthy: mpsc::Sender<()>,
+    status: tokio::sync::watch::Sender<ReplicationStatus>,
+}
+
+impl Replication {
+    /// Resumes from the store.
+    pub(crate) fn resume(
+        sync: Arc<Replicator>,
+        noteworthy: mpsc::Sender<()>,
+        status: tokio::sync::watch::Sender<ReplicationStatus>,
+    ) -> Result<Self, StoreError> {
+        let directory = sync.membership.snapshot().directory.clone();
+        let mut stored = BTreeMap::new();
+        for record in sync.store.logs()? {
+            if record.id != sync.log.id {
+                stored.insert(record.id, mirror_state(&sync, &record.id)?);
+            }
+        }
+        let mut engine = Engine::new(sync.me, directory, Arc::new(Verifier), stored);
+        evidence::resume(&sync.log, &mut engine)?;
+        let (arrived, inbox) = mpsc::channel(RESULTS_WAITING_MAX);
+        let (answers, fetched) = mpsc::channel(ANSWERS_WAITING_MAX);
+        let envelopes = Envelopes::new(sync.clone(), answers);
+        Ok(Self { sync, engine, envelopes, fetched, arrived, inbox, noteworthy, status })
+    }
+
+    /// Runs until the network ends.
+    pub async fn run(mut self, mut events: mpsc::Receiver<NetworkEvent>, mut seen_notes: mpsc::Receiver<SeenNote>) {
+        let mut tick = tokio::time::interval(TICK);
+        let mut changes = self.sync.membership.changes();
+        let mut couriers = RosterPushers::new(self.sync.clone());
+        loop {
+            tokio::select! {
+                event = events.recv() => match event {
+                    Some(event) => {
+                        match &event {
+                            NetworkEvent::PeerUp(peer) => couriers.peer_up(peer.hub),
+                            NetworkEvent::PeerDown(hub) => couriers.peer_down(hub),
+                            NetworkEvent::Announcement { .. } => {}
+                        }
+                        self.network(event).await;
+                    }
+                    None => return,
+                },
+                Some(arrived) = self.inbox.recv() => self.arrived(arrived).await,
+                Some((from, log, note)) = seen_notes.recv() => {
+                    self.step(Input::Notes { from, notes: vec![(log, note)] }).await;
+                }
+                Some(answer) = self.fetched.recv() => self.fetched(answer),
+                Ok(()) = changes.changed() => {
+                    let directory = changes.borrow_and_update().directory.clone();
+                    self.step(Input::Directory(directory)).await;
+                }
+                _ = tick.tick() => self.tick().await,
+            }
+        }
+    }
+
+    async fn network(&mut self, event: NetworkEvent) {
+        match event {
+            NetworkEvent::PeerUp(peer) => {
+                tracing::info!(hub = %peer.hub, limited = peer.limited, "peer connected");
+                if !peer.limited {
+                    self.step(Input::PeerUp(peer.hub)).await;
+                    self.envelopes.peer_up(peer.hub);
+                    self.sync.log.outbox.notify_one();
+                }
+            }
+            NetworkEvent::PeerDown(hub) => {
+                tracing::info!(%hub, "peer gone");
+                self.step(Input::PeerDown(hub)).await;
+                self.envelopes.peer_down(hub);
+            }
+            NetworkEvent::Announcement { id, from, bytes } => {
+                self.step(Input::Announcement { from, id, bytes }).await;
+            }
+        }
+    }
+
+    async fn arrived(&mut self, arrived: Arrived) {
+        match arrived {
+            Arrived::Heads(from, heads) => self.step(Input::Heads { from, heads }).await,
+            Arrived::Notes(from, notes) => self.step(Input::Notes { from, notes }).await,
+            Arrived::Path(from, log, index, path) => self.step(Input::Path { from, log, index, path }).await,
+            Arrived::Package(from, log, bytes) => self.step(Input::Package { from, log, bytes }).await,
+            Arrived::FetchEnded(from, log) => self.step(Input::FetchEnded { from, log }).await,
+        }
+    }
+
+    fn fetched(&mut self, answer: Answer) {
+        match tokio::task::block_in_place(|| self.envelopes.answered(answer)) {
+            Ok(0) => {}
+            Ok(refused) => self.count("envelope".into(), refused),
+            Err(error) => tracing::error!(%error, "envelopes cannot be stored"),
+        }
+    }
+
+    async fn tick(&mut self) {
+        tokio::task::block_in_place(|| self.sync.membership.keep_time(self.sync.log.now()));
+        self.sync.ingest.catalog.proven.tick();
+        self.step(Input::Tick).await;
+        if let Err(error) = tokio::task::block_in_place(|| self.envelopes.tick()) {
+            tracing::error!(%error, "the inbox cannot be worked on");
+        }
+        let (lag, missing) = (self.engine.lag(), self.envelopes.missing());
+        self.status.send_modify(|status| (status.lag, status.envelopes_missing) = (lag, missing));
+    }
+
+    async fn step(&mut self, input: Input) {
+        for output in self.engine.step(self.sync.log.now(), input, &*self.sync.store) {
+            self.execute(output).await;
+        }
+    }
+
+    async fn execute(&mut self, output: Output) {
+        match output {
+            Output::Report { id, from, verdict } => {
+                // The network may be stopping; then nobody waits for a verdict.
+                let _ = self.sync.network.report_validation(id, from, verdict).await;
+            }
+            Output::AskHeads(hub) => self.ask_heads(hub),
+            Output::AskNotes { peer, wanted } => self.ask_notes(peer, wanted),
+            Output::Fetch { peer, log, from, to, head } => self.fetch_entries(peer, log, from, to, head),
+            Output::Commit(commit) => {
+                match tokio::task::block_in_place(|| self.commit(&commit)) {
+                    Ok(()) => {}
+                    // Neither may make this hub start its engine anew with every leaf that its owner writes.
+                    Err(error @ (StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed)) => {
+                        tracing::error!(log = %commit.log, %error, "a log breaks a rule for good; nothing more of it is taken");
+                        self.engine.refuse(&commit.log);
+                    }
+                    Err(error) => {
+                        // Memory is ahead of the disk now: start again from the disk.
+                        tracing::error!(log = %commit.log, %error, "a verified extension cannot be stored");
+                        self.restart_engine();
+                    }
+                }
+            }
+            Output::OwnHead { from, log, head } => {
+                tokio::task::block_in_place(|| self.own_head(from, &log, &head));
+            }
+            Output::Misbehaviour { peer, what } => self.misbehaviour(peer, what).await,
+            Output::AskPath { peer, log, index, size, root } => {
+                self.ask_path(peer, PathRequest { log, index, size, root });
+            }
+            Output::Convicted { at, evidence } => {
+                self.count("forked-log".into(), 1);
+                if let Err(error) = tokio::task::block_in_place(|| evidence::record(&self.sync.log, at, &evidence)) {
+                    tracing::error!(log = %evidence.log, %error, "evidence of a fork cannot be stored");
+                }
+            }
+            Output::Testify(evidence) => tokio::task::block_in_place(|| evidence::testify(&self.sync.log, &evidence)),
+        }
+    }
+
+    fn commit(&mut self, commit: &Commit) -> Result<(), StoreError> {
+        let entries: Vec<Entry> = commit.entries.iter().map(|entry| entry.entry().clone()).collect();
+        self.register(commit)?;
+        let complete = commit.frontier.size() == commit.checkpoint.checkpoint.size;
+        let head = if complete { self.stored_head(&commit.log, &commit.checkpoint) } else { None };
+        let awaited = (commit.first.0..).map(LeafIndex).zip(&commit.entries);
+        // A header that this version cannot read goes to the inbox too, which defers it.
+        let awaited = awaited.filter(|(_, entry)| {
+            entry.leaf().flags.header_follows
+                && entry.header().is_none_or(|header| may_fetch(&self.sync.log, header.terms().relay))
+        });
+        let rows: Vec<LeafIndex> = awaited.map(|(index, _)| index).collect();
+        self.sync.store.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &rows)?;
+        let mut noteworthy = false;
+        for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
+            noteworthy |= entry.leaf().kind != LeafKind::Heads;
+            self.observe(&commit.log, index, entry)?;
+        }
+        if noteworthy {
+            // A full channel means that the heartbeat knows already.
+            let _ = self.noteworthy.try_send(());
+        }
+        if let Err(error) = self.envelopes.committed(commit) {
+            // The leaves are stored, and the inbox has what their envelopes still need.
+            tracing::error!(log = %commit.log, %error, "envelopes that came along cannot be stored yet");
+        }
+        Ok(())
+    }
+
+    /// A log becomes known with its first leaf, whose public opening holds the manifest.
+    fn register(&self, commit: &Commit) -> Result<(), StoreError> {
+        let directory = self.sync.membership.snapshot().directory.clone();
+        let (0, Some(known), Some(genesis)) = (commit.first.0, directory.log(&commit.log), commit.entries.first())
+        else {
+            return Ok(());
+        };
+        match genesis.share() {
+            Some(PublicShare::Genesis(share)) if log_id_of(&share.manifest) == commit.log => {
+                self.sync.store.register_log(&commit.log, &known.origin, &share.manifest)
+            }
+            _ => Err(StoreError::Inconsistent { what: BAD_GENESIS }),
+        }
+    }
+
+    /// A HEADS leaf says which heads its hub has seen: confirmations for everybody else's leaves. A ROSTER leaf with a successor is
+    /// half of a rescue, which everybody should hear of before it is whole.
+    fn observe(&self, log: &LogId, index: LeafIndex, entry: &CheckedEntry) -> Result<(), StoreError> {
+        let share = match entry.share() {
+            Some(PublicShare::Heads(share)) => share,
+            Some(PublicShare::Roster(RosterShare { version, successor: Some(successor), .. })) => {
+                // What follows an older version can no longer come into force.
+                if *version >= self.sync.membership.snapshot().roster.version() {
+                    tracing::error!(%log, %version, %successor, "a hub agrees to replace the officers without their quorum");
+                }
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        let snapshot = self.sync.membership.snapshot();
+        let Some(hub) = snapshot.roster.hub_by_log(log) else { return Ok(()) };
+        for head in &share.heads {
+            let observation = Observation {
+                head: Head { size: head.size, root: head.root },
+                heard: self.sync.log.now(),
+                confirmed_by: Some(index.0),
+            };
+            match self.sync.store.put_observation(&hub.id, &head.log, &observation) {
+                Ok(()) | Err(StoreError::UnknownLog { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn ask_heads(&self, hub: HubId) {
+        let (sync, arrived) = (self.sync.clone(), self.arrived.clone());
+        tokio::spawn(async move {
+            // Only an answer counts for the start-up gate; a mere connection says nothing about our log.
+            if !sync.log.writer.status().gate_open {
+                sync.log.state.ask.notify_one();
+            }
+            match heads::compare(&sync, hub).await {
+                Ok(heads) if heads.is_empty() => {}
+                Ok(heads) => drop(arrived.send(Arrived::Heads(hub, heads)).await),
+                Err(error) => tracing::debug!(%hub, %error, "heads were not compared"),
+            }
+        });
+    }
+
+    fn ask_notes(&self, hub: HubId, wanted: Vec<WantedNote>) {
+        let (network, arrived) = (self.sync.network.clone(), self.arrived.clone());
+        tokio::spawn(async move {
+            match network.request_notes(hub, wanted).await {
+                Ok(notes) => {
+                    let notes = notes.into_iter().map(|head| (head.log, head.note)).collect();
+                    let _ = arrived.send(Arrived::Notes(hub, notes)).await;
+                }
+                Err(error) => tracing::debug!(%hub, %error, "notes were not given"),
+            }
+        });
+    }
+
+    fn ask_path(&self, hub: HubId, request: PathRequest) {
+        let (network, arrived) = (self.sync.network.clone(), self.arrived.clone());
+        tokio::spawn(async move {
+            let path = network.request_path(hub, request).await;
+            let path = path.inspect_err(|error| tracing::debug!(%hub, %error, "a peer has another history")).ok();
+            let _ = arrived.send(Arrived::Path(hub, request.log, request.index, path)).await;
+        });
+    }
+
+    fn fetch_entries(&self, hub: HubId, log: LogId, from: LeafIndex, to: LeafIndex, head: TreeSize) {
+        let (network, arrived) = (self.sync.network.clone(), self.arrived.clone());
+        tokio::spawn(async move {
+            let request = EntriesRequest { log, from, to, head };
+            let fetched: Result<(), RequestError> = async {
+                let mut packages = network.fetch_entries(hub, request).await?;
+                while let Some(bytes) = packages.next().await? {
+                    let _ = arrived.send(Arrived::Package(hub, log, bytes)).await;
+                }
+                Ok(())
+            }
+            .await;
+            if let Err(error) = fetched {
+                tracing::debug!(%hub, %log, %error, "a fetch of entries ended early");
+            }
+            let _ = arrived.send(Arrived::FetchEnded(hub, log)).await;
+        });
+    }
+
+    fn own_head(&self, from: HubId, log: &LogId, head: &SignedCheckpoint) {
+        if *log != self.sync.log.id {
+            return;
+        }
+        gate::report_head(&self.sync, from, head);
+    }
+
+    async fn misbehaviour(&mut self, peer: HubId, what: Offence) {
+        tracing::warn!(%peer, ?what, "a peer broke the protocol");
+        self.count(format!("{what:?}").to_lowercase(), 1);
+        if matches!(what, Offence::Head) {
+            let _ = self.sync.network.disconnect(peer).await;
+        }
+    }
+
+    fn count(&self, reason: String, refused: u64) {
+        self.status.send_modify(|status| *status.refused.entry(reason).or_default() += refused);
+    }
+
+    fn stored_head(&self, log: &LogId, checkpoint: &SignedCheckpoint) -> Option<StoredHead> {
+        let directory = self.sync.membership.snapshot().directory.clone();
+        let keys = directory.log(log)?.keys_at(checkpoint.timestamp)?.clone();
+        let head = Head { size: checkpoint.checkpoint.size, root: checkpoint.checkpoint.root };
+        Some(StoredHead { head, timestamp: checkpoint.timestamp, note: checkpoint.to_note(&keys) })
+    }
+
+    fn restart_engine(&mut self) {
+        let status = self.status.clone();
+        match Self::resume(self.sync.clone(), self.noteworthy.clone(), status) {
+            Ok(fresh) => {
+                self.engine = fresh.engine;
+                for peer in self.sync.network.peers().into_iter().filter(|peer| !peer.limited) {
+                    for output in self.engine.step(self.sync.log.now(), Input::PeerUp(peer.hub), &*self.sync.store) {
+                        if let Output::AskHeads(hub) = output {
+                            self.ask_heads(hub);
+                        }
+                    }
+                }
+            }
+            Err(error) => tracing::error!(%error, "replication cannot resume from the store"),
+        }
+    }
+}
+
+/// Frontier and newest head of a mirror on disk.
+fn mirror_state(sync: &Replicator, log: &LogId) -> Result<MirrorState, StoreError> {
+    let frontier = sync.store.frontier(log)?;
+    let directory = sync.membership.snapshot().directory.clone();
+    let stored = sync.store.head(log)?;
+    let note = stored.and_then(|head| directory.log(log)?.parse_note(&head.note).ok());
+    let head = note.and_then(|note| directory.log(log)?.verify_note(note, &Verifier).ok());
+    Ok(MirrorState { frontier, head })
+}
+
+/// Encodes a statement again from the store's bytes.
+pub fn statement(bytes: &[u8]) -> Option<cresset_protocol::log::slot::Statement> {
+    codec::decode(bytes, cresset_protocol::limits::SHARE_BYTES_MAX).ok()
+}

@@ -1,0 +1,153 @@
+//! Passes rosters and suspensions on: every connected hub has a courier, which does not rest before that hub knows what this one knows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_network::{Refusal, RequestError, RosterRequest, RosterResponse, RosterStanding};
+use cresset_protocol::ids::{HubId, RosterDigest, RosterVersion};
+use cresset_protocol::limits::SUSPENSIONS_PER_MESSAGE_MAX;
+use cresset_protocol::membership::suspension::SignedSuspension;
+use tokio::task::JoinHandle;
+
+use super::Replicator;
+use crate::membership::portions::portions;
+
+/// How often a hub that knows everything is asked whether it still does: another hub may have told it something newer.
+const REPEAT_PERIOD: Duration = Duration::from_secs(60);
+/// Pause before what was lost, refused or answered with something else is repeated; it doubles each time.
+const RETRY_MIN: Duration = Duration::from_millis(500);
+/// The longest such pause where there was no answer at all: a hub has to act on a suspension within seconds.
+const RETRY_MAX: Duration = Duration::from_secs(4);
+/// An answer that takes longer is not waited for.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+
+/// The couriers at work, one for each connected hub.
+pub(super) struct RosterPushers {
+    sync: Arc<Replicator>,
+    at_work: BTreeMap<HubId, AtWork>,
+}
+
+/// Ends with its place among the couriers.
+struct AtWork(JoinHandle<()>);
+
+impl Drop for AtWork {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl RosterPushers {
+    /// Nobody is connected yet.
+    pub(super) fn new(sync: Arc<Replicator>) -> Self {
+        Self { sync, at_work: BTreeMap::new() }
+    }
+
+    /// A session begins, or becomes full or limited: the hub may have started anew, and have to be told everything.
+    pub(crate) fn peer_up(&mut self, hub: HubId) {
+        let courier = RosterPusher { sync: self.sync.clone(), hub, roster: None, told: Vec::new() };
+        self.at_work.insert(hub, AtWork(tokio::spawn(courier.run())));
+    }
+
+    /// The last session ended.
+    pub(crate) fn peer_down(&mut self, hub: &HubId) {
+        self.at_work.remove(hub);
+    }
+}
+
+/// Keeps one hub told.
+struct RosterPusher {
+    sync: Arc<Replicator>,
+    hub: HubId,
+    /// The roster that it had when it last answered.
+    roster: Option<RosterDigest>,
+    /// Suspensions that it has taken in.
+    told: Vec<SignedSuspension>,
+}
+
+impl RosterPusher {
+    async fn run(mut self) {
+        let mut changes = self.sync.membership.changes();
+        let mut retry = RETRY_MIN;
+        loop {
+            changes.mark_unchanged();
+            let next = retry.saturating_mul(2).min(REPEAT_PERIOD);
+            let (pause, next) = match self.tell().await {
+                Ok(true) => {
+                    self.sync.membership.note_agreement(self.hub);
+                    (REPEAT_PERIOD, RETRY_MIN)
+                }
+                Ok(false) => (retry, next),
+                Err(error) => {
+                    tracing::debug!(hub = %self.hub, %error, "a peer was not told who belongs; this is repeated");
+                    (retry.min(RETRY_MAX), next)
+                }
+            };
+            retry = next;
+            tokio::select! {
+                changed = changes.changed() => match changed {
+                    Ok(()) => retry = RETRY_MIN,
+                    Err(_) => return,
+                },
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Tells what the hub may lack, and takes from it the rosters that this hub lacks. Gives whether both know the same now.
+    async fn tell(&mut self) -> Result<bool, RequestError> {
+        let (ours, snapshot) = (self.sync.membership.standing(), self.sync.membership.snapshot());
+        self.told.retain(|one| snapshot.suspensions.contains(one));
+        let new: Vec<_> = snapshot.suspensions.iter().filter(|one| !self.told.contains(one)).cloned().collect();
+        // The roster goes first, since a suspension names the version that makes its signer an officer. Where both have the same, what is new
+        // goes at once.
+        if new.is_empty() || self.roster != Some(ours.digest) {
+            let theirs = self.push(Vec::new()).await?;
+            if theirs == ours {
+                self.told.clone_from(&snapshot.suspensions);
+                return Ok(true);
+            }
+            if theirs.digest != ours.digest || new.is_empty() {
+                self.exchange_rosters(theirs.version).await?;
+            }
+        }
+        let mut theirs = None;
+        for some in new.chunks(SUSPENSIONS_PER_MESSAGE_MAX) {
+            theirs = Some(self.push(some.to_vec()).await?);
+            self.told.extend_from_slice(some);
+        }
+        Ok(theirs == Some(self.sync.membership.standing()))
+    }
+
+    /// Pushes suspensions; none asks only for what the hub knows.
+    async fn push(&mut self, suspensions: Vec<SignedSuspension>) -> Result<RosterStanding, RequestError> {
+        let pushed = tokio::time::timeout(ANSWER_MAX, self.sync.network.push_suspensions(self.hub, suspensions));
+        let standing = pushed.await.map_err(|_| RequestError::TimedOut)??;
+        self.roster = Some(standing.digest);
+        Ok(standing)
+    }
+
+    /// Gives the hub what it lacks of the roster chain, and asks it for what this hub lacks. Both begin with the last version that both should
+    /// have: if it is another one there, each hub must hear of the twin.
+    async fn exchange_rosters(&self, theirs: RosterVersion) -> Result<(), RequestError> {
+        let (network, membership) = (&self.sync.network, &self.sync.membership);
+        let ours = membership.snapshot().roster.version();
+        let before = RosterVersion(theirs.min(ours).0.saturating_sub(1));
+        // Unresolved twins are held above the version in force. A hub that refuses one of them has taken what comes before it.
+        if theirs <= membership.newest_version() {
+            for some in portions(membership.rosters_after(before)) {
+                match network.push_roster(self.hub, some).await {
+                    Ok(_) | Err(RequestError::Refused(Refusal::DoesNotVerify)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        if theirs >= ours
+            && let RosterResponse::Rosters(rosters) = network.roster(self.hub, RosterRequest::After(before)).await?
+            && let Err(error) = tokio::task::block_in_place(|| membership.accept(&rosters, self.sync.log.now()))
+        {
+            tracing::warn!(hub = %self.hub, %error, "a peer's roster is refused");
+        }
+        Ok(())
+    }
+}

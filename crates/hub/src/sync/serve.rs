@@ -1,0 +1,151 @@
+//! What this hub answers to others, out of the store. Runs on blocking threads.
+
+use std::sync::Arc;
+
+use cresset_network::{
+    Delivery, DeliveryAck, EntriesRequest, EnvelopeBytes, EnvelopeRange, Head, LogRequest, LogResponse, Peer, Refusal,
+    RosterRequest, RosterResponse, Serve,
+};
+use cresset_protocol::envelope::EnvelopeHeader;
+use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId};
+use cresset_protocol::limits::PACKAGE_LEAVES;
+use cresset_protocol::log::package::Package;
+use cresset_provenance::StoreError;
+
+use super::Replicator;
+use crate::log::relay::{may_have, owns};
+use crate::membership::portions::portions;
+use crate::policy;
+use crate::sync::{deliver, heads};
+
+/// The serving side. The parts arrive after the network has started, since they hold its handle.
+#[derive(Default)]
+pub struct StoreServer {
+    sync: std::sync::OnceLock<Arc<Replicator>>,
+}
+
+impl StoreServer {
+    /// Begins to serve.
+    pub fn attach(&self, sync: Arc<Replicator>) {
+        let _ = self.sync.set(sync);
+    }
+
+    fn sync(&self) -> Result<&Replicator, Refusal> {
+        self.sync.get().map(|sync| &**sync).ok_or(Refusal::Busy)
+    }
+}
+
+impl Serve for StoreServer {
+    fn log(&self, _: &Peer, request: LogRequest) -> LogResponse {
+        let answer = self.sync().and_then(|sync| match request {
+            LogRequest::Heads(asked) => heads::answer(sync, &asked).map(LogResponse::Heads).map_err(refusal),
+            LogRequest::Checkpoint(log) => checkpoint(sync, &log).map(LogResponse::Checkpoint),
+            LogRequest::Path(asked) => heads::path(sync, &asked).map(LogResponse::Path).ok_or(Refusal::NotFound),
+            LogRequest::Notes(wanted) => heads::notes(sync, &wanted).map(LogResponse::Notes).map_err(refusal),
+        });
+        answer.unwrap_or_else(LogResponse::Refused)
+    }
+
+    fn roster(&self, _: &Peer, request: RosterRequest) -> RosterResponse {
+        let answer = self.sync().and_then(|sync| match request {
+            RosterRequest::After(version) => {
+                let first = portions(sync.membership.next_rosters(version)).into_iter().next();
+                Ok(RosterResponse::Rosters(first.unwrap_or_default()))
+            }
+            RosterRequest::Push(rosters) => {
+                sync.membership.accept(&rosters, sync.log.now()).map_err(|error| {
+                    tracing::warn!(%error, "a pushed roster is refused");
+                    Refusal::DoesNotVerify
+                })?;
+                Ok(RosterResponse::Standing(sync.membership.standing()))
+            }
+            RosterRequest::Suspensions(none) if none.is_empty() => {
+                Ok(RosterResponse::Standing(sync.membership.standing()))
+            }
+            RosterRequest::Suspensions(suspensions) => {
+                sync.membership.accept_suspensions(&suspensions, sync.log.now()).map_err(|error| {
+                    tracing::warn!(%error, "a pushed suspension is refused");
+                    Refusal::DoesNotVerify
+                })?;
+                Ok(RosterResponse::Standing(sync.membership.standing()))
+            }
+            RosterRequest::Policy(digest) => policy::serve(&sync.policy, &digest).map(RosterResponse::Policy),
+        });
+        answer.unwrap_or_else(RosterResponse::Refused)
+    }
+
+    fn package(&self, _: &Peer, request: &EntriesRequest, at: LeafIndex) -> Result<(Vec<u8>, LeafIndex), Refusal> {
+        let sync = self.sync()?;
+        let tree = sync.store.tree(&request.log).map_err(refusal)?;
+        let frozen = sync.store.frozen_at(&request.log).map_err(refusal)?;
+        if tree.size() < request.head || frozen.is_some_and(|frozen| request.to.0 > frozen.0) {
+            return Err(Refusal::NotFound);
+        }
+        let end = Package::end_after(at, request.head).min(request.to.0).min(at.0 + PACKAGE_LEAVES);
+        let entries = sync.store.entries(&request.log, at.0..end).map_err(refusal)?;
+        let package = Package::pack(at, entries, request.head, &tree).map_err(|_| Refusal::Failed)?;
+        let next = LeafIndex(at.0 + package.entries.len() as u64);
+        Ok((package.to_bytes(), next))
+    }
+
+    fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, Refusal> {
+        let sync = self.sync()?;
+        let (total, bytes) = match sync.store.kept_backup(&range.header).map_err(refusal)? {
+            Some((log, backup)) if owns(&sync.log, peer.hub, &log) => {
+                let from = usize::try_from(range.offset).map_err(|_| Refusal::Invalid)?;
+                let rest = backup.get(from..).ok_or(Refusal::Invalid)?;
+                let part = rest.get(..usize::try_from(range.length).unwrap_or(usize::MAX)).unwrap_or(rest);
+                (backup.len() as u64, part.to_vec())
+            }
+            Some(_) => return Err(Refusal::NotAllowed),
+            None => {
+                let (log, header) = header_of(sync, &range.header)?;
+                if !may_have(&sync.log, peer, &log, header.terms().relay) {
+                    return Err(Refusal::NotAllowed);
+                }
+                // A restored disk may hold what was withdrawn since: nothing of this hub goes out before its log is known to
+                // be the newest, or while its operators stop releases.
+                let is_held = !sync.log.writer.status().gate_open || sync.membership.snapshot().stopped.is_some();
+                if owns(&sync.log, sync.me, &log) && is_held {
+                    return Err(Refusal::Busy);
+                }
+                let part = sync.store.envelope_range(&range.header, range.offset, range.length);
+                part.map_err(refusal)?.ok_or(Refusal::NotFound)?
+            }
+        };
+        if range.offset > total {
+            return Err(Refusal::Invalid);
+        }
+        Ok(EnvelopeBytes { total, bytes })
+    }
+
+    fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, Refusal> {
+        deliver::accept(self.sync()?, peer.hub, delivery)
+    }
+}
+
+fn header_of(sync: &Replicator, digest: &HeaderDigest) -> Result<(LogId, EnvelopeHeader), Refusal> {
+    let (log, index) = sync.store.locate_header(digest).map_err(refusal)?.ok_or(Refusal::NotFound)?;
+    if sync.store.is_behind_fork(&log, index).map_err(refusal)? {
+        return Err(Refusal::NotFound);
+    }
+    let entry = sync.store.entry(&log, index).map_err(refusal)?;
+    let wire = entry.header.ok_or(Refusal::NotFound)?;
+    let header = EnvelopeHeader::from_wire(&wire, &sync.log.consortium, &log).map_err(|_| Refusal::Failed)?;
+    Ok((log, header))
+}
+
+fn checkpoint(sync: &Replicator, log: &LogId) -> Result<Head, Refusal> {
+    let head = sync.store.head(log).map_err(refusal)?.ok_or(Refusal::NotFound)?;
+    Ok(Head { log: *log, note: head.note })
+}
+
+fn refusal(error: StoreError) -> Refusal {
+    match error {
+        StoreError::UnknownLog { .. } => Refusal::NotFound,
+        error => {
+            tracing::error!(%error, "the store cannot answer a peer");
+            Refusal::Failed
+        }
+    }
+}
