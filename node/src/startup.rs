@@ -6,6 +6,7 @@ pub(crate) mod fixture;
 use std::sync::Arc;
 
 use cresset_hub::startup::{self, Services, Setup};
+use cresset_interop::Formats;
 use cresset_network::transport::Clock;
 use cresset_token::KeyStore;
 use thiserror::Error;
@@ -34,7 +35,8 @@ impl Node {
     pub(crate) async fn start_at(config: &Config, keys: Arc<dyn KeyStore>, clock: Clock) -> Result<Self, StartError> {
         let contributions = Arc::new(Contributions::default());
         let (checks, detectors) = (config.checks()?, config.detectors()?);
-        let setup = Setup { keys, clock, detectors, checks, drafts: contributions.clone() };
+        let setup =
+            Setup { keys, clock, formats: Formats::default(), detectors, checks, drafts: contributions.clone() };
         let services = Services::start(&config.hub, setup).await?;
         let parts = Arc::new(Parts::of(&services, contributions));
         let hub = Arc::new(Hub::new(parts.clone(), services.replication.clone(), services.sign_us.clone()));

@@ -59,6 +59,8 @@ pub(crate) fn bytes(count: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use cresset_hub::text::{span, time};
+
     use super::*;
 
     #[test]

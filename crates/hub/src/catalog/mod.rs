@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_interop::Formats;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::proven::Proven;
 use cresset_provenance::Store;
@@ -12,14 +13,16 @@ pub struct Catalog {
     pub me: HubId,
     /// The database.
     pub store: Arc<Store>,
+    /// The formats that this hub reads and writes.
+    pub formats: Formats,
     /// Views that were verified since the start.
     pub(crate) proven: Proven,
 }
 
 impl Catalog {
     /// Builds the service from its dependencies.
-    pub(crate) fn new(me: HubId, store: Arc<Store>) -> Self {
-        Self { proven: Proven::default(), me, store }
+    pub(crate) fn new(me: HubId, store: Arc<Store>, formats: Formats) -> Self {
+        Self { proven: Proven::default(), me, store, formats }
     }
 }
 

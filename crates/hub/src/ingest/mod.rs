@@ -219,7 +219,7 @@ pub struct Intake<'a> {
 }
 
 impl<'a> Intake<'a> {
-    pub fn new(ingest: &'a Ingest) -> Self {
+    pub(crate) fn new(ingest: &'a Ingest) -> Self {
         let _turn = ingest.intake.lock().unwrap_or_else(PoisonError::into_inner);
         Self {
             ingest,

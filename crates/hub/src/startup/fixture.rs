@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
-use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
+use cresset_interop::{Format, Formats};
 use cresset_network::transport::Clock;
 use cresset_network::transport::fixture::{Consortium, NOW, hub_params, name};
 use cresset_policy::detectors::Detectors;
@@ -145,6 +145,7 @@ impl TestHub {
         let setup = Setup {
             keys: consortium.keys(),
             clock: consortium.clock(),
+            formats: Formats::default(),
             detectors: Detectors::default(),
             checks: Checks::load(&consortium.config.publish).unwrap(),
             drafts: Arc::new(NoDrafts),

@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use cresset_crypto::{RandomnessError, SelfTestError, self_test};
+use cresset_interop::Formats;
 use cresset_network::NetworkError;
 use cresset_network::transport::Clock;
 use cresset_policy::detectors::Detectors;
@@ -67,6 +68,8 @@ pub struct Setup {
     pub keys: Arc<dyn KeyStore>,
     /// The wall clock.
     pub clock: Clock,
+    /// The formats that the hub reads and writes.
+    pub formats: Formats,
     /// What is looked for in objects before they are decided on.
     pub detectors: Detectors,
     /// Quality checks before a release.
@@ -105,7 +108,7 @@ pub struct Services {
 impl Services {
     /// Opens everything and starts every task.
     pub async fn start(config: &HubConfig, setup: Setup) -> Result<Self, StartError> {
-        let Setup { keys, clock, detectors, checks, drafts } = setup;
+        let Setup { keys, clock, formats, detectors, checks, drafts } = setup;
         self_test()?;
         if config.former_keys.is_some() {
             take_over_wrapping(config, &*keys)?;
@@ -139,7 +142,7 @@ impl Services {
         let peers = network.handle.clone();
         let first_contact = FirstContact::new(membership, peers.clone());
         let policy = Arc::new(Policy::open(log.clone())?);
-        let catalog = Arc::new(Catalog::new(me, store.clone()));
+        let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
         let terms = ReviewTerms { due_s: config.review.due, units_max: config.review.units_max };
         let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
         let publisher = Arc::new(Publisher::new(
