@@ -10,9 +10,9 @@ use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use thiserror::Error;
 
+use crate::correction::{CorrectError, Corrected, Correction};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, StatedLabel, Summary};
 use crate::json::JsonError;
-use crate::{CorrectError, Corrected, Correction};
 
 /// A native format. Register it with [`Formats::with`](crate::Formats::with).
 pub trait Format {

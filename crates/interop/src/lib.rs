@@ -13,6 +13,7 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+mod correction;
 pub mod csaf;
 pub mod fields;
 mod format;
@@ -27,6 +28,7 @@ mod registry;
 pub mod sightings;
 pub mod stix;
 
+pub use correction::{CorrectError, Corrected, Correction};
 pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
-pub use misp::{CorrectError, Corrected, Correction, warninglist};
+pub use misp::warninglist;
 pub use registry::{Formats, check, rebuild};

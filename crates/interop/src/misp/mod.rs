@@ -40,7 +40,8 @@ use crate::labels::{MarkedDocument, MarkedElement};
 use crate::misp::generalised::Generalised;
 use crate::misp::portions::Plan;
 
-pub use correct::{CorrectError, Corrected, Correction, correct};
+pub use crate::correction::{CorrectError, Corrected, Correction};
+pub use correct::correct;
 pub use distribution::Distribution;
 pub use group_ids::resolve_groups;
 pub(crate) use labels::tags_beside_tlp;

@@ -1,46 +1,17 @@
 //! What the operator or the hub adds to a normalised event: a label, a wider distribution, a version.
 
-use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use super::IntakeError;
 use super::events::each_event;
 use super::identity::content_digest;
 use super::scalars::{seconds, uuid, whole_number};
 use super::splice::Splice;
+use super::{Amendment, EventSummary, IntakeError, StatedLabel};
 use crate::json::{Kind, Value};
 use crate::labels::Stated;
 use crate::misp::{WRAPPER, labels};
 
 const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
-
-/// What an event itself says of its TLP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StatedLabel {
-    /// Nothing.
-    Absent,
-    /// No tag, but its title, a comment or a report names a colour. That releases nothing, and no label may be added that is weaker.
-    InText(Tlp),
-    /// A tag.
-    Tag(Tlp),
-    /// Something that holds the event for review.
-    Unreadable,
-}
-
-/// The fields of an event that decide what may be added to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EventSummary {
-    /// Its identity.
-    pub uuid: Option<ObjectUuid>,
-    /// Its version.
-    pub timestamp: Option<u64>,
-    /// Where it has no version: a digest of its content.
-    pub digest: Option<[u8; 32]>,
-    /// Its TLP.
-    pub label: StatedLabel,
-    /// MISP's level.
-    pub distribution: Option<u8>,
-}
 
 impl EventSummary {
     fn of(event: &Value<'_>) -> Self {
@@ -59,32 +30,6 @@ impl EventSummary {
             distribution: level(event),
         }
     }
-
-    /// Whether this label can be added without weakening or contradicting one that the event has.
-    pub fn takes_label(&self, label: Tlp) -> bool {
-        match self.label {
-            StatedLabel::Absent => true,
-            StatedLabel::InText(stated) => label >= stated,
-            StatedLabel::Tag(_) | StatedLabel::Unreadable => false,
-        }
-    }
-
-    /// Whether this level widens the event's. A sharing group (level 4) is never widened.
-    pub fn takes_distribution(&self, level: u8) -> bool {
-        level <= 3 && self.distribution.is_some_and(|stated| stated < level)
-    }
-}
-
-/// What to write into an event.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Amendment {
-    /// A TLP tag, if the event [takes it](EventSummary::takes_label). Stricter labels of elements go on counting.
-    pub label: Option<Tlp>,
-    /// A level, if the event [takes it](EventSummary::takes_distribution). Elements that repeat the event's level follow; those with
-    /// another level, or with 0, keep theirs.
-    pub distribution: Option<u8>,
-    /// Its version.
-    pub timestamp: Option<u64>,
 }
 
 /// The events of a normalised document, in order.

@@ -1,66 +1,11 @@
-//! Why a file is refused: the cause, where it is, and what to do.
+//! Errors for files that are invalid JSON, with hints for people who export from MISP.
 
-use std::fmt;
-
-use thiserror::Error;
-
+use crate::intake::IntakeError;
 use crate::json::{JsonError, JsonFault};
-
-/// A place in a text, as an editor shows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    /// From 1.
-    pub line: usize,
-    /// In characters, from 1.
-    pub column: usize,
-}
-
-impl Position {
-    /// The position of a byte in UTF-8 text.
-    pub(super) fn of(text: &[u8], offset: usize) -> Self {
-        let before = text.get(..offset).unwrap_or(text);
-        let line = before.rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-        let is_continuation = |byte: &&u8| **byte & 0xc0 == 0x80;
-        Self {
-            line: before.split(|byte| *byte == b'\n').count(),
-            column: 1 + line.len() - line.iter().filter(is_continuation).count(),
-        }
-    }
-}
-
-/// A refused file. Displays as one sentence with cause and position.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub struct IntakeError {
-    /// What is wrong.
-    pub cause: String,
-    /// Where, unless it concerns the file as a whole.
-    pub position: Option<Position>,
-    /// What to do.
-    pub hint: &'static str,
-}
 
 pub(super) const EXPORT_HINT: &str = "export the whole event from MISP (Download as > MISP JSON) and publish that";
 
-impl fmt::Display for IntakeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.position {
-            Some(Position { line, column }) => write!(f, "{} (line {line}, column {column})", self.cause),
-            None => f.write_str(&self.cause),
-        }
-    }
-}
-
 impl IntakeError {
-    /// A refusal of the file as a whole.
-    pub fn new(cause: impl Into<String>, hint: &'static str) -> Self {
-        Self { cause: cause.into(), position: None, hint }
-    }
-
-    pub(super) fn at(self, text: &[u8], offset: usize) -> Self {
-        Self { position: Some(Position::of(text, offset)), ..self }
-    }
-
     pub(super) fn of_json(text: &[u8], error: JsonError) -> Self {
         let rest = text.get(error.offset..).unwrap_or_default();
         let before = text.get(..error.offset).unwrap_or_default().trim_ascii_end();

@@ -5,7 +5,6 @@
 //! already keeps its bytes, and a large one is never in memory twice.
 
 mod amend;
-mod encoding;
 mod error;
 mod events;
 mod fields;
@@ -15,24 +14,14 @@ mod splice;
 #[cfg(test)]
 mod tests;
 
-pub use amend::{Amendment, EventSummary, StatedLabel, amend, summarise};
-pub use encoding::decode;
-pub use error::{IntakeError, Position};
+pub use crate::intake::{Amendment, IntakeError, Normalised, Position, StatedLabel, Summary as EventSummary, decode};
+pub use amend::{amend, summarise};
 
 use crate::json;
 use crate::misp::WRAPPER;
 use events::each_event;
 use fields::{Normaliser, Scope};
 use splice::Splice;
-
-/// A document that the parser takes: one event, or a list of several.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Normalised {
-    /// Strict JSON.
-    pub document: Vec<u8>,
-    /// Whether an event has no `timestamp`, and so no version until it is [amended](amend).
-    pub lacks_timestamp: bool,
-}
 
 /// Counts the events of a decoded file without changing it.
 ///

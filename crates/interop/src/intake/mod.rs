@@ -1,9 +1,24 @@
 //! What a hub does to a submitted document before it is parsed: [`decode`], then the format's
 //! [`normalise`](crate::Format::normalise), [`summarise`](crate::Format::summarise) and [`amend`](crate::Format::amend).
 
+mod encoding;
+mod error;
+mod summary;
+
 use cresset_protocol::ids::GroupId;
 
-pub use crate::misp::intake::{Amendment, EventSummary as Summary, IntakeError, Normalised, StatedLabel, decode};
+pub use encoding::decode;
+pub use error::{IntakeError, Position};
+pub use summary::{Amendment, StatedLabel, Summary};
+
+/// A document that the parser takes: one object or several.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Normalised {
+    /// Its bytes.
+    pub document: Vec<u8>,
+    /// Whether an object has no version until it is [amended](crate::Format::amend).
+    pub lacks_timestamp: bool,
+}
 
 /// What a format may use of the hub to normalise a document.
 #[derive(Clone, Copy)]
