@@ -104,17 +104,19 @@ pub trait Format {
     }
 
     /// An empty version of an object, for hubs that hold an earlier one and get nothing of the newest. By default its document is
-    /// `{"superseded":true}`.
+    /// `{"superseded":"UUID/VERSION"}`.
     ///
     /// # Errors
     /// As [`Format::parse`].
     fn superseded(&self, uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
+        let value = format!(r#""{}/{version}""#, uuid.hyphenated());
+        let native_digest = NATIVE.digest(&[format!(r#"{{"superseded":{value}}}"#).as_bytes()]);
         let container = Unit {
             kind: UnitKind::Container,
             type_name: "superseded".to_owned(),
             uuid: Some(uuid),
             marking: marking.clone(),
-            attributes: vec![Attribute { path: vec![PathStep::Key("superseded".into())], value: "true".to_owned() }],
+            attributes: vec![Attribute { path: vec![PathStep::Key("superseded".into())], value }],
         };
         Ok(CtiObject {
             uuid,
@@ -124,7 +126,7 @@ pub trait Format {
             source: None,
             marking: marking.clone(),
             units: vec![container].into(),
-            native_digest: NATIVE.digest(&[br#"{"superseded":true}"#]),
+            native_digest,
         })
     }
 

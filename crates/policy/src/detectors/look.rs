@@ -28,9 +28,12 @@ impl Look<'_> {
             is_subject && is_dotted_number(&text) && self.schema.value_type(unit).is_some_and(|it| it.is_version);
         // Of the subject itself the type says whose it is; in what only describes it nobody does.
         let judged_by_type = is_subject && class_of_type(self.schema, unit).is_some();
-        let seen = readings(&text).iter().map(|text| self.in_text(text, judged_by_type, is_version)).max();
         // Knowledge bases that everybody has, and who published the object: rules on attribution decide about that.
         let is_public = || self.schema.roles(unit, attribute).has(FieldRoles::PUBLIC);
+        if text.len() > SHORT_TEXT_BYTES && is_public() {
+            return IdentifierRole::Attacker;
+        }
+        let seen = readings(&text).iter().map(|text| self.in_text(text, judged_by_type, is_version)).max();
         seen.filter(|role| *role > IdentifierRole::Attacker && !is_public()).unwrap_or_default()
     }
 
@@ -70,6 +73,8 @@ fn is_dotted_number(value: &str) -> bool {
 
 /// Shorter texts identify nobody.
 const TEXT_BYTES_MIN: usize = 4;
+/// Most fields are this short and hold no identifier, so their roles are looked up only after a find.
+const SHORT_TEXT_BYTES: usize = 64;
 
 /// Mailboxes of a desk (RFC 2142, and what incident response added): no person is told by them.
 fn is_desk(mailbox: &str) -> bool {
