@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 14] = [
+const DIRECTION: [(&str, &[&str]); 16] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -17,7 +17,10 @@ const DIRECTION: [(&str, &[&str]); 14] = [
     ("crates/policy", &["protocol"]),
     ("crates/interop", &["protocol"]),
     ("crates/cli", &["protocol"]),
-    ("node", &["protocol", "crypto", "token", "policy", "interop", "provenance", "cli"]),
+    // Its tests send a policy bundle.
+    ("crates/network", &["protocol", "crypto", "token", "policy"]),
+    ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network"]),
+    ("node", &["protocol", "crypto", "token", "policy", "interop", "provenance", "cli", "network", "hub"]),
     ("pki", &["protocol", "crypto", "token", "policy", "cli"]),
     ("audit", &["protocol", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.

@@ -219,7 +219,8 @@ pub struct Intake<'a> {
 }
 
 impl<'a> Intake<'a> {
-    pub(crate) fn new(ingest: &'a Ingest) -> Self {
+    /// Waits for the turn to store envelopes.
+    pub fn new(ingest: &'a Ingest) -> Self {
         let _turn = ingest.intake.lock().unwrap_or_else(PoisonError::into_inner);
         Self {
             ingest,
