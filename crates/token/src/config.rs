@@ -61,7 +61,7 @@ pub struct Pkcs11Config {
     /// Device profile; found from the module's manufacturer when absent.
     #[serde(default)]
     pub profile: Option<String>,
-    /// Directory for ML-DSA keys wrapped by a token key. Used only when the token has no ML-DSA.
+    /// Directory for ML-DSA keys wrapped by a token key. Needed when the token has no ML-DSA, and as long as such keys exist.
     #[serde(default)]
     pub software_keys: Option<PathBuf>,
     /// Sessions, and so operations at a time; the profile's number when absent.
@@ -101,7 +101,13 @@ impl fmt::Display for TokenSelector {
 pub fn open(config: &KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
     match config {
         KeyStoreConfig::File(file) => Ok(Arc::new(FileKeyStore::open(&file.directory)?)),
-        KeyStoreConfig::Pkcs11(pkcs11) => Ok(Arc::new(Pkcs11KeyStore::open(pkcs11, pin(pkcs11)?)?)),
+        KeyStoreConfig::Pkcs11(pkcs11) => {
+            if matches!(pkcs11.pin, PinSource::Prompt(_)) {
+                // Nobody should type a PIN only to learn that the module or the token is missing.
+                Pkcs11KeyStore::look(pkcs11)?;
+            }
+            Ok(Arc::new(Pkcs11KeyStore::open(pkcs11, pin(pkcs11)?)?))
+        }
     }
 }
 

@@ -38,4 +38,4 @@ pub use keystore::{KeyName, KeyStore};
 pub use pin::{Pin, PinError, PinSource};
 pub use pkcs11::Pkcs11KeyStore;
 pub use pkcs11::examine::{Check, Examination, Verdict};
-pub use pkcs11::init::{InitToken, InitialisedToken, init_token, softtoken_configuration};
+pub use pkcs11::init::{InitToken, InitialisedToken, check_init_token, init_token, softtoken_configuration};

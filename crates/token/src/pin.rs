@@ -28,6 +28,11 @@ impl Pin {
         Ok(Self(pin))
     }
 
+    /// Whether both are the same PIN, to check one that was typed twice. Not constant-time.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        self.0 == other.0
+    }
+
     /// The PIN, for the one call that submits it.
     pub(crate) fn expose(&self) -> &str {
         &self.0

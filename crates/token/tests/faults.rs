@@ -4,7 +4,7 @@
 
 mod support;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use cresset_token::{
@@ -41,14 +41,7 @@ struct Faults {
 
 impl Faults {
     fn before(module: TestModule) -> Self {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testnet/shim/failing_token.c");
-        let path = module.directory.join("failing_token.so");
-        let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", "-o"]).arg(&path).arg(source);
-        assert!(compiler.status().unwrap().success());
-        std::os::unix::fs::symlink(&module.path, module.directory.join("module.so")).unwrap();
-        let file = module.directory.join("fault");
-        Self { module: TestModule { path, ..module }, file }
+        Self { file: module.directory.join("fault"), module: module.behind("failing_token") }
     }
 
     fn begin(&self, fault: &str) {

@@ -5,7 +5,7 @@
 mod support;
 
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_token::{KeyStore, KeyStoreError, Pkcs11Config};
+use cresset_token::{InitToken, KeyStore, KeyStoreError, Pkcs11Config, check_init_token, init_token};
 use support::{TestModule, name, softhsm};
 
 fn with_software_keys(module: &TestModule) -> Pkcs11Config {
@@ -18,6 +18,17 @@ fn passes_the_suite() {
     let store = module.open(&with_software_keys(&module));
     assert_eq!(store.pq_custody(), PqCustody::Software);
     support::suite(&store);
+}
+
+#[test]
+fn a_short_user_pin_leaves_the_token_empty() {
+    let Some(module) = softhsm("a_short_user_pin_leaves_the_token_empty") else { return };
+    let (so_pin, user_pin) = (support::pin("12345678"), support::pin("1"));
+    let request = InitToken { module: &module.path, slot: None, label: "hub", so_pin: &so_pin, user_pin: &user_pin };
+    assert!(init_token(&request).unwrap_err().to_string().contains("at least 4 characters"));
+    check_init_token(&module.path, None, "hub").unwrap();
+    module.token("hub");
+    assert!(matches!(check_init_token(&module.path, None, "hub"), Err(KeyStoreError::AmbiguousToken { .. })));
 }
 
 #[test]

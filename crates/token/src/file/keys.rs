@@ -1,6 +1,7 @@
 //! Keys in a [`KeyDirectory`], loaded once: as they are in a file store, sealed by a token key otherwise.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -24,6 +25,15 @@ pub(crate) type Sealed = Result<Zeroizing<Vec<u8>>, KeyStoreError>;
 impl KeyFiles {
     pub(crate) fn open(directory: &Path) -> Result<Self, KeyStoreError> {
         Ok(Self { directory: KeyDirectory::open(directory)?, loaded: Mutex::default() })
+    }
+
+    /// Whether the directory exists and holds a key file. Creates nothing.
+    pub(crate) fn exist_in(directory: &Path) -> Result<bool, KeyStoreError> {
+        match std::fs::read_dir(directory) {
+            Ok(entries) => Ok(entries.flatten().any(|entry| entry.path().extension().is_some_and(|end| end == "key"))),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Err(source) => Err(KeyStoreError::File { path: directory.to_owned(), source }),
+        }
     }
 
     /// Makes a key and writes what `seal` makes of it.

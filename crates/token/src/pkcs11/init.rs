@@ -9,7 +9,7 @@ use cryptoki::types::AuthPin;
 
 use crate::config::TokenSelector;
 use crate::error::KeyStoreError;
-use crate::pin::Pin;
+use crate::pin::{PIN_BYTES_MAX, Pin};
 use crate::pkcs11::fault::Fault;
 use crate::pkcs11::login::find_token;
 use crate::pkcs11::module::{Entered, Module};
@@ -47,6 +47,15 @@ pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken, KeyStoreE
     initialise(&module.enter(), request).map_err(Fault::into_error)
 }
 
+/// Checks everything that [`init_token`] can check without a PIN, and changes nothing.
+///
+/// # Errors
+/// As [`init_token`].
+pub fn check_init_token(module: &Path, slot: Option<u64>, label: &str) -> Result<(), KeyStoreError> {
+    let module = Module::load(module)?;
+    free_slot(&module.enter(), slot, label).map(drop).map_err(Fault::into_error)
+}
+
 /// The configuration file of a software token: slot numbers and the database file of each.
 ///
 /// `KRYOPTIC_CONF` must name the file when the process starts. A process has one such file, so whoever needs several
@@ -61,14 +70,24 @@ pub fn softtoken_configuration(slots: &[(u32, PathBuf)]) -> String {
     text
 }
 
+/// The empty slot for a token with this label, if no token has the label yet.
+fn free_slot(entered: &Entered<'_>, slot: Option<u64>, label: &str) -> Result<Slot, Fault> {
+    let selector = TokenSelector::Label(label.to_owned());
+    match find_token(entered, &selector) {
+        Err(Fault::NoToken(_)) => empty_slot(entered, slot),
+        Err(fault) => Err(fault),
+        Ok(_) => Err(Fault::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
+    }
+}
+
 fn initialise(entered: &Entered<'_>, request: &InitToken<'_>) -> Result<InitialisedToken, Fault> {
     let selector = TokenSelector::Label(request.label.to_owned());
-    match find_token(entered, &selector) {
-        Err(Fault::NoToken(_)) => {}
-        Err(fault) => return Err(fault),
-        Ok(_) => return Err(Fault::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
+    let slot = free_slot(entered, request.slot, request.label)?;
+    // A user PIN that is refused after C_InitToken would leave a token that has a label and cannot be used.
+    let shortest = entered.pkcs11().get_token_info(slot)?.min_pin_length();
+    if shortest <= PIN_BYTES_MAX && request.user_pin.expose().len() < shortest {
+        return Err(Fault::Final(KeyStoreError::Token { code: format!("a PIN needs at least {shortest} characters") }));
     }
-    let slot = empty_slot(entered, request.slot)?;
     entered.pkcs11().init_token(slot, &auth(request.so_pin), request.label)?;
     let slot = find_token(entered, &selector)?;
     let session = entered.pkcs11().open_rw_session(slot)?;

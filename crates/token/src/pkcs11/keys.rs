@@ -246,7 +246,8 @@ fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> R
 
 fn public_template(name: &KeyName, kind: KeyKind) -> Vec<Attribute> {
     let mut template = named(name);
-    template.extend([Attribute::Private(false), Attribute::Verify(true)]);
+    // CKA_PRIVATE is left to the token: AWS CloudHSM accepts only `true`, and we read public keys only after a login.
+    template.push(Attribute::Verify(true));
     match kind {
         KeyKind::P384 => template.push(Attribute::EcParams(P384_OID.to_vec())),
         KeyKind::MlDsa65 => template.push(Attribute::ParameterSet(MlDsaParameterSetType::ML_DSA_65.into())),

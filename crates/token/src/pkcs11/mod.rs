@@ -1,5 +1,6 @@
 //! Keys on a PKCS#11 token.
 
+mod abilities;
 pub(crate) mod backoff;
 pub mod examine;
 mod fault;
@@ -12,6 +13,7 @@ mod pool;
 mod profile;
 mod wrapping;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA384, digest};
@@ -29,14 +31,16 @@ use crate::file::keys::{KeyFiles, wrong_kind};
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::pin::Pin;
+use crate::pkcs11::abilities::Abilities;
 use crate::pkcs11::fault::Fault;
 use crate::pkcs11::keys::PublicHalf;
 use crate::pkcs11::ladder::Token;
 use crate::pkcs11::login::{Login, find_token};
 use crate::pkcs11::module::{Entered, Module};
 use crate::pkcs11::profile::Profile;
+use crate::pkcs11::wrapping::{Method, Wrapped};
 use crate::release;
-use crate::software::{SoftwareKey, WrappedParts, check_wrap_lengths};
+use crate::software::{SoftwareKey, check_wrap_lengths};
 
 /// Token key that wraps the ML-DSA keys of a token without ML-DSA. Made when first needed.
 const SOFTWARE_KEYS: &str = "software-keys";
@@ -46,7 +50,9 @@ pub struct Pkcs11KeyStore {
     token: Token,
     profile: Profile,
     sessions: u16,
-    pq: PqKeys,
+    abilities: Abilities,
+    /// ML-DSA keys in files, wrapped by the token. They stay in use when a firmware update brings ML-DSA to the token.
+    wrapped_keys: Option<KeyFiles>,
 }
 
 /// Whether a wrong PIN was submitted since the last login, as far as the token tells.
@@ -60,13 +66,6 @@ pub(crate) enum FailedTries {
     Counted,
 }
 
-/// Where ML-DSA keys are.
-enum PqKeys {
-    OnToken,
-    Wrapped(KeyFiles),
-    Nowhere,
-}
-
 impl Pkcs11KeyStore {
     /// Loads the module, finds the token and logs in once.
     ///
@@ -74,23 +73,24 @@ impl Pkcs11KeyStore {
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`] and whatever the token says.
     pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
         let module = Module::load(&config.module)?;
-        let (profile, has_ml_dsa) = survey(&module.enter(), config).map_err(Fault::into_error)?;
+        let (profile, abilities) = survey(&module.enter(), config).map_err(Fault::into_error)?;
         if !profile.tested {
             tracing::warn!(
                 profile = profile.name,
-                "no test suite ran against such a token; rehearse before relying on it"
+                "Cresset has not been tested with this kind of token; run `cresset-pki token doctor` before you rely on it"
             );
         }
-        let pq = match (&config.software_keys, has_ml_dsa) {
-            (_, true) => PqKeys::OnToken,
-            (Some(directory), false) => PqKeys::Wrapped(KeyFiles::open(directory)?),
-            (None, false) => PqKeys::Nowhere,
-        };
         let login = Login::new(config.token.clone(), pin);
         let sessions = config.sessions.unwrap_or(profile.sessions);
         let token = Token::new(module, login, sessions);
         token.run_once(|_| Ok(()))?;
-        Ok(Self { token, profile, sessions, pq })
+        let wrapped_keys = match &config.software_keys {
+            Some(directory) if !abilities.ml_dsa || has_wrapped_keys(&token, directory)? => {
+                Some(KeyFiles::open(directory)?)
+            }
+            _ => None,
+        };
+        Ok(Self { token, profile, sessions, abilities, wrapped_keys })
     }
 
     /// Whether the module works and has the token, without a login. Says what the token tells of logins before.
@@ -114,7 +114,7 @@ impl Pkcs11KeyStore {
     }
 
     fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
-        if let PqKeys::Wrapped(files) = &self.pq
+        if let Some(files) = &self.wrapped_keys
             && files.contains(name)?
         {
             return Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() });
@@ -123,10 +123,10 @@ impl Pkcs11KeyStore {
     }
 
     fn generate_pq(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
-        match &self.pq {
-            PqKeys::OnToken => self.generate(name, kind),
-            PqKeys::Nowhere => Err(no_ml_dsa()),
-            PqKeys::Wrapped(files) => {
+        match &self.wrapped_keys {
+            _ if self.abilities.ml_dsa => self.generate(name, kind),
+            None => Err(no_ml_dsa()),
+            Some(files) => {
                 self.token.run(|call| match call.key(name, kind) {
                     Err(Fault::Final(KeyStoreError::NotFound { .. })) => Ok(()),
                     Ok(_) | Err(Fault::Final(_)) => {
@@ -151,18 +151,23 @@ impl Pkcs11KeyStore {
         Ok(self.token.run(|call| call.key(name, kind))?.public)
     }
 
-    /// The wrapped key in memory, or `None` when ML-DSA keys are on the token.
+    /// The wrapped key in memory, or `None` when the key must be looked for on the token.
     fn wrapped(&self, name: &KeyName, kind: KeyKind) -> Result<Option<Arc<SoftwareKey>>, KeyStoreError> {
-        match &self.pq {
-            PqKeys::OnToken => Ok(None),
-            PqKeys::Nowhere => Err(no_ml_dsa()),
-            PqKeys::Wrapped(files) => {
+        match &self.wrapped_keys {
+            None if self.abilities.ml_dsa => Ok(None),
+            None => Err(no_ml_dsa()),
+            Some(files) if self.abilities.ml_dsa && !files.contains(name)? => Ok(None),
+            Some(files) => {
                 let wrapper = software_keys()?;
                 let unseal =
                     |content: Zeroizing<Vec<u8>>| self.unwrap(&wrapper, &software_context(name, kind), &content);
                 files.key(name, kind, unseal).map(Some)
             }
         }
+    }
+
+    fn wrap_method(&self) -> Method {
+        if self.abilities.needs_derived_keys { Method::DerivedKey } else { Method::Gcm(self.profile.gcm_nonce) }
     }
 
     fn sign_pq(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
@@ -174,12 +179,21 @@ impl Pkcs11KeyStore {
     }
 }
 
-/// The profile and whether the token does ML-DSA.
-fn survey(entered: &Entered<'_>, config: &Pkcs11Config) -> Result<(Profile, bool), Fault> {
+/// The profile, and what the token can do under it.
+fn survey(entered: &Entered<'_>, config: &Pkcs11Config) -> Result<(Profile, Abilities), Fault> {
     let profile = profile(entered, config.profile.as_deref())?;
-    let slot = find_token(entered, &config.token)?;
-    let has_ml_dsa = profile.puts_ml_dsa_on(&entered.pkcs11().get_mechanism_list(slot)?);
-    Ok((profile, has_ml_dsa))
+    let abilities = Abilities::of(entered, find_token(entered, &config.token)?, &profile)?;
+    Ok((profile, abilities))
+}
+
+/// Whether the directory holds keys that this token wrapped before it had ML-DSA. Files restored from another token do not count.
+fn has_wrapped_keys(token: &Token, directory: &Path) -> Result<bool, KeyStoreError> {
+    let wrapper = software_keys()?;
+    match token.run_once(|call| call.key(&wrapper, KeyKind::Wrapping)) {
+        Ok(_) => KeyFiles::exist_in(directory),
+        Err(KeyStoreError::NotFound { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// The named profile, or the one for the module's manufacturer.
@@ -200,15 +214,13 @@ fn software_context(name: &KeyName, kind: KeyKind) -> Vec<u8> {
 }
 
 fn no_ml_dsa() -> KeyStoreError {
-    KeyStoreError::Unsupported { what: "ML-DSA and no directory for software keys" }
+    KeyStoreError::Unsupported { what: "ML-DSA; set `software_keys` to a directory for wrapped ML-DSA keys" }
 }
 
 impl KeyStore for Pkcs11KeyStore {
     fn pq_custody(&self) -> PqCustody {
-        match self.pq {
-            PqKeys::OnToken => PqCustody::Token,
-            PqKeys::Wrapped(_) | PqKeys::Nowhere => PqCustody::Software,
-        }
+        // While one wrapped key is left, the roster must not say that all keys are on the token.
+        if self.abilities.ml_dsa && self.wrapped_keys.is_none() { PqCustody::Token } else { PqCustody::Software }
     }
 
     fn trouble(&self) -> Option<&'static str> {
@@ -286,16 +298,16 @@ impl KeyStore for Pkcs11KeyStore {
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
         check_wrap_lengths(context, secret)?;
-        self.token.run(|call| call.wrap(name, self.profile.gcm_nonce, context, secret))
+        self.token.run(|call| call.wrap(name, self.wrap_method(), context, secret))
     }
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
-        let parts = WrappedParts::parse(wrapped)?;
-        self.token.run(|call| call.unwrap(name, self.profile.gcm_nonce, context, &parts))
+        let wrapped = Wrapped::parse(wrapped)?;
+        self.token.run(|call| call.unwrap(name, self.wrap_method(), context, &wrapped))
     }
 
     fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
-        if let PqKeys::Wrapped(files) = &self.pq {
+        if let Some(files) = &self.wrapped_keys {
             files.destroy(name)?;
         }
         self.token.run(|call| call.destroy(name))

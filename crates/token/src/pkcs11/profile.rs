@@ -13,11 +13,12 @@ use crate::error::KeyStoreError;
 /// Largest profile file.
 const PROFILE_BYTES_MAX: u64 = 16 << 10;
 
-const PROFILES: [&str; 4] = [
+const PROFILES: [&str; 5] = [
     include_str!("profiles/generic.toml"),
     include_str!("profiles/softhsm2.toml"),
     include_str!("profiles/kryoptic.toml"),
     include_str!("profiles/token-nonce.toml"),
+    include_str!("profiles/luna-fips.toml"),
 ];
 
 /// The quirks of a device.
@@ -79,6 +80,8 @@ pub(crate) enum GcmNonce {
     Caller,
     /// The device writes it into the parameter.
     Token,
+    /// The device gets none, and appends 16 bytes of its own to the ciphertext.
+    Appended,
 }
 
 /// An attribute that hardens a key but is not needed for it to work.
@@ -126,12 +129,6 @@ impl Profile {
             None => Mechanism::MlDsaKeyPairGen,
         }
     }
-
-    /// Whether a token with these mechanisms is to hold ML-DSA keys.
-    pub(crate) fn puts_ml_dsa_on(&self, listed: &[MechanismType]) -> bool {
-        let needed = [self.ml_dsa_signing(), self.ml_dsa_generation()];
-        self.ml_dsa == MlDsaUse::WhenListed && needed.iter().all(|one| listed.contains(&one.mechanism_type()))
-    }
 }
 
 fn read(path: &Path) -> Result<Profile, KeyStoreError> {
@@ -177,8 +174,7 @@ mod tests {
         };
         let own = profile("ml_dsa = 0x80000101\nml_dsa_key_pair_gen = 0x80000100").unwrap();
         let listed = [0x8000_0101, 0x8000_0100].map(|number| MechanismType::new_vendor_defined(number).unwrap());
-        assert!(own.puts_ml_dsa_on(&listed) && !own.puts_ml_dsa_on(&listed[..1]));
-        assert!(!own.puts_ml_dsa_on(&[MechanismType::ML_DSA, MechanismType::ML_DSA_KEY_PAIR_GEN]));
+        assert_eq!([own.ml_dsa_signing().mechanism_type(), own.ml_dsa_generation().mechanism_type()], listed);
         for wrong in ["ml_dsa = 29", "ecdsa = 0x80000101"] {
             assert!(matches!(profile(wrong), Err(KeyStoreError::BadProfile { .. })), "{wrong}");
         }

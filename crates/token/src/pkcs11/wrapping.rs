@@ -1,5 +1,16 @@
-//! AES-256-GCM with a key that never leaves the token.
+//! AES-256-GCM under a key that never leaves the token.
+//!
+//! The first byte of a wrapped secret names its format, so a secret still unwraps after the profile or the firmware changes.
+//!
+//! | first byte | then | made by |
+//! |---|---|---|
+//! | `0x01` | 12-byte nonce, ciphertext, tag | AES-GCM on the token |
+//! | `0x10` | 16-byte nonce, ciphertext, tag | AES-GCM on a token that appends its own nonce |
+//! | `0x20` | 32-byte salt, a secret in format `0x01` | AES-GCM in software, under a key that the token derives from the salt |
 
+use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, NONCE_LEN, UnboundKey};
+use aws_lc_rs::hkdf::{HKDF_SHA384, Salt};
+use aws_lc_rs::rand::fill;
 use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
@@ -12,41 +23,88 @@ use crate::kind::KeyKind;
 use crate::pkcs11::fault::{Fault, Rung};
 use crate::pkcs11::ladder::Call;
 use crate::pkcs11::profile::GcmNonce;
-use crate::software::{WrappedParts, random_nonce};
+use crate::software::{SECRET_BYTES_MAX, SoftwareKey, WrappedParts, random_nonce};
 
 const TAG_BITS: u64 = 128;
+const TAG_BYTES: usize = 16;
+const LONG_NONCE_FORMAT: u8 = 0x10;
+const LONG_NONCE_BYTES: usize = 16;
+const DERIVED_KEY_FORMAT: u8 = 0x20;
+/// Two AES blocks.
+const SALT_BYTES: usize = 32;
+const DERIVED_KEY_LABEL: &[u8] = b"cresset token wrapping key v1";
 /// What the buffer holds before the token writes its nonce into it.
-const UNWRITTEN: [u8; 12] = [0; 12];
+const UNWRITTEN: [u8; NONCE_LEN] = [0; NONCE_LEN];
+
+/// How a token wraps new secrets.
+#[derive(Clone, Copy)]
+pub(crate) enum Method {
+    /// With its own AES-GCM.
+    Gcm(GcmNonce),
+    /// It has no AES-GCM. It encrypts a random salt with AES-CBC, and HKDF turns the result into a key for one secret.
+    DerivedKey,
+}
+
+/// A wrapped secret in any format.
+pub(crate) enum Wrapped<'a> {
+    Gcm { nonce: Vec<u8>, ciphertext: &'a [u8] },
+    DerivedKey { salt: &'a [u8; SALT_BYTES], inner: WrappedParts<'a> },
+}
+
+impl<'a> Wrapped<'a> {
+    /// Checks format and length.
+    pub(crate) fn parse(wrapped: &'a [u8]) -> Result<Self, KeyStoreError> {
+        let bad = || KeyStoreError::BadLength { len: wrapped.len() };
+        match wrapped.split_first() {
+            Some((&LONG_NONCE_FORMAT, rest)) => {
+                let (nonce, ciphertext) = rest.split_at_checked(LONG_NONCE_BYTES).ok_or_else(bad)?;
+                let is_valid = (TAG_BYTES + 1..=TAG_BYTES + SECRET_BYTES_MAX).contains(&ciphertext.len());
+                if is_valid { Ok(Self::Gcm { nonce: nonce.to_vec(), ciphertext }) } else { Err(bad()) }
+            }
+            Some((&DERIVED_KEY_FORMAT, rest)) => {
+                let (salt, inner) = rest.split_first_chunk().ok_or_else(bad)?;
+                Ok(Self::DerivedKey { salt, inner: WrappedParts::parse(inner).map_err(|_| bad())? })
+            }
+            _ => {
+                let parts = WrappedParts::parse(wrapped)?;
+                Ok(Self::Gcm { nonce: parts.nonce.to_vec(), ciphertext: parts.ciphertext })
+            }
+        }
+    }
+}
 
 impl Call<'_> {
     /// Wraps a secret and checks that it can be unwrapped: what is wrapped is often destroyed next.
-    pub(crate) fn wrap(&self, name: &KeyName, by: GcmNonce, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn wrap(&self, name: &KeyName, by: Method, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Fault> {
         let key = self.key(name, KeyKind::Wrapping)?.handle;
-        let (nonce, ciphertext) = self.encrypt(name, key, by, context, secret)?;
-        let parts = WrappedParts { nonce, ciphertext: &ciphertext };
-        if self.decrypt(key, context, &parts)?.as_slice() != secret {
-            return Err(Fault::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "ciphertext" }));
+        let wrapped = self.encrypt(name, key, by, context, secret)?;
+        let parsed = Wrapped::parse(&wrapped).map_err(|_| faulty(name, "ciphertext"))?;
+        match self.decrypt(name, key, context, &parsed)? {
+            Some(again) if again.as_slice() == secret => Ok(wrapped),
+            _ => Err(faulty(name, "ciphertext")),
         }
-        Ok(parts.to_bytes())
     }
 
     /// Unwraps a secret.
     pub(crate) fn unwrap(
         &self,
         name: &KeyName,
-        by: GcmNonce,
+        by: Method,
         context: &[u8],
-        parts: &WrappedParts<'_>,
+        wrapped: &Wrapped<'_>,
     ) -> Result<Zeroizing<Vec<u8>>, Fault> {
         let key = self.key(name, KeyKind::Wrapping)?.handle;
-        match self.decrypt(key, context, parts) {
-            Err(Fault::Token(Error::Pkcs11(code, _))) if says_nothing(code) => {
+        let not_authentic = || Fault::Final(KeyStoreError::NotAuthentic { name: name.as_str().to_owned() });
+        match self.decrypt(name, key, context, wrapped) {
+            Err(Fault::Token(Error::Pkcs11(code, _)))
+                if says_nothing(code) && matches!(wrapped, Wrapped::Gcm { .. }) =>
+            {
                 // Tokens report a wrong tag with all kinds of errors. If the key still works, the ciphertext is bad;
                 // otherwise a bad ciphertext could make us re-initialise the module.
                 self.encrypt(name, key, by, context, b"canary")?;
-                Err(Fault::Final(KeyStoreError::NotAuthentic { name: name.as_str().to_owned() }))
+                Err(not_authentic())
             }
-            result => result,
+            result => result?.ok_or_else(not_authentic),
         }
     }
 
@@ -54,34 +112,78 @@ impl Call<'_> {
         &self,
         name: &KeyName,
         key: ObjectHandle,
-        by: GcmNonce,
+        by: Method,
         context: &[u8],
         secret: &[u8],
-    ) -> Result<([u8; 12], Vec<u8>), Fault> {
-        let mut nonce = match by {
-            GcmNonce::Caller => random_nonce()?,
-            // Zeros, because tokens that choose the nonce refuse a buffer with anything else in it.
-            GcmNonce::Token => UNWRITTEN,
+    ) -> Result<Vec<u8>, Fault> {
+        let gcm = |nonce: &mut [u8]| {
+            self.session.encrypt(&Mechanism::AesGcm(GcmParams::new(nonce, context, TAG_BITS.into())?), key, secret)
         };
-        let params = GcmParams::new(&mut nonce, context, TAG_BITS.into())?;
-        let ciphertext = self.session.encrypt(&Mechanism::AesGcm(params), key, secret)?;
-        // A token that leaves the buffer alone would encrypt everything under one nonce, which gives the key away.
-        if by == GcmNonce::Token && nonce == UNWRITTEN {
-            return Err(Fault::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "nonce" }));
+        match by {
+            Method::Gcm(GcmNonce::Appended) => {
+                let output = gcm(&mut [])?;
+                // A token that appends nothing has encrypted with an empty nonce, the same for every secret.
+                match output.split_at_checked(secret.len() + TAG_BYTES) {
+                    Some((ciphertext, nonce)) if nonce.len() == LONG_NONCE_BYTES && nonce != [0; LONG_NONCE_BYTES] => {
+                        Ok([&[LONG_NONCE_FORMAT], nonce, ciphertext].concat())
+                    }
+                    _ => Err(faulty(name, "nonce")),
+                }
+            }
+            Method::Gcm(chosen_by) => {
+                // Zeros, because tokens that choose the nonce refuse a buffer with anything else in it.
+                let mut nonce = if chosen_by == GcmNonce::Token { UNWRITTEN } else { random_nonce()? };
+                let ciphertext = gcm(&mut nonce)?;
+                // A token that leaves the buffer alone would encrypt everything under one nonce, which gives the key away.
+                if nonce == UNWRITTEN {
+                    return Err(faulty(name, "nonce"));
+                }
+                Ok(WrappedParts { nonce, ciphertext: &ciphertext }.to_bytes())
+            }
+            Method::DerivedKey => {
+                let mut salt = [0; SALT_BYTES];
+                fill(&mut salt).map_err(|_| KeyStoreError::Library { what: "random bytes" })?;
+                let inner = self.derive(name, key, &salt)?.wrap(context, secret);
+                let inner = inner.ok_or(KeyStoreError::Library { what: "wrapping" })??;
+                Ok([&[DERIVED_KEY_FORMAT], salt.as_slice(), &inner].concat())
+            }
         }
-        Ok((nonce, ciphertext))
     }
 
+    /// `None` when the tag of a secret under a derived key is wrong; a token reports a wrong tag as an error.
     fn decrypt(
         &self,
+        name: &KeyName,
         key: ObjectHandle,
         context: &[u8],
-        parts: &WrappedParts<'_>,
-    ) -> Result<Zeroizing<Vec<u8>>, Fault> {
-        let mut nonce = parts.nonce;
-        let params = GcmParams::new(&mut nonce, context, TAG_BITS.into())?;
-        Ok(Zeroizing::new(self.session.decrypt(&Mechanism::AesGcm(params), key, parts.ciphertext)?))
+        wrapped: &Wrapped<'_>,
+    ) -> Result<Option<Zeroizing<Vec<u8>>>, Fault> {
+        match wrapped {
+            Wrapped::Gcm { nonce, ciphertext } => {
+                let mut nonce = nonce.clone();
+                let params = GcmParams::new(&mut nonce, context, TAG_BITS.into())?;
+                Ok(Some(Zeroizing::new(self.session.decrypt(&Mechanism::AesGcm(params), key, ciphertext)?)))
+            }
+            Wrapped::DerivedKey { salt, inner } => Ok(self.derive(name, key, salt)?.unwrap(context, inner).flatten()),
+        }
     }
+
+    /// The key of one secret. The token only ever encrypts, and without padding, so it is no padding oracle.
+    fn derive(&self, name: &KeyName, key: ObjectHandle, salt: &[u8; SALT_BYTES]) -> Result<SoftwareKey, Fault> {
+        let material = Zeroizing::new(self.session.encrypt(&Mechanism::AesCbc([0; 16]), key, salt)?);
+        // The salt is public: a token that returns it, or an untouched buffer, would protect nothing.
+        if material.len() != SALT_BYTES || material.as_slice() == salt || material.as_slice() == [0; SALT_BYTES] {
+            return Err(faulty(name, "ciphertext"));
+        }
+        let extracted = Salt::new(HKDF_SHA384, salt).extract(&material);
+        let expanded = extracted.expand(&[DERIVED_KEY_LABEL], &AES_256_GCM);
+        let expanded = expanded.map_err(|_| KeyStoreError::Library { what: "key derivation" })?;
+        Ok(SoftwareKey::Wrapping(LessSafeKey::new(UnboundKey::from(expanded))))
+    }
+}
+
+fn faulty(name: &KeyName, what: &'static str) -> Fault {
+    Fault::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what })
 }
 
 /// Whether the code may mean a wrong tag: it does not point at session, login or module.

@@ -160,6 +160,17 @@ pub(crate) struct TestModule {
 }
 
 impl TestModule {
+    /// The module behind a shim from `testnet/shim`, which is compiled here.
+    pub(crate) fn behind(self, shim: &str) -> Self {
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../testnet/shim/{shim}.c"));
+        let path = self.directory.join(format!("{shim}.so"));
+        let mut compiler = Command::new("cc");
+        compiler.args(["-shared", "-fPIC", "-o"]).arg(&path).arg(source);
+        assert!(compiler.status().unwrap().success());
+        std::os::unix::fs::symlink(&self.path, self.directory.join("module.so")).unwrap();
+        Self { path, ..self }
+    }
+
     /// Makes a token with the test PINs.
     pub(crate) fn token(&self, label: &str) -> Pkcs11Config {
         let request =

@@ -5,6 +5,7 @@ use cryptoki::mechanism::MechanismType;
 use cryptoki::slot::{Limit, Slot, TokenInfo};
 
 use super::Check;
+use crate::pkcs11::abilities::Abilities;
 use crate::pkcs11::module::Entered;
 use crate::pkcs11::profile::Profile;
 
@@ -22,8 +23,9 @@ pub(super) fn checks(entered: &Entered<'_>, slot: Slot, profile: &Profile) -> Re
     checks.push(sessions(&token, profile));
     let listed = entered.pkcs11().get_mechanism_list(slot)?;
     checks.push(p384(entered, slot, &listed)?);
-    checks.push(wrapping(&listed));
-    checks.push(ml_dsa(&listed, profile));
+    let abilities = Abilities::of(entered, slot, profile)?;
+    checks.push(wrapping(&listed, abilities));
+    checks.push(ml_dsa(abilities));
     Ok(checks)
 }
 
@@ -43,7 +45,7 @@ fn module(entered: &Entered<'_>, profile: &Profile) -> Result<Check, Error> {
         Check::warn(
             "module",
             finding,
-            "no test suite ran against such a device: rehearse ceremony, restart and failure before relying on it",
+            "Cresset has not been tested with this device: test a ceremony, a restart and a failure before you rely on it",
         )
     })
 }
@@ -90,7 +92,7 @@ fn pin(token: &TokenInfo) -> Check {
             "the next login with the right one clears that",
         )
     } else {
-        Check::ok("pin", "set; the token tells of no wrong try")
+        Check::ok("pin", "set; no failed login is recorded")
     }
 }
 
@@ -128,9 +130,12 @@ fn p384(entered: &Entered<'_>, slot: Slot, listed: &[MechanismType]) -> Result<C
     Ok(Check::ok("p-384", "CKM_EC_KEY_PAIR_GEN, CKM_ECDSA"))
 }
 
-fn wrapping(listed: &[MechanismType]) -> Check {
+fn wrapping(listed: &[MechanismType], abilities: Abilities) -> Check {
     const NEEDED: [(MechanismType, &str); 2] =
         [(MechanismType::AES_KEY_GEN, "CKM_AES_KEY_GEN"), (MechanismType::AES_GCM, "CKM_AES_GCM")];
+    if abilities.needs_derived_keys && listed.contains(&MechanismType::AES_KEY_GEN) {
+        return Check::ok("wrapping", "CKM_AES_KEY_GEN, CKM_AES_CBC; the token derives a key for each wrapped secret");
+    }
     match missing(listed, &NEEDED) {
         None => Check::ok("wrapping", "CKM_AES_KEY_GEN, CKM_AES_GCM"),
         Some(missing) => Check::fail(
@@ -141,13 +146,13 @@ fn wrapping(listed: &[MechanismType]) -> Check {
     }
 }
 
-fn ml_dsa(listed: &[MechanismType], profile: &Profile) -> Check {
-    if profile.puts_ml_dsa_on(listed) {
+fn ml_dsa(abilities: Abilities) -> Check {
+    if abilities.ml_dsa {
         return Check::ok("ml-dsa", "on the token; the roster says `pq: token`");
     }
     Check::warn(
         "ml-dsa",
-        "not on this token: those keys would lie in files under a key of the token, and the roster says `pq: software`",
+        "not on this token: ML-DSA keys are kept in files that the token encrypts, and the roster says `pq: software`",
         "set `software_keys` in the configuration to a directory; a token with ML-DSA is better",
     )
 }

@@ -8,8 +8,8 @@ use crate::ec_point::PointEncoding;
 use crate::error::KeyStoreError;
 use crate::keystore::{KeyName, KeyStore};
 use crate::pin::Pin;
+use crate::pkcs11::Pkcs11KeyStore;
 use crate::pkcs11::profile::{GcmNonce, OptionalAttribute};
-use crate::pkcs11::{Pkcs11KeyStore, PqKeys};
 
 const MESSAGE: &[u8] = b"cresset token doctor: not a message of any protocol";
 /// How long signatures are counted, and how many are enough.
@@ -38,7 +38,7 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<Check> {
     if left.is_ok() {
         checks.push(p384(&mut store, &names.p384));
         checks.push(wrapping(&mut store, &names.wrapping));
-        if matches!(store.pq, PqKeys::OnToken) {
+        if store.abilities.ml_dsa {
             checks.push(ml_dsa(&store, &names));
         }
         left = names.destroy(&store);
@@ -116,17 +116,21 @@ fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Check {
     };
     let profiled = store.profile.gcm_nonce;
     if let Err(error) = wraps(store) {
-        store.profile.gcm_nonce = match profiled {
-            GcmNonce::Caller => GcmNonce::Token,
-            GcmNonce::Token => GcmNonce::Caller,
-        };
-        if wraps(store).is_err() {
+        let mut others = [GcmNonce::Caller, GcmNonce::Token, GcmNonce::Appended].into_iter().filter(|n| *n != profiled);
+        let found = others.any(|other| {
+            store.profile.gcm_nonce = other;
+            wraps(store).is_ok()
+        });
+        if !found {
             return Check::fail(CHECK, error.to_string(), remedy(&error));
         }
     }
     if store.profile.gcm_nonce != profiled {
         let remedy = match store.profile.gcm_nonce {
             GcmNonce::Token => "the token chooses nonces itself: use a profile with `gcm_nonce = \"token\"`",
+            GcmNonce::Appended => {
+                "the token appends its own nonce: use `profile = \"luna-fips\"`, or a profile with `gcm_nonce = \"appended\"`"
+            }
             GcmNonce::Caller => "the token wants its nonces given: use a profile with `gcm_nonce = \"caller\"`",
         };
         return Check::warn(CHECK, "made, wrap and unwrap", remedy);

@@ -1,0 +1,40 @@
+//! Which of the optional mechanisms a token has.
+
+use cryptoki::error::{Error, RvError};
+use cryptoki::mechanism::{Mechanism, MechanismType};
+use cryptoki::slot::Slot;
+
+use crate::pkcs11::module::Entered;
+use crate::pkcs11::profile::{MlDsaUse, Profile};
+
+/// What a token can do under a profile.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Abilities {
+    /// New ML-DSA keys are generated on the token.
+    pub(crate) ml_dsa: bool,
+    /// The token has AES-CBC but no AES-GCM.
+    pub(crate) needs_derived_keys: bool,
+}
+
+impl Abilities {
+    pub(crate) fn of(entered: &Entered<'_>, slot: Slot, profile: &Profile) -> Result<Self, Error> {
+        let listed = entered.pkcs11().get_mechanism_list(slot)?;
+        let has = |mechanism: Mechanism<'_>| match mechanism {
+            // cryptoki drops vendor-defined numbers from the list, so the token is asked for each of them.
+            Mechanism::VendorDefined(_) => {
+                match entered.pkcs11().get_mechanism_info(slot, mechanism.mechanism_type()) {
+                    Ok(_) => Ok(true),
+                    Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => Ok(false),
+                    Err(error) => Err(error),
+                }
+            }
+            _ => Ok(listed.contains(&mechanism.mechanism_type())),
+        };
+        Ok(Self {
+            ml_dsa: profile.ml_dsa == MlDsaUse::WhenListed
+                && has(profile.ml_dsa_signing())?
+                && has(profile.ml_dsa_generation())?,
+            needs_derived_keys: !listed.contains(&MechanismType::AES_GCM) && listed.contains(&MechanismType::AES_CBC),
+        })
+    }
+}

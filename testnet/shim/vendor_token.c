@@ -1,0 +1,163 @@
+/* A PKCS#11 module that makes the one beside it behave like a vendor's HSM, as that vendor documents it. For tests.
+ *
+ * In the directory of this library `module.so` is the real module, often a link. A file `vendor` there holds one word:
+ *
+ *   old-firmware  ML-DSA is not listed
+ *   own-numbers   ML-DSA has the vendor-defined numbers 0x80000100 (key generation) and 0x80000101 (signing)
+ *   cloudhsm      CKA_PRIVATE=false is refused; AES-GCM wants a zeroed 12-byte IV and overwrites it
+ *   luna-fips     AES-GCM encryption wants no IV, and appends a 16-byte IV to its output
+ *   nethsm        there is no AES-GCM
+ *
+ * One operation at a time. Build: cc -shared -fPIC -o vendor_token.so vendor_token.c */
+
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+
+typedef unsigned long ulong_t;
+
+enum { OK = 0, ATTRIBUTE_VALUE_INVALID = 0x13, DEVICE_ERROR = 0x30, MECHANISM_INVALID = 0x70, PARAM_INVALID = 0x71,
+       BUFFER_TOO_SMALL = 0x150 };
+enum { CKA_PRIVATE = 2, CKM_ML_DSA_KEY_PAIR_GEN = 0x1c, CKM_ML_DSA = 0x1d, CKM_AES_GCM = 0x1087 };
+#define OWN_KEY_PAIR_GEN 0x80000100UL
+#define OWN_ML_DSA 0x80000101UL
+#define ABSENT (~0UL)
+
+/* Positions in CK_FUNCTION_LIST of PKCS#11 2.40. */
+enum { GET_MECHANISM_LIST = 7, GET_MECHANISM_INFO = 8, ENCRYPT_INIT = 29, ENCRYPT = 30, DECRYPT_INIT = 33, SIGN_INIT = 42,
+       GENERATE_KEY_PAIR = 59, FUNCTIONS = 68 };
+struct function_list { unsigned char version[2]; void *functions[FUNCTIONS]; };
+struct mechanism { ulong_t type; void *parameter; ulong_t len; };
+struct attribute { ulong_t type; unsigned char *value; ulong_t len; };
+struct gcm { unsigned char *iv; ulong_t iv_len, iv_bits; void *aad; ulong_t aad_len, tag_bits; };
+
+static struct function_list inner, outer;
+static char directory[4000];
+static unsigned char appended_iv[16];
+static int appends_iv;
+
+/* All arguments are integers or pointers of one size. */
+#define INNER(n, ...) ((ulong_t (*)(ulong_t, ...))inner.functions[n])(__VA_ARGS__)
+
+static int is(const char *vendor)
+{
+    char path[4096], word[16] = "";
+    snprintf(path, sizeof path, "%s/vendor", directory);
+    FILE *file = fopen(path, "r");
+    if (!file) return 0;
+    int found = fscanf(file, "%15s", word) == 1 && !strcmp(word, vendor);
+    fclose(file);
+    return found;
+}
+
+/* Translates a mechanism number between caller and real module; the same table serves both directions. */
+static ulong_t translate(ulong_t type, int is_listing)
+{
+    int is_ml_dsa = type == CKM_ML_DSA || type == CKM_ML_DSA_KEY_PAIR_GEN;
+    if ((is_ml_dsa && is("old-firmware")) || (type == CKM_AES_GCM && is("nethsm"))) return ABSENT;
+    if (is_ml_dsa && is("own-numbers")) return !is_listing ? ABSENT : type == CKM_ML_DSA ? OWN_ML_DSA : OWN_KEY_PAIR_GEN;
+    if ((type == OWN_ML_DSA || type == OWN_KEY_PAIR_GEN) && is("own-numbers"))
+        return type == OWN_ML_DSA ? CKM_ML_DSA : CKM_ML_DSA_KEY_PAIR_GEN;
+    return type;
+}
+
+static ulong_t get_mechanism_list(ulong_t slot, ulong_t *list, ulong_t *count)
+{
+    ulong_t result = INNER(GET_MECHANISM_LIST, slot, list, count), kept = 0;
+    if (result || !list) return result;
+    for (ulong_t n = 0; n < *count; n++) {
+        ulong_t type = translate(list[n], 1);
+        if (type != ABSENT) list[kept++] = type;
+    }
+    *count = kept;
+    return OK;
+}
+
+static ulong_t get_mechanism_info(ulong_t slot, ulong_t type, void *info)
+{
+    type = translate(type, 0);
+    return type == ABSENT ? MECHANISM_INVALID : INNER(GET_MECHANISM_INFO, slot, type, info);
+}
+
+static ulong_t start(int function, ulong_t session, struct mechanism mechanism, ulong_t key)
+{
+    mechanism.type = translate(mechanism.type, 0);
+    return mechanism.type == ABSENT ? MECHANISM_INVALID : INNER(function, session, &mechanism, key);
+}
+
+static ulong_t sign_init(ulong_t session, struct mechanism *mechanism, ulong_t key)
+{
+    return start(SIGN_INIT, session, *mechanism, key);
+}
+
+static ulong_t decrypt_init(ulong_t session, struct mechanism *mechanism, ulong_t key)
+{
+    return start(DECRYPT_INIT, session, *mechanism, key);
+}
+
+static ulong_t encrypt_init(ulong_t session, struct mechanism *given, ulong_t key)
+{
+    static const unsigned char zeros[12];
+    struct mechanism mechanism = *given;
+    struct gcm gcm;
+    appends_iv = mechanism.type == CKM_AES_GCM && is("luna-fips");
+    if (appends_iv) {
+        gcm = *(struct gcm *)mechanism.parameter;
+        if (gcm.iv_len) return PARAM_INVALID;
+        if (getrandom(appended_iv, sizeof appended_iv, 0) < 0) return DEVICE_ERROR;
+        gcm.iv = appended_iv;
+        gcm.iv_len = sizeof appended_iv;
+        gcm.iv_bits = 8 * sizeof appended_iv;
+        mechanism.parameter = &gcm;
+    } else if (mechanism.type == CKM_AES_GCM && is("cloudhsm")) {
+        gcm = *(struct gcm *)mechanism.parameter;
+        if (gcm.iv_len != sizeof zeros || memcmp(gcm.iv, zeros, sizeof zeros)) return PARAM_INVALID;
+        if (getrandom(gcm.iv, gcm.iv_len, 0) < 0) return DEVICE_ERROR;
+    }
+    return start(ENCRYPT_INIT, session, mechanism, key);
+}
+
+static ulong_t encrypt_data(ulong_t session, unsigned char *data, ulong_t len, unsigned char *out, ulong_t *out_len)
+{
+    ulong_t room = *out_len, result = INNER(ENCRYPT, session, data, len, out, out_len);
+    if (result || !appends_iv) return result;
+    if (out && room < *out_len + sizeof appended_iv) return BUFFER_TOO_SMALL;
+    if (out) memcpy(out + *out_len, appended_iv, sizeof appended_iv);
+    *out_len += sizeof appended_iv;
+    return OK;
+}
+
+static ulong_t generate_key_pair(ulong_t session, struct mechanism *given, struct attribute *public, ulong_t public_len,
+                                 struct attribute *private, ulong_t private_len, ulong_t *public_key, ulong_t *private_key)
+{
+    struct mechanism mechanism = *given;
+    for (ulong_t n = 0; n < public_len; n++)
+        if (public[n].type == CKA_PRIVATE && !*public[n].value && is("cloudhsm")) return ATTRIBUTE_VALUE_INVALID;
+    mechanism.type = translate(mechanism.type, 0);
+    if (mechanism.type == ABSENT) return MECHANISM_INVALID;
+    return INNER(GENERATE_KEY_PAIR, session, &mechanism, public, public_len, private, private_len, public_key, private_key);
+}
+
+ulong_t C_GetFunctionList(struct function_list **list)
+{
+    Dl_info self;
+    char path[4096];
+    struct function_list *found;
+    if (!dladdr((void *)is, &self)) return DEVICE_ERROR;
+    snprintf(directory, sizeof directory, "%.*s", (int)(strrchr(self.dli_fname, '/') - self.dli_fname), self.dli_fname);
+    snprintf(path, sizeof path, "%s/module.so", directory);
+    void *module = dlopen(path, RTLD_NOW | RTLD_LOCAL), *get = module ? dlsym(module, "C_GetFunctionList") : NULL;
+    if (!get || ((ulong_t (*)(struct function_list **))get)(&found)) return DEVICE_ERROR;
+    inner = outer = *found;
+    outer.functions[GET_MECHANISM_LIST] = get_mechanism_list;
+    outer.functions[GET_MECHANISM_INFO] = get_mechanism_info;
+    outer.functions[ENCRYPT_INIT] = encrypt_init;
+    outer.functions[ENCRYPT] = encrypt_data;
+    outer.functions[DECRYPT_INIT] = decrypt_init;
+    outer.functions[SIGN_INIT] = sign_init;
+    outer.functions[GENERATE_KEY_PAIR] = generate_key_pair;
+    *list = &outer;
+    return OK;
+}
