@@ -40,8 +40,11 @@ fn walk(value: &Value, path: &str, exact: bool, pinned: &[&str], facts: &mut Fac
 
 /// The subcommands that a `--help` text lists.
 pub(super) fn subcommands(help: &str) -> Vec<&str> {
-    let names = entries(help, "Commands:").filter_map(|entry| entry.split_whitespace().next());
-    names.filter(|name| *name != "help").collect()
+    // Commands are grouped under any heading but these.
+    let is_other = |heading: &str| ["Arguments:", "Example:", "Examples:"].contains(&heading);
+    let headings = help.lines().filter(|line| line.ends_with(':') && !line.starts_with(' ') && !is_other(line));
+    let names = headings.flat_map(|heading| entries(help, heading)).filter_map(|entry| entry.split_whitespace().next());
+    names.filter(|name| *name != "help" && !name.starts_with('-')).collect()
 }
 
 /// The options, their short forms and allowed values, and the positional arguments in the `--help` text of `command`.
@@ -122,6 +125,10 @@ mod tests {
         let help = "Usage: x\n\nCommands:\n  undo  Undo\n  help  Help\n\nArguments:\n  <FILE>  A file\n\nOptions:\n  \
                     -o, --out <FILE>  Not --this\n      --lane <LANE>\n          Possible values:\n          - urgent: Now\n";
         assert_eq!(subcommands(help), ["undo"]);
+        assert_eq!(
+            subcommands("Edit:\n  undo  Undo\n\nOther:\n  quit  Quit\n\nExample:\n  x undo\n"),
+            ["undo", "quit"]
+        );
         let expected = ["x", "x --lane VALUE", "x --lane=urgent", "x --out VALUE", "x -o VALUE", "x argument 1"];
         assert_eq!(Vec::from_iter(of_help("x", help)), expected);
     }
