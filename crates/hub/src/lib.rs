@@ -5,6 +5,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | [`text`], [`duration`], [`http`], [`error`], [`order`] | Small shared types |
+//! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
 //! | [`state`] | The data directory and the clock |
 //! | [`membership`] | Roster, suspensions, revocation list |
@@ -40,5 +41,6 @@ pub mod review;
 pub mod sightings;
 pub mod startup;
 pub mod state;
+pub mod supervisor;
 pub mod sync;
 pub mod text;

@@ -23,7 +23,6 @@ use cresset_provenance::{Store, StoreError, StoreOptions};
 use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
 
 use crate::catalog::{Catalog, observables, unreadable};
 use crate::config::HubConfig;
@@ -42,6 +41,7 @@ use crate::review::{Drafts, ReviewQueue, ReviewTerms};
 use crate::sightings::{self, Sightings};
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use crate::supervisor::Supervisor;
 use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::replicate::{Replication, ReplicationStatus};
 use crate::sync::serve::StoreServer;
@@ -102,7 +102,8 @@ pub struct Services {
     pub replication: watch::Receiver<ReplicationStatus>,
     /// Microseconds that the last signature pair took.
     pub sign_us: Arc<AtomicU64>,
-    tasks: Vec<JoinHandle<()>>,
+    /// The background tasks. The caller watches [`Supervisor::failure`], and may add its own.
+    pub tasks: Supervisor,
 }
 
 impl Services {
@@ -174,29 +175,32 @@ impl Services {
         let replicating = Replication::resume(sync.clone(), noteworthy, status)?;
         let sign_us = Arc::new(AtomicU64::new(0));
         let (keys_checked, key_check) = oneshot::channel();
-        let tasks = vec![
-            network.task,
-            tokio::spawn(unreadable::watch(store, config.erase_dir(), keys_checked)),
-            tokio::spawn(replicating.run(network.events, seen_notes)),
-            tokio::spawn(announce::run(sync.clone(), writer_events, sign_us.clone())),
-            tokio::spawn(pull::run(lifecycle.clone())),
-            tokio::spawn(own_envelopes::run(lifecycle.clone())),
-            tokio::spawn(gate::watch(sync.clone())),
-            tokio::spawn(policy::run(policy.clone(), peers)),
-            tokio::spawn(republish::run(lifecycle.clone())),
-            tokio::spawn(hold::run(publisher.clone())),
-            tokio::spawn(deliver::run(sync.clone())),
-            tokio::spawn(ingest::revisit_refusals(ingest.clone())),
-            tokio::spawn(contacts::run(sync.clone())),
-            tokio::spawn(sightings::run(sightings.clone())),
-            tokio::spawn(observables::keep_current(catalog.clone())),
-            tokio::spawn(HeartbeatWriter::resume(sync.clone()).run(changes)),
-            tokio::spawn(housekeeping(log.clone(), config.storage.relay_bytes)),
-            tokio::spawn(repair::run(lifecycle.clone())),
-            tokio::spawn(renewal::run(lifecycle.clone())),
-            tokio::spawn(leaving::run(lifecycle.clone())),
-            tokio::spawn(renewal::certificate::run(lifecycle.clone(), config.certificate.desk.clone())),
-        ];
+        let mut tasks = Supervisor::default();
+        tasks.adopt("network", network.task);
+        tasks.essential("replication", replicating.run(network.events, seen_notes));
+        tasks.essential("announcements", announce::run(sync.clone(), writer_events, sign_us.clone()));
+        tasks.essential("heartbeat", HeartbeatWriter::resume(sync.clone()).run(changes));
+        tasks.essential("data key check", unreadable::watch(store, config.erase_dir(), keys_checked));
+        let (relay_bytes, issuer) = (config.storage.relay_bytes, config.certificate.desk.clone());
+        tasks.restarting("housekeeping", on(&log, move |log| housekeeping(log, relay_bytes)));
+        tasks.restarting("policy", on(&policy, move |policy| policy::run(policy, peers.clone())));
+        tasks.restarting("holds", on(&publisher, hold::run));
+        tasks.restarting("sightings", on(&sightings, sightings::run));
+        tasks.restarting("start-up check", on(&sync, gate::watch));
+        tasks.restarting("direct deliveries", on(&sync, deliver::run));
+        tasks.restarting("contacts", on(&sync, contacts::run));
+        tasks.restarting("own envelopes", on(&lifecycle, own_envelopes::run));
+        tasks.restarting("republishing", on(&lifecycle, republish::run));
+        tasks.restarting("repair", on(&lifecycle, repair::run));
+        tasks.restarting("key renewal", on(&lifecycle, renewal::run));
+        tasks.restarting(
+            "certificate",
+            on(&lifecycle, move |service| renewal::certificate::run(service, issuer.clone())),
+        );
+        tasks.job("search index", on(&catalog, observables::keep_current));
+        tasks.job("earlier refusals", on(&ingest, ingest::revisit_refusals));
+        tasks.job("log recovery", on(&lifecycle, pull::run));
+        tasks.job("leaving", on(&lifecycle, leaving::run));
         // The first response should already know what is unreadable.
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
         Ok(Self {
@@ -219,11 +223,7 @@ impl Services {
     /// what is pending is signed after the next start.
     pub async fn stop(mut self) {
         let store = Arc::downgrade(&self.log.store);
-        self.tasks.iter().for_each(JoinHandle::abort);
-        for task in self.tasks.drain(..) {
-            // Aborted, or ended before.
-            let _ = task.await;
-        }
+        self.tasks.shutdown().await;
         drop(self);
         // Blocking work under way holds the store a little longer.
         let closed = async {
@@ -235,6 +235,12 @@ impl Services {
             tracing::warn!("the database is still in use while the node stops");
         }
     }
+}
+
+/// Binds a task to its service, so that it can be started again.
+fn on<S, F, T: Fn(Arc<S>) -> F>(service: &Arc<S>, task: T) -> impl Fn() -> F + use<S, F, T> {
+    let service = service.clone();
+    move || task(service.clone())
 }
 
 /// Learns from peers which log this hub writes now, before anything of it is opened.

@@ -1,0 +1,146 @@
+//! Watches background tasks: one that ends is restarted or stops the node, and the log says which.
+
+use std::future::Future;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures::FutureExt;
+use thiserror::Error;
+use tokio::task::{AbortHandle, JoinHandle, JoinSet};
+use tokio::time::Instant;
+
+/// The first pause before a restart; it doubles while the task keeps failing.
+const RESTART_PAUSE_MIN: Duration = Duration::from_secs(1);
+const RESTART_PAUSE_MAX: Duration = Duration::from_secs(60);
+const ABORT_POLL_PERIOD: Duration = Duration::from_millis(5);
+
+/// A set of background tasks.
+#[derive(Default)]
+pub struct Supervisor {
+    tasks: JoinSet<Option<TaskEnded>>,
+    adopted: Vec<AbortHandle>,
+}
+
+/// A task that the node cannot run without has ended.
+#[derive(Debug, PartialEq, Eq, Error)]
+#[error(
+    "the background task `{0}` ended unexpectedly\nhint: start the hub again; the log before this line has the cause"
+)]
+pub struct TaskEnded(&'static str);
+
+impl Supervisor {
+    /// Runs a task that owns state which cannot be rebuilt. If it returns or panics, [`Self::failure`] reports it.
+    pub fn essential(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(async move {
+            let panicked = AssertUnwindSafe(task).catch_unwind().await.is_err();
+            tracing::error!(task = name, panicked, "a background task ended; the hub stops");
+            Some(TaskEnded(name))
+        });
+    }
+
+    /// [`Self::essential`] for a task that is already running.
+    pub fn adopt(&mut self, name: &'static str, task: JoinHandle<()>) {
+        self.adopted.push(task.abort_handle());
+        self.essential(name, async move { drop(task.await) });
+    }
+
+    /// Runs a loop that keeps its state in the store. It is started again whenever it returns or panics.
+    pub fn restarting<F>(&mut self, name: &'static str, start: impl Fn() -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.tasks.spawn(repeat(name, start, false));
+    }
+
+    /// Runs a job that returns when it is done. It is started again if it panics.
+    pub fn job<F>(&mut self, name: &'static str, start: impl Fn() -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.tasks.spawn(repeat(name, start, true));
+    }
+
+    /// Waits until an essential task ends. Cancel-safe.
+    pub async fn failure(&mut self) -> TaskEnded {
+        while let Some(joined) = self.tasks.join_next().await {
+            match joined {
+                Ok(None) => {}
+                Ok(Some(ended)) => return ended,
+                Err(_) => return TaskEnded("supervisor"),
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Aborts every task and waits until they are gone.
+    pub async fn shutdown(&mut self) {
+        self.tasks.shutdown().await;
+        // The network task frees its ports only when it is dropped.
+        for task in self.adopted.drain(..) {
+            task.abort();
+            while !task.is_finished() {
+                tokio::time::sleep(ABORT_POLL_PERIOD).await;
+            }
+        }
+    }
+}
+
+async fn repeat<F: Future<Output = ()>>(
+    name: &'static str,
+    start: impl Fn() -> F,
+    may_return: bool,
+) -> Option<TaskEnded> {
+    let mut pause = RESTART_PAUSE_MIN;
+    loop {
+        let (began, task) = (Instant::now(), start());
+        let panicked = AssertUnwindSafe(task).catch_unwind().await.is_err();
+        if may_return && !panicked {
+            return None;
+        }
+        if began.elapsed() > RESTART_PAUSE_MAX {
+            pause = RESTART_PAUSE_MIN;
+        }
+        tracing::error!(task = name, panicked, pause_s = pause.as_secs(), "a background task ended; restarting it");
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(RESTART_PAUSE_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_essential_task_that_returns_or_panics_is_reported() {
+        let mut supervisor = Supervisor::default();
+        supervisor.job("finishes", || async {});
+        supervisor.essential("returns", async {});
+        assert_eq!(supervisor.failure().await, TaskEnded("returns"));
+        supervisor.essential("panics", async { panic!("a bug") });
+        assert_eq!(supervisor.failure().await, TaskEnded("panics"));
+    }
+
+    #[tokio::test]
+    async fn a_loop_is_restarted_and_a_job_runs_until_it_succeeds() {
+        let mut supervisor = Supervisor::default();
+        let (ran, mut runs) = mpsc::unbounded_channel();
+        supervisor.restarting("loop", move || std::future::ready(ran.send(()).unwrap()));
+        let (attempts, (done, mut finished)) = (Arc::new(AtomicUsize::new(0)), mpsc::unbounded_channel());
+        supervisor.job("job", move || {
+            let (attempt, done) = (attempts.fetch_add(1, Ordering::SeqCst), done.clone());
+            async move {
+                assert!(attempt > 0, "the first attempt fails");
+                done.send(attempt).unwrap();
+            }
+        });
+        assert_eq!((runs.recv().await, runs.recv().await), (Some(()), Some(())));
+        assert_eq!((finished.recv().await, finished.recv().await), (Some(1), None));
+        supervisor.shutdown().await;
+        while runs.recv().await.is_some() {}
+    }
+}
