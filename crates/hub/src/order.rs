@@ -18,6 +18,9 @@ pub struct PublishOrder {
     /// The URGENT lane.
     #[n(1)]
     pub urgent: bool,
+    /// The media type that was stated for the document. Without one it is in the default format.
+    #[n(2)]
+    pub media_type: Option<String>,
     /// What the operator's options did to the document. Stored with each decision table, not with the order.
     #[cbor(skip)]
     pub amendments: Amendments,
@@ -29,7 +32,14 @@ impl PublishOrder {
         let asked = &table.situation;
         let addressing =
             Addressing { groups: asked.addressed_groups.clone(), to: table.named.clone(), only: asked.only };
-        Self { addressing, urgent: asked.lane == Lane::Urgent, amendments: Self::amendments_of(table).collect() }
+        let amendments = Self::amendments_of(table).collect();
+        Self { addressing, urgent: asked.lane == Lane::Urgent, media_type: None, amendments }
+    }
+
+    /// The part that is stored.
+    pub(crate) fn without_amendments(&self) -> Self {
+        let (addressing, media_type) = (self.addressing.clone(), self.media_type.clone());
+        Self { addressing, urgent: self.urgent, media_type, amendments: Amendments::new() }
     }
 
     pub(crate) fn amendments_of(table: &ReleaseAudit) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), Amended)> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_policy::detectors::{Victims, stated_kind};
+use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, Situation};
 use cresset_protocol::codec;
@@ -10,6 +10,7 @@ use cresset_protocol::ids::{HubId, ObjectRoot};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
 use cresset_protocol::object::publish_share::PublishShare;
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::large::NewPayload;
@@ -154,6 +155,7 @@ fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -
         pq: hub.pq,
         refused_by: snapshot.groups_refusing(hub),
     };
+    let schema = ingest.catalog.formats.schema(&view.share().media_type);
     let situation = Situation {
         own_groups: snapshot.groups_of(own),
         // Only what came by delivery is direct: an announced envelope is relayed, whatever its header says.
@@ -163,22 +165,28 @@ fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -
         object: ObjectFacts {
             origin: Some(OriginHub { hub: hub.id, country: hub.country }),
             logged: Some(leaf.time),
-            kind: stated_kind(view.units()),
+            kind: stated_kind_in(schema, view.units()),
             // Only leaves under a verified checkpoint get here, and others confirm them later.
             anchoring: Some(Anchoring::Signed),
         },
         ..Situation::new(ingest.log.now(), own.country)
     };
-    ask(&ingest.policy.current(), view.units(), &principal, &situation)
+    ask(schema, &ingest.policy.current(), view.units(), &principal, &situation)
 }
 
 /// Asks about each class of units, as its owner's hub did: a merged marking is none that anybody stated, and rules may miss it. One unit
 /// that may not come in keeps the object out, for nothing can be taken out of it.
-fn ask(engine: &Engine, units: &Units, principal: &HubPrincipal, situation: &Situation) -> Decision {
-    let victims = Victims::of(units);
+fn ask(
+    schema: &dyn Schema,
+    engine: &Engine,
+    units: &Units,
+    principal: &HubPrincipal,
+    situation: &Situation,
+) -> Decision {
+    let victims = Victims::of_in(schema, units);
     let mut classes = BTreeSet::new();
     for unit in units.iter() {
-        classes.insert(MarkingClass::of_unit(&unit, &unit.marking, &victims));
+        classes.insert(MarkingClass::of_unit_in(schema, &unit, &unit.marking, &victims));
         if classes.len() > CLASSES_MAX {
             return Decision::Refuse(NotTaken::Marking, format!("more than {CLASSES_MAX} different markings"));
         }

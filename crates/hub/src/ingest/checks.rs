@@ -1,6 +1,6 @@
 //! What policy cannot see of another hub's object: whether its marking makes sense, and whether this program can use it.
 
-use cresset_interop::{RebuildError, check};
+use cresset_interop::{Formats, RebuildError};
 use cresset_policy::detectors::{DetectorError, refuse_classified};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::{Handling, HeldReason};
@@ -32,7 +32,12 @@ pub(super) fn classification(view: &VerifiedView) -> Option<String> {
 
 /// Why this program could not give the object back.
 pub fn format_fault(view: &VerifiedView) -> Option<String> {
-    match check(view) {
+    format_error(&Formats::default(), view)
+}
+
+/// Why none of these formats could give the object back.
+pub fn format_error(formats: &Formats, view: &VerifiedView) -> Option<String> {
+    match formats.check(view) {
         Ok(()) => None,
         Err(RebuildError::MediaType(media_type)) => Some(format!("this version does not know `{media_type}`")),
         Err(error) => Some(error.to_string()),

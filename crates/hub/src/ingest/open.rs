@@ -200,7 +200,8 @@ fn verified(ingest: &Ingest, received: &Received, opened: OpenedEnvelope<impl Re
     }
     Ok(match view {
         Ok(view) => {
-            let (format_fault, classified) = (checks::format_fault(&view), checks::classification(&view));
+            let (format_fault, classified) =
+                (checks::format_error(&ingest.catalog.formats, &view), checks::classification(&view));
             let stored = stored.finish()?;
             Opened::View(Box::new(OpenedView { view, stored, opening, format_fault, classified }))
         }

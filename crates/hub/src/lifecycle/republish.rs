@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_interop::Parsed;
-use cresset_interop::misp::source_of;
+use cresset_interop::{Parsed, fields};
 use cresset_policy::plan::approval::Approval;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::schema::FieldRoles;
 use cresset_provenance::StoreError;
 use cresset_provenance::restored::ClosedPublish;
 
@@ -130,12 +130,13 @@ fn read(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<Asked, String> 
     let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(|error| words(&error))?;
     let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| words(&error))?;
     let container = view.units().first().ok_or("the object has no container")?;
+    let schema = lifecycle.publisher.catalog.formats.schema(&view.share().media_type);
     let object = CtiObject {
         uuid: view.share().uuid,
         version: view.share().version,
         media_type: view.share().media_type.clone(),
         kind: asked.situation.object.kind,
-        source: source_of(view.units()),
+        source: fields::of_object(schema, view.units(), FieldRoles::CREATOR_ID),
         marking: container.marking.clone(),
         units: view.units().clone(),
         native_digest: *view.native_digest().ok_or("the object is not complete")?,

@@ -21,7 +21,11 @@ pub struct ApprovedPlan {
 }
 
 /// Writes down what was planned just now.
-pub(crate) fn write_down(service: &Publisher, plans: &[Planned]) -> Result<PlanFile, PublishError> {
+pub(crate) fn write_down(
+    service: &Publisher,
+    plans: &[Planned],
+    order: &PublishOrder,
+) -> Result<PlanFile, PublishError> {
     let roster = service.membership.snapshot().roster.clone();
     if plans.iter().any(|planned| planned.roster != roster.digest()) {
         return Err(PublishError::RosterChanged);
@@ -30,7 +34,9 @@ pub(crate) fn write_down(service: &Publisher, plans: &[Planned]) -> Result<PlanF
         Ok(PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?))
     };
     let objects = plans.iter().map(object).collect::<Result<_, PublishError>>()?;
-    Ok(PlanFile::new(service.me, service.log.now(), (roster.version(), roster.digest()), objects))
+    let mut file = PlanFile::new(service.me, service.log.now(), (roster.version(), roster.digest()), objects);
+    file.media_type.clone_from(&order.media_type);
+    Ok(file)
 }
 
 /// Plans a document again as it was planned then, and refuses if anything would go otherwise. What people approved holds under the
@@ -43,6 +49,7 @@ pub fn plan_again(
     let ApprovedPlan { file, publisher, approvers } = approved;
     let mut order = file.objects.first().map(|object| PublishOrder::of(&object.table)).ok_or(Changed::Document)?;
     order.amendments = file.objects.iter().flat_map(|object| PublishOrder::amendments_of(&object.table)).collect();
+    order.media_type.clone_from(&file.media_type);
     let mut plans = plan(service, native, &order)?;
     if plans.len() != file.objects.len() {
         return Err(Changed::Document.into());

@@ -3,7 +3,7 @@
 use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::EncryptError;
 use cresset_interop::ParseError;
-use cresset_interop::misp::intake::IntakeError;
+use cresset_interop::intake::IntakeError;
 use cresset_policy::detectors::DetectorError;
 use cresset_policy::plan::PlanError;
 use cresset_policy::plan::approval::ApprovalError;

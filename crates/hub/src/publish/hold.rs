@@ -230,7 +230,7 @@ fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Resul
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
     let (plans, order) = plan_again(service, native, &approved).map_err(fault)?;
     // Not before: whoever takes a publish back has answered nothing by it, and asked nothing.
-    let settled = review::note(&service.review, native, &super::decided(&plans), &order, held.publisher)
+    let settled = review::note(&service.review, native, &super::decided(service, &plans), &order, held.publisher)
         .map_err(|error| fault(error.into()))?;
     for outcome in execute(service, plans, &order) {
         match outcome {

@@ -3,8 +3,8 @@
 use std::sync::{Mutex, PoisonError};
 
 use cresset_crypto::random_bytes;
-use cresset_interop::Warning;
-use cresset_interop::misp::intake::{self, Amendment, EventSummary, Normalised, StatedLabel};
+use cresset_interop::intake::{Amendment, Context, Normalised, StatedLabel, Summary, decode};
+use cresset_interop::{Format, Warning};
 use cresset_policy::Overrides;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -12,7 +12,7 @@ use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
 
-use super::{PublishError, Publisher, group_ids};
+use super::{PublishError, Publisher};
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::order::{Amended, Amendments};
 
@@ -42,20 +42,31 @@ impl Options {
     }
 }
 
-/// A file as it was saved becomes events that all have a UUID and a version.
+/// [`take_in_as`] for a file without a media type.
 pub fn take_in(
     service: &Publisher,
     bytes: Vec<u8>,
     options: Options,
     user: Option<u32>,
 ) -> Result<(Vec<u8>, Amendments), PublishError> {
+    take_in_as(service, service.format(None), bytes, options, user)
+}
+
+/// A file as it was saved becomes objects that all have a UUID and a version.
+pub fn take_in_as(
+    service: &Publisher,
+    format: &dyn Format,
+    bytes: Vec<u8>,
+    options: Options,
+    user: Option<u32>,
+) -> Result<(Vec<u8>, Amendments), PublishError> {
     let secret = secret(service)?;
-    let normalised = normalise_with(service, bytes, &secret)?;
+    let normalised = normalise_with(service, format, bytes, &secret)?;
     if options == Options::default() && !normalised.lacks_timestamp {
         return Ok((normalised.document, Amendments::new()));
     }
     let (mut edits, mut amendments) = (Vec::new(), Amendments::new());
-    for event in intake::summarise(&normalised.document)? {
+    for event in format.summarise(&normalised.document)? {
         let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
         let label = options.label.filter(|label| event.takes_label(*label));
         let level = options.distribution.filter(|level| event.takes_distribution(*level));
@@ -75,21 +86,30 @@ pub fn take_in(
         amendments.insert((uuid, version), Amended { overrides, warning: unapplied(&event, options) });
         edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
     }
-    Ok((intake::amend(normalised.document, &edits)?, amendments))
+    Ok((format.amend(normalised.document, &edits)?, amendments))
 }
 
-/// The same for a connector, which sets versions itself.
+/// The same for a connector, which sets versions itself and states no media type.
 pub fn normalise(service: &Publisher, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
-    Ok(normalise_with(service, bytes, &secret(service)?)?.document)
+    normalise_as(service, service.format(None), bytes)
 }
 
-fn normalise_with(service: &Publisher, bytes: Vec<u8>, secret: &[u8; 32]) -> Result<Normalised, PublishError> {
-    let mut text = intake::decode(bytes, DOCUMENT_BYTES_MAX)?;
-    group_ids::resolve(service, &mut text);
-    Ok(intake::normalise(text, Some(secret))?)
+/// [`normalise`] in any format.
+pub fn normalise_as(service: &Publisher, format: &dyn Format, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
+    Ok(normalise_with(service, format, bytes, &secret(service)?)?.document)
 }
 
-fn unapplied(event: &EventSummary, options: Options) -> Option<Warning> {
+fn normalise_with(
+    service: &Publisher,
+    format: &dyn Format,
+    bytes: Vec<u8>,
+    secret: &[u8; 32],
+) -> Result<Normalised, PublishError> {
+    let groups: Vec<_> = service.membership.snapshot().groups.keys().copied().collect();
+    Ok(format.normalise(decode(bytes, DOCUMENT_BYTES_MAX)?, &Context { secret, groups: &groups })?)
+}
+
+fn unapplied(event: &Summary, options: Options) -> Option<Warning> {
     let asked = options.label.filter(|label| !event.takes_label(*label))?;
     match event.label {
         StatedLabel::Tag(stated) | StatedLabel::InText(stated) if stated != asked => {

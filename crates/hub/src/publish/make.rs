@@ -121,8 +121,9 @@ fn leaves_of(
     let mut leaves = vec![release];
     let mut granted = Vec::new();
     let mut views = Vec::new();
+    let schema = service.catalog.formats.schema(&object.media_type);
     for (number, view) in planned.plan.views.iter().enumerate() {
-        let payload = tree.view_attributes(&view.payload_filter(object))?;
+        let payload = tree.view_attributes(&view.payload_filter_in(schema, object))?;
         if payload.bytes() > OBJECT_BYTES_MAX {
             return Err(PublishError::TooLarge(payload.bytes()));
         }

@@ -20,12 +20,10 @@ mod under_way;
 
 use std::sync::Arc;
 
-use cresset_interop::misp::MispFormat;
-use cresset_interop::misp::intake::summarise;
 use cresset_interop::{Format, ParseError, Parsed, Warning};
 use cresset_policy::detectors::{Detectors, Repeat};
 use cresset_policy::plan::Origin;
-use cresset_policy::{Engine, Lane, Recipient, ReleasePlan, plan_release};
+use cresset_policy::{Engine, Lane, Recipient, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
@@ -105,6 +103,11 @@ impl Publisher {
             detectors,
             checks,
         }
+    }
+
+    /// The format of a document for which this media type was stated.
+    pub fn format(&self, media_type: Option<&str>) -> &(dyn Format + Send + Sync) {
+        self.catalog.formats.for_document(media_type)
     }
 }
 
@@ -188,11 +191,11 @@ pub struct PublishedViewLeaf {
 /// Parses a document and marks its objects: by their labels, by what was agreed for their source, and by what detectors find in them.
 ///
 /// Detectors cut units, so whoever speaks of a unit by its number means one that comes out here.
-fn read(service: &Publisher, engine: &Engine, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
-    let mut objects = MispFormat.parse_all(native).map_err(PublishError::Parse)?;
+fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
+    let mut objects = format.parse_all(native).map_err(PublishError::Parse)?;
     for parsed in &mut objects {
         engine.label(&mut parsed.object);
-        let repeats = service.detectors.examine_with_report(&mut parsed.object)?;
+        let repeats = service.detectors.examine_in(format.schema(), &mut parsed.object)?;
         parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
             Warning::Repeats { unit, type_name, source_unit: source, restriction }
         }));
@@ -201,9 +204,14 @@ fn read(service: &Publisher, engine: &Engine, native: &[u8]) -> Result<Vec<Parse
     Ok(objects)
 }
 
-/// The object of a document that holds one, marked as it would be for a release now.
+/// [`read_as`] for a document without a media type.
 pub fn read_one(service: &Publisher, native: &[u8]) -> Result<CtiObject, PublishError> {
-    let mut objects = read(service, &service.policy.current(), native)?;
+    read_as(service, service.format(None), native)
+}
+
+/// The object of a document that holds one, marked as it would be for a release now.
+pub fn read_as(service: &Publisher, format: &dyn Format, native: &[u8]) -> Result<CtiObject, PublishError> {
+    let mut objects = read(service, &service.policy.current(), format, native)?;
     match (objects.pop(), objects.len()) {
         (Some(one), 0) => Ok(one.object),
         (one, others) => Err(PublishError::Parse(ParseError::Several(others + usize::from(one.is_some())))),
@@ -234,12 +242,13 @@ fn plan_document(
     native: &[u8],
     order: &PublishOrder,
 ) -> Result<Vec<Planned>, PublishError> {
-    let mut plans = plan_under(service, snapshot, engine, read(service, engine, native)?, order)?;
+    let format = service.format(order.media_type.as_deref());
+    let mut plans = plan_under(service, snapshot, engine, read(service, engine, format, native)?, order)?;
     for planned in &mut plans {
-        planned.quality = service.checks.examine(&planned.parsed.object, &planned.plan);
+        planned.quality = service.checks.examine(format.schema(), &planned.parsed.object, &planned.plan);
     }
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        let events = plans.iter_mut().zip(summarise(native)?);
+        let events = plans.iter_mut().zip(format.summarise(native)?);
         for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
             planned.obstacle = Some(obstacle::of(planned, &event, order));
         }
@@ -266,7 +275,8 @@ fn plan_under(
     let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
     let origin = Origin { hub: service.me, country: own.country, now: service.log.now(), lane };
     let planned = objects.into_iter().map(|mut parsed| {
-        let mut plan = plan_release(engine, &parsed.object, &recipients, &order.addressing, &origin)?;
+        let schema = service.catalog.formats.schema(&parsed.object.media_type);
+        let mut plan = plan_release_in(schema, engine, &parsed.object, &recipients, &order.addressing, &origin)?;
         if let Some(amended) = order.amendments.get(&(plan.object, plan.version)) {
             plan.audit.overrides = amended.overrides;
             parsed.warnings.extend(amended.warning.clone());
@@ -304,11 +314,12 @@ pub fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<Recipient> {
 }
 
 /// The plans as the review queue reads them.
-fn decided(plans: &[Planned]) -> Vec<Decided<'_>> {
+fn decided<'a>(service: &'a Publisher, plans: &'a [Planned]) -> Vec<Decided<'a>> {
     let distribution = |planned: &Planned| planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution);
     plans
         .iter()
         .map(|planned| Decided {
+            format: service.format(Some(&planned.parsed.object.media_type)),
             object: &planned.parsed.object,
             plan: &planned.plan,
             distribution: distribution(planned),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_interop::misp::intake::{EventSummary, StatedLabel};
+use cresset_interop::intake::{StatedLabel, Summary};
 use cresset_protocol::object::marking::Tlp;
 
 use super::Planned;
@@ -33,7 +33,7 @@ pub struct Obstacle {
 }
 
 /// For a plan that releases nothing.
-pub(super) fn of(planned: &Planned, event: &EventSummary, order: &PublishOrder) -> Obstacle {
+pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Obstacle {
     let marking = &planned.parsed.object.marking;
     // A colour inside another tag restricts too. Level 1 alone makes the marking TLP:AMBER+STRICT, and that is no label.
     let is_from_tags = !marking.tlp_is_default && (event.distribution != Some(1) || marking.tlp == Tlp::Red);

@@ -2,10 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/publish?group=&to=&only=&label=&distribution=&lane=&hold_s=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&group=&to=&only=&label=&distribution=&lane=&hold_s=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishQuery {
+    /// The format of the document. Without a registered media type it is MISP.
+    #[serde(default)]
+    pub media_type: Option<String>,
     /// Sharing groups by name or hexadecimal id, comma-separated.
     #[serde(default)]
     pub group: Option<String>,

@@ -80,7 +80,8 @@ impl Publisher {
             Some(length) => {
                 let plan = self.approved(user, &take_front(&mut body, length)?)?;
                 let options = Options::of_plan(&plan.file);
-                let (native, _) = self.take_in(body, options, user, PublishOrder::default()).await?;
+                let order = PublishOrder { media_type: plan.file.media_type.clone(), ..PublishOrder::default() };
+                let (native, _) = self.take_in(body, options, user, order).await?;
                 (native, Terms::Plan(Box::new(plan)))
             }
         };
@@ -109,8 +110,12 @@ impl Publisher {
         order: PublishOrder,
     ) -> Result<(Vec<u8>, PublishOrder), ServiceError> {
         let service = self.clone();
-        let (native, amendments) = blocking(move || Ok(intake::take_in(&service, bytes, options, user)?)).await?;
-        Ok((native, PublishOrder { amendments, ..order }))
+        blocking(move || {
+            let format = service.format(order.media_type.as_deref());
+            let (native, amendments) = intake::take_in_as(&service, format, bytes, options, user)?;
+            Ok((native, PublishOrder { amendments, ..order }))
+        })
+        .await
     }
 
     async fn plan_only(
@@ -124,7 +129,7 @@ impl Publisher {
             let mut plans = publish::plan(&service, &native, &order)?;
             plans.iter_mut().try_for_each(|planned| publish::preview(&service, planned, &order))?;
             let objects = plans.iter().map(|planned| planned_answer(&service, planned, Vec::new(), None)).collect();
-            let plan = if plan_out { Some(write_down(&service, &plans)?) } else { None };
+            let plan = if plan_out { Some(write_down(&service, &plans, &order)?) } else { None };
             Ok(PublishAnswer { objects, plan, hold: None })
         })
         .await
@@ -172,7 +177,8 @@ impl Publisher {
             })?;
             addressing.groups.insert(group.id);
         }
-        Ok(PublishOrder { addressing, urgent: query.lane == Lane::Urgent, ..PublishOrder::default() })
+        let media_type = query.media_type.clone();
+        Ok(PublishOrder { addressing, urgent: query.lane == Lane::Urgent, media_type, ..PublishOrder::default() })
     }
 
     /// Refuses at once what could only fail after a while.
@@ -214,8 +220,8 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("publishing stopped"))?
 }
 
-fn write_down(service: &Publisher, plans: &[Planned]) -> Result<PlanOut, ServiceError> {
-    let file = publish::write_down(service, plans)?;
+fn write_down(service: &Publisher, plans: &[Planned], order: &PublishOrder) -> Result<PlanOut, ServiceError> {
+    let file = publish::write_down(service, plans, order)?;
     let bytes = file.to_bytes().map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(PlanOut { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
 }
@@ -279,7 +285,7 @@ fn hold_or_release(service: &Publisher, request: &Request, draft: Draft) -> Resu
     let plan = match &request.terms {
         Terms::Plan(approved) => ApprovedPlan::clone(approved),
         Terms::Order(_) => ApprovedPlan {
-            file: publish::write_down(service, &plans)?,
+            file: publish::write_down(service, &plans, &order)?,
             publisher: request.publisher,
             approvers: BTreeSet::new(),
         },
@@ -295,8 +301,9 @@ fn at_once(
     order: &PublishOrder,
 ) -> Result<PublishAnswer, ServiceError> {
     // What waits for an answer is on the desk before anything else happens: a crash forgets none of it.
-    let settled = review::note(&service.review, &request.native, &publish::decided(&plans), order, request.publisher)
-        .map_err(publish::PublishError::from)?;
+    let settled =
+        review::note(&service.review, &request.native, &publish::decided(service, &plans), order, request.publisher)
+            .map_err(publish::PublishError::from)?;
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         // An earlier version that is still on hold must find the stricter one in the store when its time comes.
         let holds = hold::list(service).map_err(|error| ServiceError::internal(error.to_string()))?;

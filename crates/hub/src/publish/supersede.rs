@@ -6,8 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_interop::Parsed;
-use cresset_interop::misp::superseded;
+use cresset_interop::{Format, Parsed};
 use cresset_policy::{Addressing, MarkingClass};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -84,7 +83,8 @@ pub(super) fn examine(
         }
         hubs.retain(|hub| !recipients.contains(hub));
         if !hubs.is_empty() {
-            let notice = plan_notice(service, (uuid, notice_version), &class, &hubs, order.urgent)?;
+            let format = service.format(Some(&planned.parsed.object.media_type));
+            let notice = plan_notice(service, format, (uuid, notice_version), &class, &hubs, order.urgent)?;
             succession.add(service, Notice { held, planned: notice }, class.tlp, hubs)?;
         }
     }
@@ -153,13 +153,14 @@ fn refuse_stricter_label(service: &Publisher, planned: &Planned, records: &[Obje
 
 fn plan_notice(
     service: &Publisher,
+    format: &dyn Format,
     (uuid, version): (ObjectUuid, ObjectVersion),
     class: &MarkingClass,
     hubs: &BTreeSet<HubId>,
     urgent: bool,
 ) -> Result<Planned, PublishError> {
     let marking = marking_of(class).map_err(|error| PublishError::Parse(error.into()))?;
-    let object = superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
+    let object = format.superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
     // A notice has no secrets. With a fixed seed one that is sent twice has one root, and is no contradiction.
     let seed = AttributeSeed::new(object.native_digest);
     let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };

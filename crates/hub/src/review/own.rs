@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_interop::ParseError;
-use cresset_interop::misp::texts_of;
+use cresset_interop::{Format, ParseError};
 use cresset_policy::{Overrides, ReleasePlan};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::CtiObject;
@@ -188,7 +187,7 @@ pub fn note(
             let version = (before.version < version).then_some(before.version);
             settled.0.push(Answered { uuid, number, version });
         }
-        new.extend(case.map(|case| (uuid, (case, planned.object))));
+        new.extend(case.map(|case| (uuid, (case, planned))));
     }
     put(queue, native, new, settled.0.len())?;
     Ok(settled)
@@ -198,12 +197,10 @@ pub fn note(
 fn put(
     queue: &ReviewQueue,
     native: &[u8],
-    new: BTreeMap<ObjectUuid, (OwnCase, &CtiObject)>,
+    new: BTreeMap<ObjectUuid, (OwnCase, &Decided<'_>)>,
     leaving: usize,
 ) -> Result<(), NoteError> {
-    if new.is_empty() {
-        return Ok(());
-    }
+    let Some(format) = new.values().next().map(|(_, planned)| planned.format) else { return Ok(()) };
     let max = CASES_MAX + leaving;
     if queue.store.desk_len(Desk::Review, max)? >= max {
         let objects = new.len();
@@ -211,11 +208,11 @@ fn put(
         return Ok(());
     }
     // The publisher's document may hold other objects beside each.
-    let texts = texts_of(native).map_err(NoteError::Parse)?;
+    let texts = format.split(native).map_err(NoteError::Parse)?;
     let (mut uuids, mut entries) = (Vec::new(), Vec::new());
-    for (uuid, (case, object)) in new {
+    for (uuid, (case, Decided { object, .. })) in new {
         let text = texts.get(&object.native_digest).ok_or(StoreError::Inconsistent { what: "document for review" })?;
-        let document = queue.store.new_document(Desk::Review, &[text.as_bytes()])?;
+        let document = queue.store.new_document(Desk::Review, &[text])?;
         uuids.push(uuid);
         entries.push(NewEntry { entry: Case::Own(case).to_bytes(), document });
     }
@@ -254,7 +251,7 @@ fn case(
         title: observables::title(&object.units),
         source: observables::source(&object.units),
         questions,
-        order: PublishOrder { addressing: order.addressing.clone(), urgent: order.urgent, ..PublishOrder::default() },
+        order: order.without_amendments(),
         since: since.unwrap_or_else(|| queue.log.now()),
         overrides: planned.plan.audit.overrides,
     })
@@ -262,6 +259,8 @@ fn case(
 
 /// An object with the decision on it.
 pub struct Decided<'a> {
+    /// The format of its document.
+    pub format: &'a dyn Format,
     /// The object.
     pub object: &'a CtiObject,
     /// Who gets which of its units.

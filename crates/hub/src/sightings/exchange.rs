@@ -9,8 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cresset_interop::Parsed;
-use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::sightings::{BATCH_MAX, MarkedSighting, batch};
+use cresset_interop::sightings::{BATCH_MAX, MarkedSighting, SIGHTINGS_MEDIA_TYPE, batch};
 use cresset_policy::Addressing;
 use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
@@ -148,7 +147,7 @@ impl Reach {
     fn of(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
         let counts = |record: &ObjectRecord| {
             matches!(record.standing, ObjectStanding::Own | ObjectStanding::Admitted)
-                && record.format == MISP_MEDIA_TYPE
+                && record.format != SIGHTINGS_MEDIA_TYPE
         };
         let versions = service.store.object_versions(event)?.into_iter().filter(counts);
         let newest = versions.max_by_key(|record| (record.object.version, record.units, record.object.index));

@@ -42,6 +42,9 @@ pub struct PlanFile {
     /// The document's objects, in its order.
     #[n(5)]
     pub objects: Vec<PlannedObject>,
+    /// The media type that was stated for the document, if any. An extension.
+    #[n(1000)]
+    pub media_type: Option<String>,
 }
 
 /// The plan of one object.
@@ -85,7 +88,7 @@ impl PlanFile {
         roster: (RosterVersion, RosterDigest),
         objects: Vec<PlannedObject>,
     ) -> Self {
-        Self { layout: LAYOUT, hub, made, roster_version: roster.0, roster: roster.1, objects }
+        Self { layout: LAYOUT, hub, made, roster_version: roster.0, roster: roster.1, objects, media_type: None }
     }
 
     /// The canonical bytes.

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_interop::fields;
+use cresset_protocol::object::cti::{CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 use serde::Deserialize;
 
-use super::indicator::{is_dated, is_for_detection, place};
-use crate::catalog::observables;
+use super::indicator::{is_dated, place};
 use crate::review::quality::report::Lack;
 
 /// `[publish.quality]`
@@ -65,25 +66,31 @@ impl Demands {
     }
 
     /// What an object lacks.
-    pub(super) fn lacks(&self, object: &CtiObject) -> Vec<Lack> {
+    pub(super) fn lacks(&self, schema: &dyn Schema, object: &CtiObject) -> Vec<Lack> {
         if self.gate == Gate::Off {
             return Vec::new();
         }
-        let labels = labels_of(&object.units);
+        let labels = fields::labels(schema, &object.units, FieldRoles::OBJECT_LABEL);
+        let labels = labels.iter().map(|label| label.to_lowercase()).collect();
         let needs = self.needs.iter().filter_map(|need| match need {
-            Need::Title => title(&object.units),
+            Need::Title => title(schema, &object.units),
             Need::Confidence => {
                 label(CONFIDENCE, &labels).map(|lack| Lack { what: "a statement of confidence".to_owned(), ..lack })
             }
-            Need::Seen => seen(&object.units),
+            Need::Seen => seen(schema, &object.units),
         });
         needs.chain(self.labels.iter().filter_map(|choice| label(choice, &labels))).collect()
     }
 }
 
-fn title(units: &Units) -> Option<Lack> {
-    let advice = "say in `info` what it is about".to_owned();
-    observables::title(units).trim().is_empty().then(|| Lack { what: "a title".to_owned(), advice, units: Vec::new() })
+fn title(schema: &dyn Schema, units: &Units) -> Option<Lack> {
+    let title = fields::of_object(schema, units, FieldRoles::TITLE).unwrap_or_default();
+    let field = schema.field_name(FieldRoles::TITLE).map_or("its title".to_owned(), |name| format!("`{name}`"));
+    title.chars().all(|c| c.is_whitespace() || c.is_control()).then(|| Lack {
+        what: "a title".to_owned(),
+        advice: format!("say in {field} what it is about"),
+        units: Vec::new(),
+    })
 }
 
 fn label(choice: &str, labels: &BTreeSet<String>) -> Option<Lack> {
@@ -102,37 +109,24 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<Lack> {
     })
 }
 
-/// Labels of the event itself, in small letters.
-fn labels_of(units: &Units) -> BTreeSet<String> {
-    let name = |attribute: &Attribute| {
-        let path = match attribute.path.split_first() {
-            Some((PathStep::Key(wrapper), inner)) if wrapper == "Event" => inner,
-            _ => &attribute.path,
-        };
-        let [PathStep::Key(list), _, PathStep::Key(field)] = path else { return None };
-        let is_label = list == "Tag" && field == "name";
-        is_label
-            .then(|| serde_json::from_str::<String>(&attribute.value).ok())
-            .flatten()
-            .map(|name| name.to_lowercase())
-    };
-    units.iter().flat_map(|unit| unit.attributes.iter().filter_map(name).collect::<Vec<_>>()).collect()
-}
-
 /// Indicators that do not say when they were seen, nor does the object that they stand in.
-fn seen(units: &Units) -> Option<Lack> {
-    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(unit));
+fn seen(schema: &dyn Schema, units: &Units) -> Option<Lack> {
+    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
     let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| place(&unit).map(<[_]>::to_vec)).collect();
     // Behind the object's own place come the list and the attribute in it.
     let is_in_dated = |unit: &Unit| {
         let object = place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
         object.is_some_and(|object| dated.contains(object))
     };
-    let undated =
-        units.iter().enumerate().filter(|(_, unit)| is_for_detection(unit) && !is_dated(unit) && !is_in_dated(unit));
+    let undated = units
+        .iter()
+        .enumerate()
+        .filter(|(_, unit)| schema.is_for_detection(unit) && !is_dated(schema, unit) && !is_in_dated(unit));
     let undated: Vec<usize> = undated.map(|(position, _)| position).collect();
+    let names = schema.field_name(FieldRoles::FIRST_SEEN).zip(schema.field_name(FieldRoles::LAST_SEEN));
+    let times = names.map_or("the times".to_owned(), |(first, last)| format!("`{first}` and `{last}`"));
     (!undated.is_empty()).then(|| Lack {
-        what: format!("`first_seen` and `last_seen` of {} indicators", undated.len()),
+        what: format!("{times} of {} indicators", undated.len()),
         advice: "say when each was seen, or the object that it stands in".to_owned(),
         units: undated,
     })

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use cresset_interop::misp::warninglist::{LIST_BYTES_MAX, WarningList, WarningListError, WarningLists};
+use cresset_interop::warninglist::{LIST_BYTES_MAX, WarningList, WarningListError, WarningLists};
 use thiserror::Error;
 
 /// Lists of a folder; the published collection has about a hundred.

@@ -6,11 +6,12 @@ mod indicator;
 mod lists;
 pub mod report;
 
-use cresset_interop::misp::warninglist::WarningLists;
-use cresset_interop::observable::values;
+use cresset_interop::observable::values_in;
+use cresset_interop::warninglist::WarningLists;
 use cresset_policy::ReleasePlan;
 use cresset_policy::render::kind_name;
 use cresset_protocol::object::cti::{CtiObject, Unit};
+use cresset_protocol::object::schema::Schema;
 
 use crate::config::Publish;
 use crate::review::quality::report::{ListedValue, Quality};
@@ -49,19 +50,19 @@ impl Checks {
     }
 
     /// What is to be said of an object with this plan. Values that go to nobody harm nobody.
-    pub fn examine(&self, object: &CtiObject, plan: &ReleasePlan) -> Quality {
+    pub fn examine(&self, schema: &dyn Schema, object: &CtiObject, plan: &ReleasePlan) -> Quality {
         let views = plan.views.iter().filter(|_| !self.lists.is_empty());
         let mut released: Vec<u32> = views.flat_map(|view| view.units.iter().copied()).collect();
         released.sort_unstable();
         released.dedup();
         let units = object.units.numbered(&released);
-        let listed = units.flat_map(|(at, unit)| self.listed(at as usize, &unit)).take(LISTED_MAX);
-        Quality { listed: listed.collect(), lacks: self.demands.lacks(object) }
+        let listed = units.flat_map(|(at, unit)| self.listed(schema, at as usize, &unit)).take(LISTED_MAX);
+        Quality { listed: listed.collect(), lacks: self.demands.lacks(schema, object) }
     }
 
     /// Context may name what is harmless; what detection is to act on may not.
-    fn listed(&self, position: usize, unit: &Unit) -> Vec<ListedValue> {
-        if !indicator::is_for_detection(unit) {
+    fn listed(&self, schema: &dyn Schema, position: usize, unit: &Unit) -> Vec<ListedValue> {
+        if !schema.is_for_detection(unit) {
             return Vec::new();
         }
         let label = || format!("{} {}", kind_name(unit.kind), unit.type_name);
@@ -69,7 +70,7 @@ impl Checks {
             let found = self.lists.find(&unit.type_name, &value).into_iter();
             found.map(|found| (found.list.name.clone(), found.entry)).collect::<Vec<_>>()
         };
-        let entries = values(unit).flat_map(of_value);
+        let entries = values_in(schema, unit).flat_map(of_value);
         entries.map(|(list, entry)| ListedValue { position, label: label(), list, entry }).collect()
     }
 
