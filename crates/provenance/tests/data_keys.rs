@@ -167,6 +167,17 @@ fn a_damaged_key_file_of_a_backup_costs_one_object_and_is_named() {
 }
 
 #[test]
+fn a_damaged_key_file_of_a_backup_does_not_replace_an_intact_one() {
+    let (disk, store) = Disk::new();
+    flip(&disk.path("backups/data-keys/1/00000000"), 40);
+    store.erase_object(&object(2)).unwrap();
+    disk.lose(store, &["db"]);
+    let (restored, store) = disk.restore("1");
+    assert!(!restored.data_keys && restored.replaced_keys.is_none());
+    assert!(reads(&store, 1) && !reads(&store, 2));
+}
+
+#[test]
 fn lost_keys_are_counted_also_where_their_slots_were_used_again() {
     let (disk, store) = Disk::new();
     assert_eq!(unreadable(&store), (0, 0));

@@ -87,6 +87,24 @@ pub(super) fn stage(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
     Ok(faulty)
 }
 
+/// Replaces faulty segments in `staged` with those in `live`, if both have the same key-encryption key: a damaged key would otherwise
+/// look like one that `live` has lost. Returns the files that are still faulty.
+pub(super) fn replace_faulty(live: &Path, staged: &Path, faulty: &[PathBuf]) -> Result<Vec<PathBuf>> {
+    let kek = |keys: &Path| read_if_present(&keys.join(crate::erasure::KEK));
+    if kek(live)? != kek(staged)? {
+        return Ok(faulty.to_vec());
+    }
+    let mut left = Vec::new();
+    for path in faulty {
+        let name = path.file_name().unwrap_or_default();
+        match read_if_present(&live.join(name))? {
+            Some(segment) => super::files::write_synced(&staged.join(name), &segment)?,
+            None => left.push(path.clone()),
+        }
+    }
+    Ok(left)
+}
+
 /// Whether the data keys in `live` make those in `staged` unnecessary.
 pub(super) fn is_current(live: &Path, staged: &Path) -> Result<bool> {
     Ok(live.join(crate::erasure::KEK).is_file() && supersedes(live, staged, read_if_present)?)

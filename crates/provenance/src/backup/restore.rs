@@ -201,7 +201,11 @@ impl Staged {
     /// Keys that survived on the disk are preferred: they know what was erased since the backup.
     fn place_data_keys(&self, restored: &mut Restored) -> Result<(), StoreError> {
         let (staged, live) = (self.folder("erase"), self.data_dir.join("erase"));
-        if !self.manifest.has_data_keys() || data_keys::is_current(&live, &staged)? {
+        if !self.manifest.has_data_keys() {
+            return Ok(());
+        }
+        let faulty = data_keys::replace_faulty(&live, &staged, &self.faulty_key_files)?;
+        if data_keys::is_current(&live, &staged)? {
             return Ok(());
         }
         if !files_in(&live)?.is_empty() {
@@ -213,7 +217,7 @@ impl Staged {
         remove(&live)?;
         write_synced(&staged.join(RESTORED), b"")?;
         restored.data_keys = true;
-        restored.faulty_key_files.clone_from(&self.faulty_key_files);
+        restored.faulty_key_files = faulty;
         self.move_in("erase")
     }
 
