@@ -2,10 +2,12 @@
 
 mod damaged;
 mod options;
+mod ranges;
 mod trouble;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use cresset_protocol::codec;
 use rocksdb::{
@@ -13,18 +15,20 @@ use rocksdb::{
 };
 use rustix::fs::statvfs;
 
+use crate::catalog::feed::Position;
 use crate::error::{Result, StoreError};
 use crate::large::{Loose, Pieces, PiecesId};
 use crate::schema::{Cf, Key, prefix_end};
 use crate::store::{StoreLock, StoreOptions};
 
 pub(crate) use damaged::{Hole, Mended, mend};
+pub(crate) use ranges::Keys;
 pub use trouble::DiskTrouble;
 use trouble::Troubles;
 
 /// Largest row that decoding accepts; everything larger is stored as raw bytes.
 const ROW_BYTES_MAX: usize = 32 << 20;
-/// Longer than any key: an observable value with its object is the longest.
+/// Longer than any key.
 const KEY_BYTES_MAX: usize = 1 << 10;
 
 pub(crate) struct Db {
@@ -35,6 +39,8 @@ pub(crate) struct Db {
     reserve_bytes: u64,
     /// Held by whoever writes rows into files of their own.
     apart: Mutex<()>,
+    /// Called after a batch that adds to the change feed.
+    pub(crate) change_listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// Last: nobody else opens the database before it is closed.
     _lock: Option<StoreLock>,
 }
@@ -46,6 +52,10 @@ pub(crate) struct Batch<'a> {
     /// Pieces that get a row with it.
     named: Vec<Arc<Loose>>,
     deletes_pieces: bool,
+    /// The last row that it adds to the change feed.
+    pub(crate) last_change: Option<Position>,
+    /// Keys of the catalog entries that it deletes: a batch cannot read its own writes.
+    pub(crate) deleted_entries: BTreeSet<Vec<u8>>,
 }
 
 impl Db {
@@ -61,7 +71,15 @@ impl Db {
         let families = options::families(options).into_iter().chain(newer);
         let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify(&e, path))?;
         let (path, reserve_bytes) = (path.to_owned(), options.reserve_bytes);
-        Ok(Self { inner, path, troubles: Troubles::default(), reserve_bytes, apart: Mutex::default(), _lock: None })
+        Ok(Self {
+            inner,
+            path,
+            troubles: Troubles::default(),
+            reserve_bytes,
+            apart: Mutex::default(),
+            change_listener: OnceLock::new(),
+            _lock: None,
+        })
     }
 
     /// Gives the lock back once the database is closed.
@@ -112,7 +130,14 @@ impl Db {
     }
 
     pub(crate) fn batch(&self) -> Batch<'_> {
-        Batch { db: self, writes: WriteBatch::default(), named: Vec::new(), deletes_pieces: false }
+        Batch {
+            db: self,
+            writes: WriteBatch::default(),
+            named: Vec::new(),
+            deletes_pieces: false,
+            last_change: None,
+            deleted_entries: BTreeSet::new(),
+        }
     }
 
     /// Rewrites a key range, so that deleted rows leave the files.
@@ -128,13 +153,7 @@ impl Db {
 
     /// The last key with a prefix.
     pub(crate) fn last_key(&self, cf: Cf, prefix: &[u8]) -> Result<Option<Box<[u8]>>> {
-        let mut read = ReadOptions::default();
-        read.set_iterate_lower_bound(prefix);
-        if let Some(end) = prefix_end(prefix) {
-            read.set_iterate_upper_bound(end);
-        }
-        let mut rows = self.inner.iterator_cf_opt(self.family(cf), read, IteratorMode::End);
-        Ok(rows.next().transpose().map_err(|e| self.read_fault(&e))?.map(|(key, _)| key))
+        Ok(self.scan_back(cf, prefix, None).next().transpose()?.map(|(key, _)| key))
     }
 
     /// Writes everything that is in memory into table files.
@@ -185,6 +204,9 @@ impl Db {
             }
         };
         self.troubles.wrote(&written);
+        if let Some(listener) = self.change_listener.get().filter(|_| written.is_ok() && batch.last_change.is_some()) {
+            listener();
+        }
         if written.is_ok() && batch.deletes_pieces {
             // They are large: their room is given back at once. The tables, which are all that is read for it, are small.
             self.compact(Cf::Piece, &[]);
@@ -200,7 +222,12 @@ impl Db {
 /// A key with its value.
 pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
 
-impl Batch<'_> {
+impl<'a> Batch<'a> {
+    /// Size of what it writes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.writes.size_in_bytes()
+    }
+
     pub(crate) fn put(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         self.writes.put_cf(self.db.family(cf), key, value);
     }
@@ -214,7 +241,7 @@ impl Batch<'_> {
     }
 
     /// What it is written to, without its own changes.
-    pub(crate) const fn db(&self) -> &Db {
+    pub(crate) const fn db(&self) -> &'a Db {
         self.db
     }
 

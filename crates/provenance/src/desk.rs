@@ -3,14 +3,14 @@
 
 use zeroize::Zeroizing;
 
-use crate::db::Batch;
+use crate::db::{Batch, Row};
 use crate::erasure::{Context, DataKeyId};
 use crate::error::{Result, StoreError};
 use crate::large::{Held, NewPayload, PayloadReader};
-use crate::objects::{ObjectRecord, ObjectRef, ObjectStanding};
+use crate::objects::{ObjectRecord, ObjectRef, ObjectStanding, put_standing};
 use crate::queues::QueueNumber;
 use crate::reception::Counter;
-use crate::schema::{Cf, Key};
+use crate::schema::{Cf, Key, last_number};
 use crate::store::Store;
 use crate::unreadable::Item;
 
@@ -52,7 +52,7 @@ impl Desk {
         batch.let_go(Cf::Document, self.document_key(number))
     }
 
-    const fn family(self) -> Cf {
+    pub(crate) const fn family(self) -> Cf {
         match self {
             Self::Review => Cf::Review,
             Self::Hold => Cf::Hold,
@@ -87,7 +87,7 @@ impl Store {
         let (mut counter, mut numbers) = (Counter::default(), Vec::new());
         for ((entry, document), key) in encrypted.into_iter().zip(keys) {
             let number = QueueNumber(counter.next(self, &mut batch, desk.family().name())?);
-            batch.put(desk.family(), Key::number(number.0), entry);
+            self.put_desk_entry(&mut batch, desk, number, &entry)?;
             put_document(&mut batch, &desk.document_key(number), key, &document)?;
             numbers.push(number);
         }
@@ -103,17 +103,22 @@ impl Store {
         let _commit = self.lock_commit();
         let mut batch = self.db.batch();
         let number = QueueNumber(Counter::default().next(self, &mut batch, desk.family().name())?);
-        batch.put(desk.family(), Key::number(number.0), entry);
+        self.put_desk_entry(&mut batch, desk, number, entry)?;
         batch.commit()?;
         Ok(number)
     }
 
-    /// What lies on a desk, oldest first, at most `limit`.
+    /// What lies on a desk, oldest first, at most `limit`. Entries that were encrypted under a lost key are left out.
     ///
     /// # Errors
     /// The database's.
     pub fn on_desk(&self, desk: Desk, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
-        self.numbered_bytes(desk.family(), limit)
+        let open = |(key, value): Row| {
+            let number = QueueNumber(last_number(&key).unwrap_or_default());
+            Ok(self.open_row(desk.family(), &key, value.into_vec())?.map(|entry| (number, entry)))
+        };
+        let rows = self.db.scan(desk.family(), &[], None);
+        rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
     }
 
     /// How much lies on a desk, counted up to `limit`.
@@ -130,7 +135,13 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn desk_entry(&self, desk: Desk, number: QueueNumber) -> Result<Option<Vec<u8>>> {
-        self.db.get(desk.family(), Key::number(number.0))
+        self.get_private(desk.family(), Key::number(number.0))
+    }
+
+    fn put_desk_entry(&self, batch: &mut Batch<'_>, desk: Desk, number: QueueNumber, entry: &[u8]) -> Result<()> {
+        let key = Key::number(number.0);
+        batch.put(desk.family(), &key, self.seal_row(desk.family(), &key, entry)?);
+        Ok(())
     }
 
     /// Replaces an entry; its document stays.
@@ -139,7 +150,7 @@ impl Store {
     /// The database's.
     pub fn change_desk_entry(&self, desk: Desk, number: QueueNumber, entry: &[u8]) -> Result<()> {
         let mut batch = self.db.batch();
-        batch.put(desk.family(), Key::number(number.0), entry);
+        self.put_desk_entry(&mut batch, desk, number, entry)?;
         batch.commit()
     }
 
@@ -171,7 +182,7 @@ impl Store {
             self.data_keys()?.destroy(&[key])?;
         }
         let mut batch = self.db.batch();
-        batch.put(desk.family(), Key::number(number.0), entry);
+        self.put_desk_entry(&mut batch, desk, number, entry)?;
         batch.let_go(Cf::Document, desk.document_key(number))?;
         batch.commit()
     }
@@ -235,8 +246,7 @@ impl Store {
         let key = self.object_key(object)?;
         let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
         let record = record.ok_or(StoreError::Inconsistent { what: "review" })?;
-        batch.put_row(Cf::Object, &key, &ObjectRecord { standing: ObjectStanding::Admitted, ..record });
-        Ok(())
+        put_standing(batch, &key, record, ObjectStanding::Admitted)
     }
 }
 

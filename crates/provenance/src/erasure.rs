@@ -20,6 +20,7 @@ use zeroize::Zeroizing;
 
 use crate::error::{Result, StoreError};
 
+mod attached;
 mod context;
 mod piece_cipher;
 pub(crate) mod segments;
@@ -39,6 +40,7 @@ pub(crate) struct DataKey(Zeroizing<[u8; KEY_BYTES]>);
 pub struct DataKeys {
     dir: PathBuf,
     kek: LessSafeKey,
+    pub(crate) derived: attached::DerivedKeys,
     next: Mutex<u64>,
 }
 
@@ -77,7 +79,8 @@ impl DataKeys {
             Err(error) => return Err(StoreError::io(&path)(error)),
         };
         let next = next_slot(dir)?;
-        Ok(Self { dir: dir.to_owned(), kek: gcm(&kek).ok_or_else(|| damaged(dir))?, next: Mutex::new(next) })
+        let derived = attached::DerivedKeys::new(&kek);
+        Ok(Self { dir: dir.to_owned(), kek: gcm(&kek).ok_or_else(|| damaged(dir))?, derived, next: Mutex::new(next) })
     }
 
     /// Opens the directory if it has a key-encryption key. Creates nothing.
@@ -179,9 +182,7 @@ impl DataKeys {
     }
 
     fn cipher(&self, id: DataKeyId) -> Result<LessSafeKey> {
-        let slot = segments::read_slot(&self.dir, id)?;
-        let key = self.open_sealed(&slot_context(id.0), &slot)?;
-        gcm(&key).ok_or_else(|| damaged(&self.dir))
+        gcm(&*self.stored(id)?.0).ok_or_else(|| damaged(&self.dir))
     }
 
     /// Decrypts a payload if the data key is its own. Where `erase/` was lost, a row from before names one that was never made, or that by

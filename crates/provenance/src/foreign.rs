@@ -10,7 +10,7 @@ use crate::db::{Batch, decode_row, next_number};
 use crate::envelopes::{EnvelopeHolding, EnvelopeStanding};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
-use crate::objects::{ObjectRecord, ObjectStanding, delete_record, payload_context, put_object_indexes};
+use crate::objects::{ObjectRecord, ObjectStanding, payload_context};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
@@ -104,7 +104,7 @@ impl Store {
             }
             destroyed += self.settle_fates(fates)?;
         }
-        for cf in [Cf::Object, Cf::Payload, Cf::Observable] {
+        for cf in [Cf::Object, Cf::Payload, Cf::Summary, Cf::Index] {
             self.db.compact(cf, &[]);
         }
         Ok(destroyed)
@@ -121,15 +121,10 @@ impl Store {
         self.data_keys()?.destroy(&keys)?;
         let (mut batch, mut destroyed) = (self.db.batch(), 0);
         let mut number = next_number(&self.db, &mut batch, STATEMENT)?;
-        for (key, fate, record) in fates {
+        for (_, fate, record) in fates {
             let statement = match fate {
                 Fate::Destroyed(statement) => {
-                    let key = Key::bytes(&key);
-                    delete_record(&mut batch, &key, &record);
-                    batch.let_go(Cf::Payload, &key)?;
-                    let record = emptied(record);
-                    batch.put_row(Cf::Object, &key, &record);
-                    put_object_indexes(&mut batch, &key, &record);
+                    self.empty_object(&mut batch, &record.object, ObjectStanding::Withdrawn)?;
                     destroyed += 1;
                     statement
                 }
@@ -236,16 +231,4 @@ impl Store {
 
 fn is_held_of_others(record: &ObjectRecord, me: &HubId) -> bool {
     record.origin != *me && record.data_key.is_some()
-}
-
-/// What remains says only that an object was here.
-fn emptied(record: ObjectRecord) -> ObjectRecord {
-    ObjectRecord {
-        standing: ObjectStanding::Withdrawn,
-        title: String::new(),
-        marking: Vec::new(),
-        observables: Vec::new(),
-        data_key: None,
-        ..record
-    }
 }

@@ -2,7 +2,8 @@
 //!
 //! Invariants: one synced atomic batch per commit; a head is stored before it is used; no commit leaves a log without a
 //! frontier that its tiles confirm; what a WITHDRAW or ERASE destroyed is never served or stored again; data keys of
-//! opened objects live in `erase/`, outside the database; a large value is there as a whole or not at all.
+//! opened objects live in `erase/`, outside the database; a large value is there as a whole or not at all; no title or
+//! value reaches the disk in the clear.
 //!
 //! Deliberately absent: verification of what peers send (done by `cresset_protocol` before it gets here), policy,
 //! networking, parsing of CTI. No RocksDB type appears in the public interface.
@@ -12,6 +13,7 @@
 
 pub mod approvals;
 pub mod backup;
+pub mod catalog;
 pub mod contacts;
 pub mod deferred;
 pub mod desk;
@@ -45,7 +47,9 @@ mod bundles;
 mod db;
 mod leaf_index;
 mod lost_copies;
+mod migration;
 mod numbers;
+mod private_rows;
 mod rot;
 mod schema;
 

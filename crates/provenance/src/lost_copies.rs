@@ -25,10 +25,10 @@ impl Store {
 
     /// Forgets what a new copy of an object replaces: an earlier one from the same leaf, and those whose payload damage took.
     pub(crate) fn drop_replaced(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
-        for record in self.object_versions(&object.uuid)? {
+        for record in self.object_records(&object.uuid)? {
             let is_meant = record.object.log == object.log && record.object.version == object.version;
             if is_meant && (record.object.index == object.index || self.has_lost_payload(&record)?) {
-                delete_record(batch, &self.object_key(&record.object)?, &record);
+                delete_record(batch, &self.object_key(&record.object)?, &record)?;
                 self.note_read(Item::Object(record.object), &Ok(()));
             }
         }
@@ -129,7 +129,7 @@ mod tests {
         let (_dir, store, _) = remedy(&[LeafKind::Publish]);
         let only_copy = || {
             let copies = store.object_versions(&ObjectUuid([5; 16])).unwrap();
-            assert_eq!((copies.len(), store.search("192.0.2.1", 9).unwrap().len()), (1, 1));
+            assert_eq!((copies.len(), store.objects_since(UnixSeconds(0), 9).unwrap().len()), (1, 1));
             copies[0].clone()
         };
         let lost = only_copy();

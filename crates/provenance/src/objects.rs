@@ -1,5 +1,4 @@
-//! CTI objects that were published here or admitted from others: records, payloads encrypted at rest, and the index of
-//! their observables.
+//! CTI objects that were published here or admitted from others: records, and payloads encrypted at rest.
 
 use cresset_protocol::ids::{
     HeaderDigest, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
@@ -7,11 +6,13 @@ use cresset_protocol::ids::{
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
+use crate::catalog::entry::{self, StoredEntry};
+use crate::catalog::{ChangeKind, Details, feed};
 use crate::db::{Batch, decode_row};
 use crate::erasure::{Context, DataKeyId};
 use crate::error::{Result, StoreError};
 use crate::large::{Held, NewPayload, PayloadReader};
-use crate::schema::{Cf, Key, LocalLog, OBJECT_KEY_BYTES};
+use crate::schema::{Cf, Key, LocalLog};
 use crate::store::Store;
 
 /// Where a view of an object comes from: it names the object in this store.
@@ -78,7 +79,7 @@ pub struct ObjectRecord {
     /// Format, for example `misp`.
     #[n(6)]
     pub format: String,
-    /// Title for lists. Erased with the object.
+    /// Title for lists. Stored encrypted; empty in records that come from the catalog.
     #[n(7)]
     pub title: String,
     /// Canonical bytes of the strictest marking of the view.
@@ -90,7 +91,7 @@ pub struct ObjectRecord {
     /// The payload's data key; set by the store.
     #[n(10)]
     pub data_key: Option<DataKeyId>,
-    /// Index entries, for erasure; set by the store.
+    /// Values for [`Store::search`], stored encrypted; set by the store.
     #[n(11)]
     pub observables: Vec<String>,
     /// End of retention, if the publisher set one.
@@ -105,7 +106,7 @@ pub struct NewObject {
     pub record: ObjectRecord,
     /// The payload: from the clear, or from [`Store::payload_writer`] for this object.
     pub payload: NewPayload,
-    /// Observable values under which search finds it, normalised by the caller.
+    /// Values under which [`Store::search`] finds it. The catalog takes its terms from [`NewPayload::with_entry`] instead.
     pub observables: Vec<String>,
 }
 
@@ -119,7 +120,7 @@ impl Store {
     /// [`StoreError::UnknownLog`] or the database's.
     pub fn object(&self, object: &ObjectRef) -> Result<Option<ObjectRecord>> {
         let record = self.db.get_row(Cf::Object, self.object_key(object)?)?;
-        record.map(|record| self.as_it_counts(record)).transpose()
+        record.map(|record| self.with_details(record)).transpose()
     }
 
     /// All records of a uuid, by version, then origin log.
@@ -128,7 +129,7 @@ impl Store {
     /// The database's.
     pub fn object_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.as_it_counts(decode_row(Cf::Object, &row?.1)?)).collect()
+        rows.map(|row| self.with_details(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
     /// Records in the order of storing, from a time on, at most `limit`.
@@ -141,51 +142,58 @@ impl Store {
         rows.map(|row| self.record_at(row?.0.get(8..).unwrap_or_default())).collect()
     }
 
+    /// Counts stored versions, up to `limit`.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn object_count(&self, limit: usize) -> Result<u64> {
+        self.db.scan(Cf::ObjectByTime, &[], None).take(limit).map(|row| row.map(|_| 1u64)).sum()
+    }
+
     /// Records by uuid, version and log, from a uuid on.
     pub fn objects_from(&self, from: &ObjectUuid) -> impl Iterator<Item = Result<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, &[], Some(from.as_bytes()));
-        rows.map(move |row| self.as_it_counts(decode_row(Cf::Object, &row?.1)?))
+        rows.map(move |row| self.with_details(decode_row(Cf::Object, &row?.1)?))
     }
 
-    /// Records with an observable that starts with `prefix`, with the value found, at most `limit`.
+    /// Records with one of their [`NewObject::observables`] that starts with `prefix`, with the value found, at most `limit`.
     ///
     /// # Errors
     /// The database's.
+    #[deprecated(note = "values are encrypted, so this reads every record; use `Store::scan`")]
     pub fn search(&self, prefix: &str, limit: usize) -> Result<Vec<(String, ObjectRecord)>> {
-        let rows = self.db.scan(Cf::Observable, prefix.as_bytes(), None).take(limit);
-        rows.map(|row| {
-            let (key, _) = row?;
-            let split = key.len().checked_sub(OBJECT_KEY_BYTES + 1).and_then(|at| key.split_at_checked(at));
-            let (value, rest) = split.ok_or(StoreError::Inconsistent { what: "observable" })?;
-            let value = String::from_utf8_lossy(value).into_owned();
-            Ok((value, self.record_at(rest.get(1..).unwrap_or_default())?))
-        })
-        .collect()
+        let mut found = Vec::new();
+        for record in self.objects_from(&ObjectUuid([0; 16])) {
+            let record = record?;
+            // A zero byte ends a value.
+            let is_match = |value: &&String| value.starts_with(prefix) || prefix.strip_suffix('\0') == Some(value);
+            found.extend(record.observables.iter().filter(is_match).map(|value| (value.clone(), record.clone())));
+        }
+        found.sort_by(|a, b| a.0.cmp(&b.0));
+        found.truncate(limit);
+        Ok(found)
     }
 
-    /// Replaces the values under which search finds an object, where an older version of the caller normalised them otherwise.
+    /// Replaces the values under which [`Store::search`] finds an object.
     ///
     /// # Errors
     /// The database's.
+    #[deprecated(note = "use `Store::set_catalog_entry`")]
     pub fn index_anew(&self, object: &ObjectRef, observables: &[String]) -> Result<()> {
         let _commit = self.lock_commit();
         let key = self.object_key(object)?;
-        let record: Option<ObjectRecord> = self.db.get_row(Cf::Object, &key)?;
-        // Of what was destroyed meanwhile nothing comes back.
-        let Some(mut record) = record.filter(|record| record.data_key.is_some()) else { return Ok(()) };
-        let values = observables.iter().map(|value| clipped(value).to_owned()).collect();
-        let before = std::mem::replace(&mut record.observables, values);
+        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
+        let Some(mut details) = self.details(&record)? else { return Ok(()) };
+        details.observables = observables.iter().map(|value| clipped(value).to_owned()).collect();
         let mut batch = self.db.batch();
-        before.iter().for_each(|value| batch.delete(Cf::Observable, observable_key(value, &key)));
-        batch.put_row(Cf::Object, &key, &record);
-        record.observables.iter().for_each(|value| batch.put(Cf::Observable, observable_key(value, &key), []));
+        entry::put_details(&mut batch, &key, &self.seal_details(&record, &details)?);
         batch.commit_unsynced()
     }
 
-    /// Takes replaced values off the disk: erasure would not know of them any more.
+    /// Takes replaced values off the disk.
+    #[deprecated(note = "replaced values are erased with the object's data key")]
     pub fn forget_replaced_values(&self) {
-        self.db.compact(Cf::Observable, &[]);
-        self.db.compact(Cf::Object, &[]);
+        self.db.compact(Cf::Summary, &[]);
     }
 
     /// Opens an object's whole payload; [`Store::read_payload`] does it piece by piece.
@@ -204,10 +212,9 @@ impl Store {
     pub fn set_object_standing(&self, object: &ObjectRef, standing: ObjectStanding) -> Result<()> {
         let _commit = self.lock_commit();
         let key = self.object_key(object)?;
-        let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
-        record.standing = standing;
+        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
         let mut batch = self.db.batch();
-        batch.put_row(Cf::Object, &key, &record);
+        put_standing(&mut batch, &key, record, standing)?;
         batch.commit()
     }
 
@@ -228,42 +235,41 @@ impl Store {
             self.data_keys()?.destroy(self.own_data_key(key.as_ref(), &record)?.as_slice())?;
         }
         let mut batch = self.db.batch();
-        let values = self.empty_object(&mut batch, object, standing)?;
+        self.empty_object(&mut batch, object, standing)?;
         batch.commit()?;
-        for value in &values {
-            self.db.compact(Cf::Observable, value.as_bytes());
-        }
         self.db.compact(Cf::Payload, key.as_ref());
         self.db.compact(Cf::Object, key.as_ref());
         Ok(())
     }
 
-    /// Deletes payload, title, marking and index entries of an object. Returns the values that were indexed.
+    /// Deletes payload, marking and catalog entry of an object.
     pub(crate) fn empty_object(
         &self,
         batch: &mut Batch<'_>,
         object: &ObjectRef,
         standing: ObjectStanding,
-    ) -> Result<Vec<String>> {
+    ) -> Result<()> {
         let key = self.object_key(object)?;
-        let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(Vec::new()) };
-        let values = std::mem::take(&mut record.observables);
-        for value in &values {
-            batch.delete(Cf::Observable, observable_key(value, &key));
-        }
+        let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
+        // Withdrawing a copy that was never admitted must not hide the object of the hub that owns the uuid.
+        let is_unadmitted = matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped);
+        let standing = if is_unadmitted && self.has_other_owner(&record)? { ObjectStanding::Dropped } else { standing };
+        let before = ChangeKind::of(&record);
+        entry::delete(batch, &key)?;
         batch.let_go(Cf::Payload, &key)?;
-        let record = ObjectRecord { data_key: None, title: String::new(), marking: Vec::new(), standing, ..record };
-        batch.put_row(Cf::Object, &key, &record);
-        Ok(values)
+        Details::take(&mut record);
+        put_changed(batch, &key, before, &ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record })
     }
 
     pub(crate) fn encrypt_objects(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {
         let (mut keys, mut encrypted) = (Vec::with_capacity(objects.len()), Vec::with_capacity(objects.len()));
-        for NewObject { record, payload, observables } in objects {
+        for NewObject { mut record, mut payload, observables } in objects {
+            let entry = payload.take_entry();
             let (key, ciphertext) = self.encrypted(&payload_context(&record.object), payload)?;
-            let observables = observables.iter().map(|value| clipped(value).to_owned()).collect();
+            record.observables = observables.iter().map(|value| clipped(value).to_owned()).collect();
+            let entry = Some(self.seal_entry(&key, &mut record, entry)?);
             keys.push(key);
-            encrypted.push(EncryptedObject { record: ObjectRecord { observables, ..record }, ciphertext });
+            encrypted.push(EncryptedObject { record, ciphertext, entry });
         }
         for (object, id) in encrypted.iter_mut().zip(self.data_keys()?.keep(&keys)?) {
             object.record.data_key = Some(id);
@@ -282,8 +288,9 @@ impl Store {
         let key = self.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
         let Some(ciphertext) = batch.move_out(Cf::Payload, &key)? else { return Ok(None) };
-        delete_record(batch, &key, &record);
-        Ok(Some(EncryptedObject { record, ciphertext }))
+        let entry = StoredEntry::read(&self.db, &key)?;
+        delete_record(batch, &key, &record)?;
+        Ok(Some(EncryptedObject { record, ciphertext, entry }))
     }
 
     pub(crate) fn object_key(&self, object: &ObjectRef) -> Result<Key> {
@@ -292,11 +299,19 @@ impl Store {
 
     fn record_at(&self, key: &[u8]) -> Result<ObjectRecord> {
         let record = self.db.get_row(Cf::Object, key)?.ok_or(StoreError::Inconsistent { what: "object index" })?;
+        self.with_details(record)
+    }
+
+    /// A record with its title and values decrypted, where that is possible.
+    fn with_details(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+        if let Some(details) = self.details(&record)? {
+            (record.title, record.observables) = (details.title, details.observables);
+        }
         self.as_it_counts(record)
     }
 
     /// An admitted object whose leaf turned out to stand behind a fork is held, without a word written about each.
-    fn as_it_counts(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+    pub(crate) fn as_it_counts(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if record.standing == ObjectStanding::Admitted
             && self.is_behind_fork(&record.object.log, record.object.index)?
         {
@@ -314,39 +329,58 @@ pub(crate) struct EncryptedObject {
     pub(crate) record: ObjectRecord,
     #[n(1)]
     pub(crate) ciphertext: Held,
+    /// Absent in rows of the durable queue from schema 5.
+    #[n(2)]
+    pub(crate) entry: Option<StoredEntry>,
 }
 
+/// Stores an object under `record`, which names its leaf. The caller holds the commit lock.
 pub(crate) fn put_object(
     batch: &mut Batch<'_>,
     number: LocalLog,
     record: &ObjectRecord,
-    ciphertext: &Held,
+    object: &EncryptedObject,
 ) -> Result<()> {
     let key = Key::object(&record.object.uuid, record.object.version, number, record.object.index);
-    batch.put_row(Cf::Object, &key, record);
-    batch.hold(Cf::Payload, &key, ciphertext)?;
-    put_object_indexes(batch, &key, record);
-    Ok(())
+    batch.hold(Cf::Payload, &key, &object.ciphertext)?;
+    batch.put(Cf::ObjectByTime, time_key(&key, record), []);
+    match &object.entry {
+        Some(entry) => entry.put(batch, &key),
+        None => StoredEntry::unindexed(Vec::new()).put(batch, &key),
+    }
+    put_changed(batch, &key, None, record)
 }
 
-/// Takes a record out of the family and its indexes.
-pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) {
+/// Changes a record's standing. The caller holds the commit lock.
+pub(crate) fn put_standing(
+    batch: &mut Batch<'_>,
+    key: &Key,
+    record: ObjectRecord,
+    standing: ObjectStanding,
+) -> Result<()> {
+    put_changed(batch, key, ChangeKind::of(&record), &ObjectRecord { standing, ..record })
+}
+
+/// Writes a record, and adds to the change feed if its state there is no longer `before`.
+fn put_changed(batch: &mut Batch<'_>, key: &Key, before: Option<ChangeKind>, record: &ObjectRecord) -> Result<()> {
+    batch.put_row(Cf::Object, key, record);
+    let gone = if record.data_key.is_some() { ChangeKind::Withdrawn } else { ChangeKind::Erased };
+    match ChangeKind::of(record).or(before.map(|_| gone)) {
+        Some(kind) if Some(kind) != before => feed::append(batch, kind, key, record.stored),
+        _ => Ok(()),
+    }
+}
+
+/// Takes a record out of the family and the catalog.
+pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) -> Result<()> {
     batch.delete(Cf::Object, key);
-    batch.delete(Cf::ObjectByTime, Key::number(record.stored.0).then(key.as_ref()));
-    for value in &record.observables {
-        batch.delete(Cf::Observable, observable_key(value, key));
-    }
+    batch.delete(Cf::ObjectByTime, time_key(key, record));
+    entry::delete(batch, key)
 }
 
-pub(crate) fn put_object_indexes(batch: &mut Batch<'_>, key: &Key, record: &ObjectRecord) {
-    batch.put(Cf::ObjectByTime, Key::number(record.stored.0).then(key.as_ref()), []);
-    for value in &record.observables {
-        batch.put(Cf::Observable, observable_key(value, key), []);
-    }
-}
-
-fn observable_key(value: &str, object: &Key) -> Key {
-    Key::bytes(value.as_bytes()).then_byte(0).then(object.as_ref())
+/// Key of [`Cf::ObjectByTime`].
+pub(crate) fn time_key(key: &Key, record: &ObjectRecord) -> Key {
+    Key::number(record.stored.0).then(key.as_ref())
 }
 
 /// The index is not part of the context: an own object is encrypted before its leaf has one.

@@ -302,7 +302,7 @@ pub(crate) fn put_companions(
     if let Some(object) = &leaf.object {
         let reference = ObjectRef { index, ..object.record.object };
         let record = ObjectRecord { object: reference, ..object.record.clone() };
-        put_object(batch, number, &record, &object.ciphertext)?;
+        put_object(batch, number, &record, object)?;
     }
     for (row, delivery) in (0u64..).zip(&leaf.deliveries) {
         let delivery = Delivery { index: Some(index), ..delivery.clone() };

@@ -211,13 +211,13 @@ impl Store {
         batch.commit()
     }
 
-    /// Sets a progress mark. Not synced: work after a mark is repeatable.
+    /// Sets a progress mark. Not synced: work after a mark is repeatable. Marks whose name starts with `misp/` are encrypted.
     ///
     /// # Errors
     /// The database's.
     pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
         let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, name, value);
+        batch.put(Cf::Cursor, name, self.seal_row(Cf::Cursor, name, value)?);
         batch.commit_unsynced()
     }
 
@@ -226,7 +226,7 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn cursor(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        self.db.get(Cf::Cursor, name)
+        self.get_private(Cf::Cursor, name)
     }
 
     pub(crate) fn numbered_bytes(&self, cf: Cf, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {

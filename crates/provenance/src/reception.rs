@@ -106,7 +106,10 @@ impl Store {
         let mut batch = self.db.batch();
         for object in &objects {
             self.drop_replaced(&mut batch, &object.record.object)?;
-            put_object(&mut batch, self.number(&object.record.object.log)?, &object.record, &object.ciphertext)?;
+        }
+        // After all deletions, which could take postings that a new version shares.
+        for object in &objects {
+            put_object(&mut batch, self.number(&object.record.object.log)?, &object.record, object)?;
         }
         let mut numbers = Numbers::default();
         for reception in &receptions {
@@ -159,8 +162,8 @@ impl Store {
             batch.put(Cf::Statement, Key::number(number), statement);
         }
         if let Some(review) = &reception.review {
-            let number = numbers.review.next(self, batch, "review")?;
-            batch.put(Cf::Review, Key::number(number), review);
+            let key = Key::number(numbers.review.next(self, batch, "review")?);
+            batch.put(Cf::Review, &key, self.seal_row(Cf::Review, &key, review)?);
         }
         match &reception.awaits {
             Some(entry) => batch.put_row(Cf::Inbox, &leaf, entry),

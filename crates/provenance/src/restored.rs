@@ -199,6 +199,7 @@ impl Store {
         for (row, intake) in self.intakes()? {
             let Some(first) = intake.leaves.first() else { continue };
             let opens_log = is_open && first.entry.leaf.kind == LeafKind::Genesis;
+            let _commit = self.lock_commit();
             let (mut batch, all) = (self.db.batch(), intake.leaves.len());
             // What was set aside comes of several callers: another node may have written some of it and not the rest.
             let mut waiting = Vec::new();

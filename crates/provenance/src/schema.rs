@@ -3,7 +3,7 @@
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 
 /// Version of the layout on disk.
-pub const SCHEMA_VERSION: u32 = 5;
+pub const SCHEMA_VERSION: u32 = 6;
 
 macro_rules! column_families {
     ($($(#[$doc:meta])* $name:ident = $label:literal;)*) => {
@@ -64,8 +64,12 @@ column_families! {
     Piece = "piece";
     /// (received, uuid, version, l, index) -> nothing.
     ObjectByTime = "object_by_time";
-    /// value 0x00 (uuid, version, l, index) -> nothing.
-    Observable = "observable";
+    /// 0, (uuid, version, l, index) -> title and summary, encrypted at rest; 1, the same -> index terms.
+    Summary = "summary";
+    /// (term, uuid) -> nothing.
+    Index = "index";
+    /// Sequence -> kind of change, time, (uuid, version, l, index).
+    Change = "change";
     /// 0, event, reporter, time, sighting -> what was seen; 1, sighting -> the rest of that key; 2, event, sighting -> nothing: it is still to go out.
     Sighting = "sighting";
     /// Hub id -> its contacts, encrypted at rest.
@@ -122,12 +126,19 @@ impl Cf {
                 | Self::LeafByHash
                 | Self::LeafByHeader
                 | Self::ObjectByTime
-                | Self::Observable
+                | Self::Summary
+                | Self::Index
+                | Self::Change
                 | Self::Envelope
                 | Self::Payload
                 | Self::Large
                 | Self::Piece
         )
+    }
+
+    /// Families that queries read at random. Their index and filter blocks stay in memory: each is larger than a shard of the cache.
+    pub(crate) const fn is_queried(self) -> bool {
+        matches!(self, Self::Object | Self::Payload | Self::Summary | Self::Index)
     }
 
     /// Families whose keys begin with the log's local number.
@@ -160,6 +171,8 @@ impl Cf {
                 | Self::Payload
                 | Self::Piece
                 | Self::Document
+                | Self::Summary
+                | Self::Index
         )
     }
 }
@@ -216,9 +229,6 @@ impl AsRef<[u8]> for Key {
         &self.0
     }
 }
-
-/// Length of [`Key::object`].
-pub(crate) const OBJECT_KEY_BYTES: usize = 16 + 8 + 4 + 8;
 
 /// The big-endian number at the end of a key.
 pub(crate) fn last_number(key: &[u8]) -> Option<u64> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
@@ -12,7 +13,8 @@ use minicbor::{Decode, Encode};
 use crate::db::{Db, DiskTrouble};
 use crate::erasure::DataKeys;
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, Key, LocalLog, SCHEMA_VERSION};
+use crate::migration::{PLAINTEXT_INDEX, upgrade_schema};
+use crate::schema::{Cf, Key, LocalLog};
 use crate::tree::Edges;
 use crate::unreadable::Item;
 
@@ -27,6 +29,7 @@ pub struct Store {
     /// Directory of the data keys, for a check without the token.
     pub(crate) locked_keys: OnceLock<PathBuf>,
     pub(crate) unreadable: Mutex<BTreeSet<Item>>,
+    pub(crate) catalog_rows: AtomicU64,
 }
 
 /// Whoever holds it may open, change or replace a database. RocksDB's own lock is in the folder that a repair replaces.
@@ -83,7 +86,6 @@ pub struct Identity {
 
 /// What a disk writes at a time.
 const PROBE_BYTES: usize = 4_096;
-const SCHEMA_KEY: &[u8] = b"schema";
 const IDENTITY_KEY: &[u8] = b"identity";
 
 impl Store {
@@ -113,8 +115,14 @@ impl Store {
     }
 
     pub(crate) fn open_locked(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
-        let db = Db::open(path, options)?.holding(lock);
-        check_schema(&db)?;
+        let mut db = Db::open(path, options)?;
+        upgrade_schema(&db)?;
+        if db.drop_family(PLAINTEXT_INDEX)? {
+            // RocksDB's manifest quotes the first and last key of each file, until opening writes a new one.
+            drop(db);
+            db = Db::open(path, options)?;
+        }
+        let db = db.holding(lock);
         let store = Self {
             logs: RwLock::new(crate::logs::load_numbers(&db)?),
             db: Arc::new(db),
@@ -123,6 +131,7 @@ impl Store {
             data_keys: OnceLock::new(),
             locked_keys: OnceLock::new(),
             unreadable: Mutex::default(),
+            catalog_rows: AtomicU64::new(0),
         };
         // An interrupted backup leaves copies of data keys, which no erasure would reach.
         if let Err(error) = store.remove_snapshot() {
@@ -164,10 +173,15 @@ impl Store {
         self.db.get_row(Cf::Meta, Key::bytes(IDENTITY_KEY))
     }
 
-    /// Gives the store the keys of opened objects; without them payloads and audience keys stay closed.
+    /// Gives the store the keys of opened objects; without them payloads and audience keys stay closed. After a migration from
+    /// schema 5 this encrypts the titles and values that were stored in the clear.
     pub fn attach_data_keys(&self, keys: DataKeys) {
         // Attached once at start-up; a second attempt has nothing to add.
         let _ = self.data_keys.set(keys);
+        // A full or damaged disk must not keep a node from starting.
+        if let Err(error) = self.encrypt_plaintext_rows() {
+            tracing::error!(%error, "titles and values from before the upgrade are still unencrypted; the next start tries again");
+        }
     }
 
     pub(crate) fn data_keys(&self) -> Result<&DataKeys> {
@@ -228,97 +242,5 @@ impl Store {
     pub(crate) fn lock_commit(&self) -> MutexGuard<'_, ()> {
         // The guarded value is empty: a panicked holder leaves nothing half done.
         self.commit.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn check_schema(db: &Db) -> Result<()> {
-    let found = match db.get(Cf::Meta, SCHEMA_KEY)? {
-        Some(bytes) => {
-            let bytes: [u8; 4] =
-                bytes.as_slice().try_into().map_err(|_| StoreError::Inconsistent { what: "schema version" })?;
-            u32::from_be_bytes(bytes)
-        }
-        None => 0,
-    };
-    if found > SCHEMA_VERSION {
-        return Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION });
-    }
-    for version in found..SCHEMA_VERSION {
-        migrate(version, db)?;
-        let mut batch = db.batch();
-        batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());
-        batch.commit()?;
-    }
-    Ok(())
-}
-
-/// Leads from one schema version to the next. A crash in the middle starts the step again, so that each can be repeated.
-fn migrate(from: u32, db: &Db) -> Result<()> {
-    match from {
-        // Version 0 is the empty database.
-        0 => Ok(()),
-        1 => crate::leaf_index::shorten(db),
-        2 => forget_text_reviews(db),
-        // Nothing moves. Programs that know version 3 only would put objects under other keys of search, which nobody would make anew.
-        3 => Ok(()),
-        // Nothing moves. Programs that know version 4 only would take large values for lost.
-        4 => Ok(()),
-        _ => Err(StoreError::Inconsistent { what: "schema version" }),
-    }
-}
-
-/// The review queue had text that nobody could act upon. Its objects stay held until their owners publish the next version.
-fn forget_text_reviews(db: &Db) -> Result<()> {
-    let mut batch = db.batch();
-    for row in db.scan(Cf::Review, &[], None) {
-        batch.delete(Cf::Review, row?.0);
-    }
-    batch.commit()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reviews_of_schema_version_2_make_room_for_those_that_people_can_decide() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::create(dir.path(), &StoreOptions::default()).unwrap();
-        let mut batch = store.db.batch();
-        batch.put(Cf::Meta, SCHEMA_KEY, 2u32.to_be_bytes());
-        batch.put(Cf::Review, Key::number(1), b"5f1c2d8e another hub owns this uuid");
-        batch.commit().unwrap();
-        drop(store);
-        let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
-        assert!(store.db.get(Cf::Review, Key::number(1)).unwrap().is_none());
-    }
-
-    #[test]
-    fn whoever_has_other_keys_of_search_is_kept_out() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::create(dir.path(), &StoreOptions::default()).unwrap();
-        let mut batch = store.db.batch();
-        batch.put(Cf::Meta, SCHEMA_KEY, 3u32.to_be_bytes());
-        batch.commit().unwrap();
-        drop(store);
-        let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
-        assert!(
-            store.db.get(Cf::Meta, SCHEMA_KEY).unwrap().is_some_and(|version| version > 3u32.to_be_bytes().to_vec())
-        );
-    }
-
-    #[test]
-    fn a_newer_schema_is_refused_and_the_own_one_is_kept() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = StoreOptions::default();
-        let store = Store::create(dir.path(), &options).unwrap();
-        let mut batch = store.db.batch();
-        batch.put(Cf::Meta, SCHEMA_KEY, (SCHEMA_VERSION + 1).to_be_bytes());
-        batch.commit().unwrap();
-        drop(store);
-        let newer = Store::open(dir.path(), &options);
-        assert!(
-            matches!(newer, Err(StoreError::NewerSchema { found, known }) if found == SCHEMA_VERSION + 1 && known == SCHEMA_VERSION)
-        );
     }
 }

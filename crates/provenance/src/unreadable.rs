@@ -110,13 +110,22 @@ impl Store {
         let mut batch = self.db.batch();
         for item in &items {
             match item {
-                Item::Object(object) => drop(self.empty_object(&mut batch, object, ObjectStanding::Withdrawn)?),
+                Item::Object(object) => self.empty_object(&mut batch, object, ObjectStanding::Withdrawn)?,
                 Item::Document(desk, number) => desk.delete(&mut batch, *number)?,
+            }
+        }
+        // Entries without a document go, too, if the key that they were encrypted under is lost.
+        for desk in Desk::ALL.into_iter().filter(|_| self.data_keys().is_ok()) {
+            for row in self.db.scan(desk.family(), &[], None) {
+                let (key, value) = row?;
+                if self.open_row(desk.family(), &key, value.into_vec())?.is_none() {
+                    batch.delete(desk.family(), key);
+                }
             }
         }
         batch.commit()?;
         self.unreadable_items().retain(|item| !items.contains(item));
-        self.forget_replaced_values();
+        self.db.compact(Cf::Object, &[]);
         Ok(found)
     }
 

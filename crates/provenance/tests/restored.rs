@@ -1,5 +1,6 @@
 //! The own log after its disk was restored: cutting the unsigned tail, taking leaves from peers, settling the queue.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
+#![allow(deprecated, reason = "`Store::search` has to keep working")]
 
 mod support;
 

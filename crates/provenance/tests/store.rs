@@ -1,5 +1,6 @@
 //! The store's promises: what is committed reads back after a reopen, what is erased is gone, what is wrong is refused.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
+#![allow(deprecated, reason = "`Store::search` has to keep working")]
 
 mod support;
 

@@ -54,8 +54,11 @@ pub(super) fn families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
 fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     let mut block = BlockBasedOptions::default();
     block.set_block_cache(cache);
-    block.set_bloom_filter(10.0, false);
-    block.set_cache_index_and_filter_blocks(true);
+    // The index is only read by seeking, which no filter helps.
+    if cf != Cf::Index {
+        block.set_bloom_filter(10.0, false);
+    }
+    block.set_cache_index_and_filter_blocks(!cf.is_queried());
     block.set_checksum_type(ChecksumType::CRC32c);
     block.set_format_version(TABLE_FORMAT);
     let mut family = Options::default();

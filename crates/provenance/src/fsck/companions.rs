@@ -9,13 +9,14 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 
 use super::report::{Fault, Finding, FsckReport, Part, Remedy};
 use super::{Fsck, Progress};
+use crate::catalog::rebuild;
 use crate::db::decode_row;
 use crate::envelopes::{EnvelopeHolding, EnvelopeStanding};
 use crate::error::{Result, StoreError};
 use crate::large::{BulkReader, PayloadReader};
 use crate::leaf_index::{by_hash, by_header, log_of_header_key};
 use crate::objects::ObjectRecord;
-use crate::schema::{Cf, LocalLog, last_number};
+use crate::schema::{Cf, Key, LocalLog, last_number};
 use crate::store::Store;
 use crate::unreadable::Item;
 
@@ -57,13 +58,7 @@ impl IndexRows {
 /// Looks at everything beside the logs.
 pub(super) fn check(store: &Store, plan: &Fsck<'_>, expected: &Expected, report: &mut FsckReport) -> Result<()> {
     if indexes(store, expected).is_none_or(|found| found != expected.indexes) {
-        report.add(Finding {
-            log: None,
-            part: Part::Indexes,
-            range: None,
-            fault: Fault::Wrong,
-            remedy: Remedy::Compute,
-        });
+        report.add(wrong_index());
     }
     envelopes(store, plan, report);
     objects(store, plan, report);
@@ -77,6 +72,10 @@ pub(super) fn check(store: &Store, plan: &Fsck<'_>, expected: &Expected, report:
         }
     }
     Ok(())
+}
+
+fn wrong_index() -> Finding {
+    Finding { log: None, part: Part::Indexes, range: None, fault: Fault::Wrong, remedy: Remedy::Compute }
 }
 
 /// Families whose rows are compared with something.
@@ -155,7 +154,17 @@ fn header_of(store: &Store, plan: &Fsck<'_>, digest: &HeaderDigest) -> Option<En
     EnvelopeHeader::from_wire(&store.entry(&log, index).ok()?.header?, &plan.consortium, &log).ok()
 }
 
+/// Whether a version that is not erased lacks its catalog entry. Rows that cannot be read are reported with their family.
+fn lacks_entry(store: &Store, key: &[u8]) -> bool {
+    // The node may have erased it since the scan began.
+    let is_live = || {
+        store.db.get_row::<ObjectRecord>(Cf::Object, key).ok().flatten().and_then(|record| record.data_key).is_some()
+    };
+    rebuild::lacks_entry(&store.db, &Key::bytes(key)).unwrap_or(false) && is_live()
+}
+
 fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
+    let mut is_catalog_sound = true;
     for row in store.db.scan(Cf::Object, &[], None) {
         let record = row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?)));
         let (key, record) = match record {
@@ -166,6 +175,10 @@ fn objects(store: &Store, plan: &Fsck<'_>, report: &mut FsckReport) {
         (plan.progress)(Progress { part: "objects", done: report.objects, total: None });
         let object = record.object;
         let Some(id) = record.data_key else { continue };
+        if is_catalog_sound && lacks_entry(store, &key) {
+            is_catalog_sound = false;
+            report.add(wrong_index());
+        }
         // With the data keys at hand the payload is decrypted, else it is only looked for.
         let checked = if store.data_keys().is_ok() {
             store.read_payload(&object).and_then(|payload| payload.map_or(Ok(()), PayloadReader::check))

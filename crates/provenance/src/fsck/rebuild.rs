@@ -17,7 +17,6 @@ use crate::bundles::BUNDLE_LEAVES;
 use crate::db::{Batch, decode_row};
 use crate::error::{Result, StoreError};
 use crate::logs::{HEAD_SIGNED, LogRecord, StoredHead};
-use crate::objects::put_object_indexes;
 use crate::own_log::{PendingRow, pending_key};
 use crate::restored::OWN_LOG_LOST;
 use crate::schema::{Cf, Key, LocalLog, last_number};
@@ -189,18 +188,6 @@ impl Store {
                     std::mem::replace(&mut batch, self.db.batch()).commit_unsynced()?;
                 }
             }
-        }
-        batch.commit()
-    }
-
-    /// Writes the indexes by time and by observable from the objects.
-    pub(super) fn compute_object_indexes(&self) -> Result<()> {
-        let mut batch = self.db.batch();
-        batch.delete_from(Cf::ObjectByTime, &[], &[]);
-        batch.delete_from(Cf::Observable, &[], &[]);
-        for row in self.db.scan(Cf::Object, &[], None) {
-            let (key, value) = row?;
-            put_object_indexes(&mut batch, &Key::bytes(&key), &decode_row(Cf::Object, &value)?);
         }
         batch.commit()
     }

@@ -13,6 +13,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use super::report::{Finding, FsckReport, Part, Remedy};
 use super::{Fsck, leaves};
 use crate::bundles::BUNDLE_LEAVES;
+use crate::catalog::rebuild;
 use crate::db::{self, Hole, Mended};
 use crate::error::Result;
 use crate::queues::{Awaits, InboxEntry};
@@ -92,6 +93,7 @@ impl Store {
             lost.push(Finding::lost("newest writes"));
             // A leaf can be here without what was received with it: a later write made a bundle of it and its neighbours.
             holes.push(Hole::anywhere_in(Cf::Opening));
+            holes.push(Hole::anywhere_in(Cf::Change));
         }
         lost.extend(store.apply(plan, &found.findings, &holes)?);
         let mut left = store.fsck(plan)?;
@@ -155,7 +157,13 @@ impl Store {
         self.receive_again(&again)?;
         if !findings.is_empty() || !holes.is_empty() {
             self.compute_indexes()?;
-            self.compute_object_indexes()?;
+            rebuild::indexes(&self.db)?;
+        }
+        if holes.iter().any(|hole| hole.family == Cf::Change) {
+            let mut batch = self.db.batch();
+            rebuild::clear_feed(&mut batch);
+            batch.commit()?;
+            rebuild::resume_feed(&self.db)?;
         }
         Ok(lost)
     }

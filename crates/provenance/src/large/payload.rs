@@ -7,6 +7,7 @@ use zeroize::Zeroizing;
 use super::cut::Cutter;
 use super::pieces::PieceWriter;
 use super::{Held, MEMORY_BYTES_MAX};
+use crate::catalog::CatalogEntry;
 use crate::desk::Desk;
 use crate::erasure::{Context, DataKey, PieceCipher};
 use crate::error::{Result, StoreError};
@@ -14,7 +15,7 @@ use crate::objects::{ObjectRef, payload_context};
 use crate::store::Store;
 
 /// The payload of an object, or the document of an entry on a desk, that is to be stored. Dropped before the store has taken it in, it is gone, and no disk ever had its key.
-pub struct NewPayload(Content);
+pub struct NewPayload(Content, Option<CatalogEntry>);
 
 enum Content {
     Plain(Zeroizing<Vec<u8>>),
@@ -22,6 +23,16 @@ enum Content {
 }
 
 impl NewPayload {
+    /// Attaches the catalog entry of the object whose payload this is. Without one the object is stored unindexed.
+    #[must_use]
+    pub fn with_entry(self, entry: CatalogEntry) -> Self {
+        Self(self.0, Some(entry))
+    }
+
+    pub(crate) fn take_entry(&mut self) -> Option<CatalogEntry> {
+        self.1.take()
+    }
+
     /// Octets in the clear.
     pub fn len(&self) -> u64 {
         match &self.0 {
@@ -38,7 +49,7 @@ impl NewPayload {
 
 impl From<Zeroizing<Vec<u8>>> for NewPayload {
     fn from(bytes: Zeroizing<Vec<u8>>) -> Self {
-        Self(Content::Plain(bytes))
+        Self(Content::Plain(bytes), None)
     }
 }
 
@@ -72,7 +83,7 @@ impl PayloadWriter {
         }
         pieces.put(rest.len(), &cipher.seal(pieces.count(), true, &rest)?)?;
         let held = Held::Pieces(pieces.finish()?);
-        Ok(NewPayload(Content::Encrypted { key, context, held }))
+        Ok(NewPayload(Content::Encrypted { key, context, held }, None))
     }
 
     fn take(&mut self, bytes: &[u8]) -> Result<usize> {

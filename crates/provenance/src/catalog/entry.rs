@@ -1,0 +1,271 @@
+//! The catalog entry of one stored version: its index terms, and its title and summary encrypted under its data key.
+
+use cresset_protocol::codec;
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+use zeroize::Zeroizing;
+
+use super::term::{OVERFLOW, Term, UNINDEXED};
+use crate::db::{Batch, Db, decode_row};
+use crate::erasure::{Context, DataKey};
+use crate::error::{Result, StoreError};
+use crate::objects::{ObjectRecord, ObjectRef};
+use crate::schema::{Cf, Key};
+use crate::store::Store;
+
+/// Terms of one object: 200,000 indicators with five terms each. An object with more matches every query.
+const TERMS_MAX: usize = 1 << 20;
+const TERM_BYTES: usize = 8;
+const UUID_BYTES: usize = 16;
+
+/// First byte of the keys of [`Cf::Summary`]. Terms have a row of their own because lists do not need them.
+const DETAILS_ROW: u8 = 0;
+const TERMS_ROW: u8 = 1;
+
+/// What the caller knows about an object's content. Stored with [`crate::NewPayload::with_entry`].
+#[derive(Debug)]
+pub struct CatalogEntry {
+    terms: Vec<u64>,
+    has_overflowed: bool,
+    modified: u64,
+    summary: Zeroizing<Vec<u8>>,
+}
+
+impl CatalogEntry {
+    /// An entry without terms. `modified` is the object's last change in seconds; it counts as no less than the object's version.
+    pub fn new(summary: Vec<u8>, modified: u64) -> Self {
+        Self { terms: Vec::new(), has_overflowed: false, modified, summary: Zeroizing::new(summary) }
+    }
+
+    /// Adds a term under which the object is found.
+    pub fn add(&mut self, term: Term) {
+        if !self.has_overflowed {
+            self.terms.push(term.first);
+        }
+        if self.terms.len() >= 2 * TERMS_MAX {
+            self.normalise();
+        }
+    }
+
+    fn normalise(&mut self) {
+        self.terms.sort_unstable();
+        self.terms.dedup();
+        if self.terms.len() > TERMS_MAX {
+            (self.terms, self.has_overflowed) = (vec![OVERFLOW], true);
+        }
+    }
+
+    /// The row of terms, and the summary.
+    fn into_parts(mut self, object: &ObjectRef) -> (Vec<u8>, ByteVec) {
+        self.normalise();
+        let modified = Term::modified_since(self.modified.max(object.version.0)).first;
+        self.terms.insert(self.terms.partition_point(|term| *term < modified), modified);
+        (encode_terms(&self.terms), std::mem::take(&mut *self.summary).into())
+    }
+}
+
+/// What is stored about a version, encrypted under its data key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Details {
+    /// Title for lists.
+    #[n(0)]
+    pub title: String,
+    /// For [`Store::search`].
+    #[n(1)]
+    pub(crate) observables: Vec<String>,
+    #[n(2)]
+    summary: Option<ByteVec>,
+}
+
+impl Details {
+    /// The summary of the [`CatalogEntry`]; `None` while the version is unindexed.
+    pub fn summary(&self) -> Option<&[u8]> {
+        self.summary.as_ref().map(|summary| summary.as_slice())
+    }
+
+    /// Moves the plaintext out of a record.
+    pub(crate) fn take(record: &mut ObjectRecord) -> Self {
+        let (title, observables) = (std::mem::take(&mut record.title), std::mem::take(&mut record.observables));
+        Self { title, observables, summary: None }
+    }
+}
+
+/// An entry as it is stored.
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct StoredEntry {
+    /// Ascending, big-endian.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    terms: Vec<u8>,
+    /// Encrypted [`Details`]; empty if there are none.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    details: Vec<u8>,
+}
+
+impl StoredEntry {
+    /// For an object whose content is unknown: it may have been modified at any time.
+    pub(crate) fn unindexed(details: Vec<u8>) -> Self {
+        Self { terms: encode_terms(&[UNINDEXED, Term::modified_since(u64::MAX).first]), details }
+    }
+
+    pub(crate) fn read(db: &Db, key: &Key) -> Result<Option<Self>> {
+        let Some(terms) = db.get(Cf::Summary, row_key(TERMS_ROW, key))? else { return Ok(None) };
+        Ok(Some(Self { terms, details: db.get(Cf::Summary, row_key(DETAILS_ROW, key))?.unwrap_or_default() }))
+    }
+
+    pub(crate) fn is_unindexed(&self) -> bool {
+        decode_terms(&self.terms).next() == Some(UNINDEXED)
+    }
+
+    /// Whether damage took the details of an indexed version.
+    pub(crate) fn has_lost_details(&self) -> bool {
+        self.details.is_empty() && !self.is_unindexed()
+    }
+
+    pub(crate) fn put(&self, batch: &mut Batch<'_>, key: &Key) {
+        batch.put(Cf::Summary, row_key(TERMS_ROW, key), &self.terms);
+        if !self.details.is_empty() {
+            put_details(batch, key, &self.details);
+        }
+        decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting(term, key.as_ref()), []));
+    }
+}
+
+pub(crate) fn put_details(batch: &mut Batch<'_>, key: &Key, sealed: &[u8]) {
+    batch.put(Cf::Summary, row_key(DETAILS_ROW, key), sealed);
+}
+
+/// Deletes the entry of a version. Must come before any entry of the same uuid is put into the batch.
+pub(crate) fn delete(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
+    delete_postings(batch, key, &[])?;
+    batch.delete(Cf::Summary, row_key(DETAILS_ROW, key));
+    batch.delete(Cf::Summary, row_key(TERMS_ROW, key));
+    batch.deleted_entries.insert(row_key(TERMS_ROW, key).as_ref().to_vec());
+    Ok(())
+}
+
+/// Deletes a version's postings except those in `kept`. Postings name only the uuid, so those of other versions stay, too.
+fn delete_postings(batch: &mut Batch<'_>, key: &Key, kept: &[u8]) -> Result<()> {
+    let (db, own) = (batch.db(), row_key(TERMS_ROW, key));
+    let Some(row) = db.get(Cf::Summary, &own)? else { return Ok(()) };
+    let mut terms: Vec<u64> = decode_terms(&row).collect();
+    remove_terms(&mut terms, kept);
+    let prefix = own.as_ref().get(..=UUID_BYTES).unwrap_or_default();
+    // Later versions first: during a migration the next one is still unindexed, which ends the search.
+    let earlier =
+        db.scan(Cf::Summary, prefix, None).take_while(|row| !row.as_ref().is_ok_and(|(key, _)| **key >= *own.as_ref()));
+    for row in db.scan(Cf::Summary, prefix, Some(own.as_ref())).chain(earlier) {
+        if terms.is_empty() {
+            break;
+        }
+        let (other, shared) = row?;
+        if *other != *own.as_ref() && !batch.deleted_entries.contains(&*other) {
+            remove_terms(&mut terms, &shared);
+        }
+    }
+    terms.into_iter().for_each(|term| batch.delete(Cf::Index, posting(term, key.as_ref())));
+    Ok(())
+}
+
+fn remove_terms(terms: &mut Vec<u64>, row: &[u8]) {
+    let (others, _) = row.as_chunks::<TERM_BYTES>();
+    terms.retain(|term| others.binary_search(&term.to_be_bytes()).is_err());
+}
+
+impl Store {
+    /// The title and summary of a version. `None` if it was erased or its data key is lost.
+    ///
+    /// # Errors
+    /// The database's, I/O errors.
+    pub fn details(&self, record: &ObjectRecord) -> Result<Option<Details>> {
+        let Some(id) = record.data_key else { return Ok(None) };
+        let Some(sealed) = self.db.get(Cf::Summary, row_key(DETAILS_ROW, &self.object_key(&record.object)?))? else {
+            // Not migrated yet, or lost.
+            return Ok(Some(Details::take(&mut record.clone())));
+        };
+        match self.data_keys().and_then(|keys| keys.open_attached(id, &details_context(&record.object), &sealed)) {
+            Ok(plain) => decode_row(Cf::Summary, &plain).map(Some),
+            Err(error) if error.is_of_one_payload() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Gives a stored version its entry, or replaces it. Does nothing if the version was erased. Not synced.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] if its data key is lost, the database's.
+    pub fn set_catalog_entry(&self, object: &ObjectRef, entry: CatalogEntry) -> Result<()> {
+        let (terms, summary) = entry.into_parts(object);
+        let _commit = self.lock_commit();
+        let key = self.object_key(object)?;
+        let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
+        let Some(title) = self.details(&record)?.map(|details| details.title) else { return Ok(()) };
+        let details =
+            self.seal_details(&record, &Details { title, observables: Vec::new(), summary: Some(summary) })?;
+        let mut batch = self.db.batch();
+        if Details::take(&mut record) != Details::default() {
+            batch.put_row(Cf::Object, &key, &record);
+        }
+        delete_postings(&mut batch, &key, &terms)?;
+        StoredEntry { terms, details }.put(&mut batch, &key);
+        batch.commit_unsynced()
+    }
+
+    /// Moves title and observables out of a new record into its entry.
+    pub(crate) fn seal_entry(
+        &self,
+        key: &DataKey,
+        record: &mut ObjectRecord,
+        entry: Option<CatalogEntry>,
+    ) -> Result<StoredEntry> {
+        let (terms, summary) = entry.map(|entry| entry.into_parts(&record.object)).unzip();
+        let plain = Zeroizing::new(codec::encode(&Details { summary, ..Details::take(record) }));
+        let details = self.data_keys()?.seal_attached(key, &details_context(&record.object), &plain)?;
+        Ok(match terms {
+            Some(terms) => StoredEntry { terms, details },
+            None => StoredEntry::unindexed(details),
+        })
+    }
+
+    /// Encrypts details under the data key of a stored record.
+    pub(crate) fn seal_details(&self, record: &ObjectRecord, details: &Details) -> Result<Vec<u8>> {
+        let keys = self.data_keys()?;
+        let key = keys.stored(record.data_key.ok_or(StoreError::Erased)?)?;
+        keys.seal_attached(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
+    }
+
+    /// Whether a version was modified at or after a time.
+    pub(super) fn is_modified_since(&self, record: &ObjectRecord, time: u64) -> Result<bool> {
+        if record.object.version.0 >= time {
+            return Ok(true);
+        }
+        let terms = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.object_key(&record.object)?))?;
+        Ok(terms.is_none_or(|terms| decode_terms(&terms).any(|term| Term::modified_since(time).contains(term))))
+    }
+}
+
+/// Key of [`Cf::Index`]: the term, and the uuid with which an object key starts.
+pub(super) fn posting(term: u64, object_key: &[u8]) -> [u8; TERM_BYTES + UUID_BYTES] {
+    let mut key = [0; TERM_BYTES + UUID_BYTES];
+    let bytes = term.to_be_bytes().into_iter().chain(object_key.iter().copied());
+    key.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
+    key
+}
+
+fn row_key(row: u8, object: &Key) -> Key {
+    Key::bytes(&[row]).then(object.as_ref())
+}
+
+fn encode_terms(terms: &[u64]) -> Vec<u8> {
+    terms.iter().flat_map(|term| term.to_be_bytes()).collect()
+}
+
+fn decode_terms(row: &[u8]) -> impl Iterator<Item = u64> {
+    row.as_chunks::<TERM_BYTES>().0.iter().map(|term| u64::from_be_bytes(*term))
+}
+
+/// Without the leaf's index, which an own object does not have yet when it is encrypted.
+fn details_context(object: &ObjectRef) -> Context {
+    Context::new(&[b"details", object.uuid.as_bytes(), &object.version.0.to_be_bytes(), object.log.as_bytes()])
+}

@@ -1,0 +1,21 @@
+//! The catalog: the current version of each object, encrypted summaries, an index of keyed hashes, and the change feed.
+//!
+//! All of it is written in the batch that stores or changes the object. The store does not parse objects: the caller supplies the
+//! summary and the index terms in a [`CatalogEntry`]. An object that is stored without one is *unindexed*, and matches every query
+//! until [`Store::set_catalog_entry`](crate::Store::set_catalog_entry) gives it one.
+
+mod current;
+pub(crate) mod entry;
+pub(crate) mod feed;
+mod postings;
+pub(crate) mod rebuild;
+mod scan;
+mod term;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use current::Current;
+pub use entry::{CatalogEntry, Details};
+pub use feed::{Change, ChangeKind, Cursor, Page};
+pub use scan::{Query, Scan};
+pub use term::{TERM_HASH_BYTES, Term, TermHasher};

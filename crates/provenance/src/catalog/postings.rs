@@ -1,0 +1,174 @@
+//! Reading the index: for each term the uuids of the objects that have it, in ascending order.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::sync::atomic::Ordering;
+
+use cresset_protocol::ids::ObjectUuid;
+
+use super::entry::posting;
+use super::term::{Term, UNINDEXED};
+use crate::db::Keys;
+use crate::error::{Result, StoreError};
+use crate::schema::Cf;
+use crate::store::Store;
+
+/// Postings of one term that are read at a time.
+const CHUNK: usize = 32;
+
+pub(super) const FIRST_UUID: ObjectUuid = ObjectUuid([0; 16]);
+
+/// Reads postings from one snapshot of the index.
+pub(super) struct Postings<'a> {
+    store: &'a Store,
+    keys: Keys<'a>,
+}
+
+impl<'a> Postings<'a> {
+    pub(super) fn new(store: &'a Store) -> Self {
+        Self { store, keys: store.db.keys(Cf::Index) }
+    }
+
+    /// Up to `limit` postings of a term, from a uuid on.
+    fn read(&mut self, term: Term, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>> {
+        let mut found = Vec::new();
+        self.keys.seek(&posting(term.first, from.as_bytes()));
+        while found.len() < limit
+            && let Some(key) = self.keys.key()?
+        {
+            let (of, uuid) = parse(key)?;
+            if of > term.last {
+                break;
+            }
+            found.push(uuid);
+            self.keys.advance();
+        }
+        self.store.count_catalog_rows(found.len() + 1);
+        Ok(found)
+    }
+
+    fn read_all(&mut self, term: Term) -> Result<Vec<ObjectUuid>> {
+        self.read(term, &FIRST_UUID, usize::MAX)
+    }
+}
+
+pub(super) fn parse(key: &[u8]) -> Result<(u64, ObjectUuid)> {
+    let parts = key.first_chunk().zip(key.last_chunk()).ok_or(StoreError::Inconsistent { what: "index" })?;
+    Ok((u64::from_be_bytes(*parts.0), ObjectUuid(*parts.1)))
+}
+
+/// The uuids of one term that are not consumed yet.
+struct List {
+    buffer: VecDeque<ObjectUuid>,
+    /// Set while the index may have more of them.
+    term: Option<Term>,
+}
+
+impl List {
+    fn complete(mut uuids: Vec<ObjectUuid>) -> Self {
+        uuids.sort_unstable();
+        Self { buffer: uuids.into(), term: None }
+    }
+
+    fn seek(&mut self, postings: &mut Postings<'_>, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
+        self.buffer.drain(..self.buffer.partition_point(|uuid| uuid < target));
+        if let Some(term) = self.term.filter(|_| self.buffer.is_empty()) {
+            self.buffer = postings.read(term, target, CHUNK)?.into();
+            self.term = (self.buffer.len() == CHUNK).then_some(term);
+        }
+        Ok(self.buffer.front().copied())
+    }
+}
+
+/// The objects that have any of several terms.
+pub(super) struct Union {
+    lists: Vec<List>,
+    /// The first uuid of each list that has one.
+    heads: BinaryHeap<Reverse<(ObjectUuid, usize)>>,
+}
+
+impl Union {
+    pub(super) fn of_terms(postings: &mut Postings<'_>, terms: &[Term], from: &ObjectUuid) -> Result<Self> {
+        let markers = [Term::WILDCARDS.first, Term::WILDCARDS.last].map(|key| Term { first: key, last: key });
+        // In the order of the index, so that reading only moves forward.
+        let terms: BTreeSet<Term> = terms.iter().copied().chain(markers).collect();
+        let mut union = Self { lists: Vec::new(), heads: BinaryHeap::new() };
+        for term in terms {
+            let mut list = match term.first == term.last {
+                true => List { buffer: VecDeque::new(), term: Some(term) },
+                // The postings of a range are not in uuid order.
+                false => List::complete(postings.read_all(term)?),
+            };
+            if let Some(head) = list.seek(postings, from)? {
+                union.heads.push(Reverse((head, union.lists.len())));
+                union.lists.push(list);
+            }
+        }
+        Ok(union)
+    }
+
+    pub(super) fn of_uuids(uuids: Vec<ObjectUuid>) -> Self {
+        let list = List::complete(uuids);
+        Self { heads: list.buffer.front().map(|head| Reverse((*head, 0))).into_iter().collect(), lists: vec![list] }
+    }
+
+    /// The first uuid at or after `target`. Targets must not decrease.
+    pub(super) fn seek(&mut self, postings: &mut Postings<'_>, target: &ObjectUuid) -> Result<Option<ObjectUuid>> {
+        while let Some(Reverse((head, number))) = self.heads.peek().copied() {
+            if head >= *target {
+                return Ok(Some(head));
+            }
+            self.heads.pop();
+            if let Some(list) = self.lists.get_mut(number) {
+                self.heads.extend(list.seek(postings, target)?.map(|head| Reverse((head, number))));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Store {
+    /// For each group of terms, the objects of which some version may have one of them. Unindexed objects are in every set.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn candidates(&self, groups: &[Vec<Term>]) -> Result<Vec<BTreeSet<ObjectUuid>>> {
+        let mut postings = Postings::new(self);
+        let mut found = vec![BTreeSet::from_iter(postings.read_all(Term::WILDCARDS)?); groups.len()];
+        let numbered =
+            groups.iter().enumerate().flat_map(|(number, terms)| terms.iter().map(move |term| (*term, number)));
+        let mut wanted: Vec<(Term, usize)> = numbered.collect();
+        wanted.sort_unstable();
+        for same in wanted.chunk_by(|a, b| a.0 == b.0) {
+            let Some((term, _)) = same.first() else { continue };
+            let uuids = postings.read_all(*term)?;
+            for (_, number) in same {
+                found.get_mut(*number).into_iter().for_each(|set| set.extend(&uuids));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Up to `limit` objects that have an unindexed version, from a uuid on.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn unindexed(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>> {
+        Postings::new(self).read(Term { first: UNINDEXED, last: UNINDEXED }, from, limit)
+    }
+
+    /// Compacts away the postings that marked objects as unindexed, which every query would have to skip.
+    pub fn finish_indexing(&self) {
+        self.db.compact(Cf::Index, &UNINDEXED.to_be_bytes());
+        self.db.compact(Cf::Index, &Term::modified_since(u64::MAX).first.to_be_bytes());
+    }
+
+    /// Rows of the catalog that queries have read since the store was opened.
+    pub fn catalog_rows_read(&self) -> u64 {
+        self.catalog_rows.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_catalog_rows(&self, rows: usize) {
+        self.catalog_rows.fetch_add(rows as u64, Ordering::Relaxed);
+    }
+}

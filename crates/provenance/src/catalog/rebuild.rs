@@ -1,0 +1,79 @@
+//! Computing the catalog's rows from the object records, for a migration or a repair. Needs no keys.
+
+use super::entry::StoredEntry;
+use super::feed::{self, ChangeKind};
+use crate::db::{Batch, Db, decode_row};
+use crate::error::Result;
+use crate::migration::Progress;
+use crate::objects::{ObjectRecord, time_key};
+use crate::schema::{Cf, Key};
+
+/// Row of `meta` while the feed is being rebuilt: the last key of the time index that is in it.
+const FEED_PROGRESS: &str = "catalog/feed";
+/// Size at which a batch is written.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// Whether damage took a live version's entry.
+pub(crate) fn lacks_entry(db: &Db, key: &Key) -> Result<bool> {
+    Ok(StoredEntry::read(db, key)?.is_none_or(|entry| entry.has_lost_details()))
+}
+
+/// Writes the time index and the postings anew. A version without an entry becomes unindexed.
+pub(crate) fn indexes(db: &Db) -> Result<()> {
+    // The old rows stay: a surplus posting only costs time, while an interrupted repair must not lose any.
+    let (mut batch, mut progress) = (db.batch(), Progress::new("registering objects in the catalog"));
+    for row in db.scan(Cf::Object, &[], None) {
+        let (key, value) = row?;
+        // `fsck` reports a record that cannot be read.
+        let (key, Ok(record)) = (Key::bytes(&key), decode_row::<ObjectRecord>(Cf::Object, &value)) else { continue };
+        batch.put(Cf::ObjectByTime, time_key(&key, &record), []);
+        if record.data_key.is_some() {
+            let entry = StoredEntry::read(db, &key)?.filter(|entry| !entry.has_lost_details());
+            entry.unwrap_or_else(|| StoredEntry::unindexed(Vec::new())).put(&mut batch, &key);
+        }
+        progress.step();
+        if batch.bytes() >= BATCH_BYTES {
+            std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
+        }
+    }
+    for row in db.scan(Cf::ObjectByTime, &[], None) {
+        let (key, _) = row?;
+        if !db.contains(Cf::Object, object_key(&key))? {
+            batch.delete(Cf::ObjectByTime, key);
+        }
+    }
+    batch.commit()
+}
+
+/// Empties the feed, and notes that [`resume_feed`] has to fill it.
+pub(crate) fn clear_feed(batch: &mut Batch<'_>) {
+    batch.delete_from(Cf::Change, &[], &[]);
+    batch.put(Cf::Meta, FEED_PROGRESS, []);
+}
+
+/// Fills an emptied feed with the state of every version, in the order of storing. Continues where it was interrupted.
+pub(crate) fn resume_feed(db: &Db) -> Result<()> {
+    let Some(done) = db.get(Cf::Meta, FEED_PROGRESS)? else { return Ok(()) };
+    let (mut batch, mut progress) = (db.batch(), Progress::new("writing the change feed"));
+    for row in db.scan(Cf::ObjectByTime, &[], Some(&[done.as_slice(), &[0]].concat())) {
+        let (by_time, _) = row?;
+        let key = Key::bytes(object_key(&by_time));
+        let record = db.get(Cf::Object, &key)?.and_then(|row| decode_row::<ObjectRecord>(Cf::Object, &row).ok());
+        if let Some(record) = record
+            && let Some(kind) = ChangeKind::of(&record)
+        {
+            feed::append(&mut batch, kind, &key, record.stored)?;
+        }
+        progress.step();
+        if batch.bytes() >= BATCH_BYTES {
+            batch.put(Cf::Meta, FEED_PROGRESS, by_time);
+            std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
+        }
+    }
+    batch.delete(Cf::Meta, FEED_PROGRESS);
+    batch.commit()
+}
+
+fn object_key(time_key: &[u8]) -> &[u8] {
+    time_key.get(size_of::<u64>()..).unwrap_or_default()
+}

@@ -1,0 +1,274 @@
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use cresset_protocol::ids::{
+    ConsortiumId, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
+};
+use cresset_token::{FileKeyStore, KeyName, KeyStore};
+use zeroize::Zeroizing;
+
+use super::*;
+use crate::desk::Ruling;
+use crate::erasure::DataKeys;
+use crate::fsck::{Fsck, Part};
+use crate::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
+use crate::queues::QueueNumber;
+use crate::schema::Cf;
+use crate::{NewPayload, Reception, Store, StoreOptions};
+
+pub(crate) const LOG: LogId = LogId([2; 32]);
+
+pub(crate) fn attach_keys(store: &Store, dir: &Path) {
+    let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
+    let _ = keys.generate_wrapping(&wrap);
+    store.attach_data_keys(DataKeys::open(&dir.join("erase"), &keys, &wrap).unwrap());
+}
+
+pub(crate) fn open(dir: &Path) -> Store {
+    let store = Store::create(&dir.join("db"), &StoreOptions::default()).unwrap();
+    attach_keys(&store, dir);
+    store.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
+    store
+}
+
+pub(crate) fn uuid(n: u64) -> ObjectUuid {
+    ObjectUuid(u128::from(n).to_be_bytes())
+}
+
+/// Version `version` of object `n`, stored at second `n`.
+pub(crate) fn record(n: u64, version: u64) -> ObjectRecord {
+    ObjectRecord {
+        object: ObjectRef {
+            uuid: uuid(n),
+            version: ObjectVersion(version),
+            log: LOG,
+            index: LeafIndex(n * 10 + version),
+        },
+        origin: HubId([6; 16]),
+        standing: ObjectStanding::Admitted,
+        stored: UnixSeconds(n),
+        object_root: ObjectRoot([7; 32]),
+        header: None,
+        format: "misp".into(),
+        title: format!("canary-title-{n}"),
+        marking: Vec::new(),
+        units: 1,
+        data_key: None,
+        observables: Vec::new(),
+        retain_until: None,
+    }
+}
+
+fn term(store: &Store, value: &str) -> Term {
+    store.term_hasher().unwrap().term(0, value.as_bytes())
+}
+
+pub(crate) fn entry(store: &Store, values: &[&str]) -> CatalogEntry {
+    let mut entry = CatalogEntry::new(b"canary-summary".to_vec(), 0);
+    values.iter().for_each(|value| entry.add(term(store, value)));
+    entry
+}
+
+pub(crate) fn reception(record: ObjectRecord, entry: Option<CatalogEntry>) -> Reception {
+    let payload = NewPayload::from(Zeroizing::new(b"canary-payload".to_vec()));
+    let payload = entry.into_iter().fold(payload, NewPayload::with_entry);
+    let nothing = Reception::nothing(LOG, record.object.index);
+    Reception { object: Some(NewObject { record, payload, observables: Vec::new() }), ..nothing }
+}
+
+fn put(store: &Store, record: ObjectRecord, values: &[&str]) -> ObjectRef {
+    let object = record.object;
+    store.receive(vec![reception(record, Some(entry(store, values)))]).unwrap();
+    object
+}
+
+fn numbers(store: &Store, query: Query) -> Vec<u64> {
+    store.scan(query).unwrap().map(|record| u128::from_be_bytes(record.unwrap().object.uuid.0) as u64).collect()
+}
+
+fn query(store: &Store, groups: &[&[&str]]) -> Query {
+    let terms = groups.iter().map(|group| group.iter().map(|value| term(store, value)).collect()).collect();
+    Query { terms, ..Query::default() }
+}
+
+pub(crate) fn find(store: &Store, groups: &[&[&str]]) -> Vec<u64> {
+    numbers(store, query(store, groups))
+}
+
+pub(crate) fn feed(store: &Store) -> Vec<(ChangeKind, ObjectRef)> {
+    store.changes(Cursor::START, 99).unwrap().items.iter().map(|change| (change.kind, change.record.object)).collect()
+}
+
+/// The files below a directory, and the families whose decompressed rows hold `canary`.
+pub(crate) fn leaks(store: &Store, dir: &Path) -> Vec<String> {
+    fn holds(bytes: &[u8]) -> bool {
+        bytes.windows(6).any(|window| window == b"canary")
+    }
+    fn files(dir: &Path) -> Vec<String> {
+        let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+        let leaks = |path: std::path::PathBuf| match path.is_dir() {
+            true => files(&path),
+            false => Vec::from_iter(std::fs::read(&path).is_ok_and(|bytes| holds(&bytes)).then(|| format!("{path:?}"))),
+        };
+        paths.flat_map(leaks).collect()
+    }
+    let has_row =
+        |cf: &&Cf| store.db.scan(**cf, &[], None).map(Result::unwrap).any(|(key, value)| holds(&key) || holds(&value));
+    Cf::ALL.iter().filter(has_row).map(|cf| cf.name().to_owned()).chain(files(dir)).collect()
+}
+
+#[test]
+fn the_newest_version_decides_and_its_withdrawal_hides_the_object() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let live = || store.current(&uuid(1)).unwrap().live().map(|record| record.object);
+    assert_eq!(store.current(&uuid(1)).unwrap(), Current::Absent);
+    let [first, second] = [1, 2].map(|version| put(&store, record(1, version), &["a"]));
+    let held = put(&store, ObjectRecord { standing: ObjectStanding::Held, ..record(1, 3) }, &["a"]);
+    assert_eq!(live(), Some(second));
+    store.rule_on(QueueNumber(0), &held, Ruling::Admit, b"").unwrap();
+    assert_eq!(live(), Some(held));
+    store.set_object_standing(&held, ObjectStanding::Withdrawn).unwrap();
+    assert!(matches!(store.current(&uuid(1)).unwrap(), Current::Withdrawn(record) if record.object == held));
+    assert!(find(&store, &[&["a"]]).is_empty() && find(&store, &[]).is_empty());
+    store.erase_object(&held).unwrap();
+    store.erase_object(&held).unwrap();
+    let history: Vec<_> = store.version_history(&uuid(1)).unwrap().iter().map(|record| record.object).collect();
+    assert_eq!(history, [first, second, held]);
+    use ChangeKind::{Erased, Stored, Withdrawn};
+    assert_eq!(feed(&store), [(Stored, first), (Stored, second), (Stored, held), (Withdrawn, held), (Erased, held)]);
+}
+
+#[test]
+fn erasing_the_held_copy_of_another_hub_does_not_hide_the_owners_object() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let owners = put(&store, record(1, 1), &["a"]);
+    let copy =
+        put(&store, ObjectRecord { standing: ObjectStanding::Held, origin: HubId([9; 16]), ..record(1, 2) }, &["a"]);
+    store.erase_object(&copy).unwrap();
+    assert_eq!((find(&store, &[&["a"]]), feed(&store)), (vec![1], vec![(ChangeKind::Stored, owners)]));
+}
+
+#[test]
+fn scans_agree_with_a_filter_and_read_no_more_than_their_page() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let object = |n: u64| {
+        let values = [format!("v{n}"), format!("two{}", n % 2), format!("seven{}", n % 7)];
+        reception(record(n, n), Some(entry(&store, &values.each_ref().map(String::as_str))))
+    };
+    store.receive((0..1_000).map(object).collect()).unwrap();
+    let expected = |keep: fn(&u64) -> bool| (0..1_000).filter(keep).collect::<Vec<_>>();
+    assert_eq!(
+        find(&store, &[&["two0"], &["seven1", "seven3"]]),
+        expected(|n| n % 2 == 0 && [1, 3].contains(&(n % 7)))
+    );
+    assert_eq!(find(&store, &[&["v5", "v900", "none"]]), [5, 900]);
+    assert!(find(&store, &[&["v5"], &[]]).is_empty());
+    let wide = Query { stored: 300..=899, modified_since: 500, ..query(&store, &[&["two1"]]) };
+    assert_eq!(numbers(&store, wide), expected(|n| n % 2 == 1 && (500..900).contains(n)));
+    assert_eq!(numbers(&store, Query { uuids: uuid(7)..=uuid(9), versions: 0..=8, ..Query::default() }), [7, 8]);
+    let groups = [vec![term(&store, "v3"), term(&store, "v4")], vec![term(&store, "none")], vec![term(&store, "v3")]];
+    assert_eq!(store.candidates(&groups).unwrap(), [[uuid(3), uuid(4)].into(), [].into(), [uuid(3)].into()]);
+
+    let rows = |query: Query, limit: usize| {
+        let before = store.catalog_rows_read();
+        store.scan(query).unwrap().take(limit).for_each(drop);
+        store.catalog_rows_read() - before
+    };
+    assert!(rows(query(&store, &[&["v5"]]), 9) < 10);
+    assert!(rows(query(&store, &[&["two0"]]), 10) < 60);
+    assert!(rows(Query { stored: 1_000..=u64::MAX, ..Query::default() }, 9) < 10);
+    assert!(rows(Query { modified_since: 1_000, ..Query::default() }, 9) < 10);
+    assert!(rows(Query { modified_since: 1, ..Query::default() }, 10) < 300);
+}
+
+#[test]
+fn a_nested_term_is_found_by_each_level_above_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let hasher = store.term_hasher().unwrap();
+    let nested = |levels: &[&str]| {
+        hasher.nested(1, &levels.iter().map(|level| level.as_bytes()).zip([3, 2, 2]).collect::<Vec<_>>())
+    };
+    for (n, levels) in [(3, ["a", "a.b", "a.b.c"]), (1, ["a", "a.d", "a.d.c"]), (2, ["e", "e.b", "e.b.c"])] {
+        let mut entry = CatalogEntry::new(Vec::new(), 100 * n);
+        entry.add(nested(&levels));
+        store.receive(vec![reception(record(n, 1), Some(entry))]).unwrap();
+    }
+    let below = |levels: &[&str]| numbers(&store, Query { terms: vec![vec![nested(levels)]], ..Query::default() });
+    assert_eq!([below(&[]), below(&["a"]), below(&["a", "a.b"])], [vec![1, 2, 3], vec![1, 3], vec![3]]);
+    assert_eq!(numbers(&store, Query { modified_since: 200, ..Query::default() }), [2, 3]);
+}
+
+#[test]
+fn erasure_leaves_no_entry_and_keeps_the_postings_of_other_versions() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let first = put(&store, record(1, 1), &["canary-old", "canary-both"]);
+    let second = put(&store, record(1, 2), &["canary-both"]);
+    let current = store.current(&uuid(1)).unwrap().live().unwrap();
+    let details = store.details(&current).unwrap().unwrap();
+    assert_eq!((details.title.as_str(), details.summary()), ("canary-title-1", Some(b"canary-summary".as_slice())));
+    assert_eq!(leaks(&store, dir.path()), [""; 0]);
+    store.erase_object(&first).unwrap();
+    assert_eq!((find(&store, &[&["canary-old"]]), find(&store, &[&["canary-both"]])), (vec![], vec![1]));
+    store.erase_object(&second).unwrap();
+    assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.scan(cf, &[], None).count()), [0, 0]);
+    assert_eq!(store.details(&current).unwrap().and_then(|details| details.summary().map(<[u8]>::len)), None);
+}
+
+#[test]
+fn a_cursor_is_opaque_survives_a_restart_and_names_one_history() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let commits = Arc::new(AtomicUsize::new(0));
+    let counter = commits.clone();
+    store.on_change(move || _ = counter.fetch_add(1, Ordering::Relaxed));
+    let objects = [5, 9, 7].map(|n| put(&store, record(n, 1), &[]));
+    store.set_cursor("unrelated", &[]).unwrap();
+    assert_eq!(commits.load(Ordering::Relaxed), 3);
+    let page = store.changes(Cursor::START, 2).unwrap();
+    let text = store.encode_cursor(page.next).unwrap();
+    assert!(page.more && !text.contains("00000000"), "{text}");
+    assert_eq!([6, 8, 10].map(|time| store.cursor_at(UnixSeconds(time)).unwrap()), {
+        [page.items[0].cursor, page.items[0].cursor, store.changes_head().unwrap()]
+    });
+    drop(store);
+
+    let store = open(dir.path());
+    let of = |page: Page<Change>| (page.items.iter().map(|change| change.record.object).collect::<Vec<_>>(), page.more);
+    assert_eq!(of(store.changes(store.decode_cursor(&text).unwrap().unwrap(), 9).unwrap()), (vec![objects[2]], false));
+    let newest = store.changes_before(store.changes_head().unwrap(), 2).unwrap();
+    assert_eq!(of(store.changes_before(newest.next, 2).unwrap()), (vec![objects[0]], false));
+    assert_eq!(of(newest), (vec![objects[2], objects[1]], true));
+    for invalid in ["", "zz", &text[2..], &"0".repeat(text.len())] {
+        assert_eq!(store.decode_cursor(invalid).unwrap(), None);
+    }
+    // As after a restore: the same number, another change.
+    let mut batch = store.db.batch();
+    batch.delete_from(Cf::Change, &[], &2u64.to_be_bytes());
+    batch.commit().unwrap();
+    put(&store, record(11, 1), &[]);
+    assert_eq!(store.decode_cursor(&text).unwrap(), None);
+}
+
+#[test]
+fn an_object_whose_entry_was_lost_matches_everything_after_a_repair() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let object = put(&store, record(1, 1), &["a"]);
+    let mut batch = store.db.batch();
+    [Cf::Summary, Cf::Index].into_iter().for_each(|cf| batch.delete_from(cf, &[], &[]));
+    batch.commit().unwrap();
+    drop(store);
+    let plan = Fsck { consortium: ConsortiumId([1; 32]), own: LOG, is_signed: &|_, _| true, progress: &|_| {} };
+    let (store, repair) = Store::repair(&dir.path().join("db"), &StoreOptions::default(), &plan).unwrap();
+    assert_eq!((repair.found.findings[0].part, repair.left.findings), (Part::Indexes, vec![]));
+    attach_keys(&store, dir.path());
+    assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![1], vec![1]));
+    store.set_catalog_entry(&object, entry(&store, &["a"])).unwrap();
+    assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![1], vec![]));
+}

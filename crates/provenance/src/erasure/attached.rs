@@ -1,0 +1,47 @@
+//! Keys that are derived from the key-encryption key, and small secrets that share the data key of a payload.
+
+use aws_lc_rs::aead::NONCE_LEN;
+use aws_lc_rs::hmac;
+use cresset_protocol::domain::AT_REST;
+use zeroize::Zeroizing;
+
+use super::{Context, DataKey, DataKeyId, DataKeys, damaged, gcm, open, random, seal, segments, slot_context};
+use crate::error::Result;
+
+/// They need no file, so backups and a change of token cover them with the key-encryption key.
+pub(crate) struct DerivedKeys {
+    /// Hashes index terms.
+    pub(crate) index: hmac::Key,
+    /// Encrypts cursors of the change feed.
+    pub(crate) cursor: hmac::Key,
+}
+
+impl DerivedKeys {
+    pub(super) fn new(kek: &[u8]) -> Self {
+        let kek = hmac::Key::new(hmac::HMAC_SHA256, kek);
+        let derive =
+            |label: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&kek, &AT_REST.message(&[label])).as_ref());
+        Self { index: derive(b"index key"), cursor: derive(b"cursor key") }
+    }
+}
+
+impl DataKeys {
+    /// A key that was kept.
+    pub(crate) fn stored(&self, id: DataKeyId) -> Result<DataKey> {
+        let key = self.open_sealed(&slot_context(id.0), &segments::read_slot(&self.dir, id)?)?;
+        Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| damaged(&self.dir))?)))
+    }
+
+    /// Encrypts a secret that is erased together with a payload. The nonce is random, because the secret can be replaced.
+    pub(crate) fn seal_attached(&self, key: &DataKey, context: &Context, secret: &[u8]) -> Result<Vec<u8>> {
+        let nonce = random::<NONCE_LEN>(&self.dir)?;
+        let sealed = gcm(&*key.0).and_then(|cipher| seal(&cipher, nonce, &context.whole(), secret));
+        Ok([nonce.as_slice(), &sealed.ok_or_else(|| damaged(&self.dir))?].concat())
+    }
+
+    /// Undoes [`DataKeys::seal_attached`].
+    pub(crate) fn open_attached(&self, id: DataKeyId, context: &Context, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+        let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>().ok_or_else(|| damaged(&self.dir))?;
+        open(&self.cipher(id)?, *nonce, &context.whole(), sealed.to_vec()).ok_or_else(|| damaged(&self.dir))
+    }
+}

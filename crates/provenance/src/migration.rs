@@ -1,0 +1,164 @@
+//! Migrations of older databases. Each step can be interrupted and repeated.
+//!
+//! [`upgrade_schema`] runs when the database is opened and needs no keys. Rows that schema 5 kept in the clear are encrypted
+//! afterwards, as soon as the data keys are attached.
+
+use std::time::{Duration, Instant};
+
+use crate::catalog::entry::{StoredEntry, put_details};
+use crate::catalog::{Details, rebuild};
+use crate::db::{Batch, Db, decode_row};
+use crate::error::{Result, StoreError};
+use crate::objects::ObjectRecord;
+use crate::own_log::Intake;
+use crate::private_rows::{PRIVATE_ROWS, is_sealed};
+use crate::schema::{Cf, Key, SCHEMA_VERSION};
+use crate::store::Store;
+
+const SCHEMA_KEY: &str = "schema";
+/// Row of `meta` while titles or values may be on disk in the clear.
+const PLAINTEXT_KEY: &str = "plaintext";
+/// The index of schema 5, whose keys were values in the clear.
+pub(crate) const PLAINTEXT_INDEX: &str = "observable";
+/// Size at which a batch is written.
+const BATCH_BYTES: usize = 1 << 20;
+const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
+
+/// Logs how far a long step has come.
+pub(crate) struct Progress {
+    step: &'static str,
+    rows: u64,
+    logged: Instant,
+}
+
+impl Progress {
+    pub(crate) fn new(step: &'static str) -> Self {
+        Self { step, rows: 0, logged: Instant::now() }
+    }
+
+    pub(crate) fn step(&mut self) {
+        self.rows += 1;
+        if self.logged.elapsed() >= PROGRESS_PERIOD {
+            tracing::info!(rows = self.rows, "database: {}", self.step);
+            self.logged = Instant::now();
+        }
+    }
+}
+
+/// Brings the database to [`SCHEMA_VERSION`].
+pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
+    let version = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "schema version" });
+    let found = db.get(Cf::Meta, SCHEMA_KEY)?.map(version).transpose()?.map_or(0, u32::from_be_bytes);
+    if found > SCHEMA_VERSION {
+        return Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION });
+    }
+    // Version 0 is the empty database.
+    if (1..SCHEMA_VERSION).contains(&found) {
+        tracing::info!(from = found, to = SCHEMA_VERSION, "migrating the database; this can be interrupted");
+    }
+    for version in found..SCHEMA_VERSION {
+        let mut batch = db.batch();
+        match version {
+            1 => crate::leaf_index::shorten(db)?,
+            // The review queue had text that nobody could act upon. Its objects stay held until their next version.
+            2 if found > 0 => batch.delete_from(Cf::Review, &[], &[]),
+            5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
+                rebuild::indexes(db)?;
+                rebuild::clear_feed(&mut batch);
+                batch.put(Cf::Meta, PLAINTEXT_KEY, []);
+            }
+            // Versions 4 and 5 only keep older programs out.
+            _ => {}
+        }
+        batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());
+        batch.commit()?;
+    }
+    rebuild::resume_feed(db)
+}
+
+impl Store {
+    /// Encrypts what an older schema kept in the clear, and rewrites the files that held it.
+    pub(crate) fn encrypt_plaintext_rows(&self) -> Result<()> {
+        if !self.db.contains(Cf::Meta, PLAINTEXT_KEY)? {
+            return Ok(());
+        }
+        let _commit = self.lock_commit();
+        self.rewrite(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
+        self.rewrite(Cf::Intake, &[], |batch, key, value| self.encrypt_intake(batch, key, value))?;
+        for (cf, prefix) in PRIVATE_ROWS {
+            self.rewrite(cf, prefix, |batch, key, value| {
+                if !is_sealed(value) {
+                    batch.put(cf, key, self.seal_row(cf, key, value)?);
+                }
+                Ok(())
+            })?;
+        }
+        // Flushing every family retires the write-ahead log.
+        self.db.flush()?;
+        for cf in [Cf::Object, Cf::Intake].into_iter().chain(PRIVATE_ROWS.map(|(cf, _)| cf)) {
+            self.db.rewrite_files(cf);
+        }
+        self.db.remove_old_info_logs()?;
+        let mut batch = self.db.batch();
+        batch.delete(Cf::Meta, PLAINTEXT_KEY);
+        batch.commit()?;
+        tracing::info!(
+            "database: titles and values are encrypted; backups made before now still hold them in the clear"
+        );
+        Ok(())
+    }
+
+    fn rewrite(
+        &self,
+        cf: Cf,
+        prefix: &[u8],
+        change: impl Fn(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let (mut batch, mut progress) = (self.db.batch(), Progress::new("encrypting titles and values"));
+        for row in self.db.scan(cf, prefix, None) {
+            let (key, value) = row?;
+            change(&mut batch, &key, &value)?;
+            progress.step();
+            if batch.bytes() >= BATCH_BYTES {
+                std::mem::replace(&mut batch, self.db.batch()).commit_unsynced()?;
+            }
+        }
+        batch.commit()
+    }
+
+    fn encrypt_record(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
+        let mut record: ObjectRecord = decode_row(Cf::Object, value)?;
+        if record.title.is_empty() && record.observables.is_empty() {
+            return Ok(());
+        }
+        if let Some(sealed) = self.take_plaintext(&mut record)? {
+            put_details(batch, &Key::bytes(key), &sealed);
+        }
+        batch.put_row(Cf::Object, key, &record);
+        Ok(())
+    }
+
+    fn encrypt_intake(&self, batch: &mut Batch<'_>, key: &[u8], value: &[u8]) -> Result<()> {
+        let mut intake: Intake = decode_row(Cf::Intake, value)?;
+        for object in intake.leaves.iter_mut().filter_map(|leaf| leaf.object.as_mut()) {
+            if object.entry.is_none() {
+                object.entry =
+                    Some(StoredEntry::unindexed(self.take_plaintext(&mut object.record)?.unwrap_or_default()));
+            }
+        }
+        batch.put_row(Cf::Intake, key, &intake);
+        Ok(())
+    }
+
+    /// The title and values of a record, encrypted. Without its data key they are dropped: the payload has them, should the key return.
+    fn take_plaintext(&self, record: &mut ObjectRecord) -> Result<Option<Vec<u8>>> {
+        let details = Details::take(record);
+        match self.seal_details(record, &details) {
+            Err(error) if error.is_of_one_payload() => Ok(None),
+            sealed => sealed.map(Some),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

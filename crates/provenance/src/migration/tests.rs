@@ -1,0 +1,98 @@
+use std::path::Path;
+
+use cresset_protocol::ids::UnixSeconds;
+
+use super::*;
+use crate::catalog::ChangeKind;
+use crate::catalog::tests::{attach_keys, entry, feed, find, leaks, open, reception, record, uuid};
+use crate::desk::Desk;
+use crate::objects::ObjectStanding;
+use crate::store::StoreOptions;
+
+fn set_schema(store: &Store, version: u32) {
+    let mut batch = store.db.batch();
+    batch.put(Cf::Meta, SCHEMA_KEY, version.to_be_bytes());
+    batch.commit().unwrap();
+}
+
+/// Objects 1 to 3, of which 2 is held, as schema 5 stored them: half in table files and half in the write-ahead log.
+fn schema_5(dir: &Path) {
+    let store = open(dir);
+    let held = ObjectRecord { standing: ObjectStanding::Held, ..record(2, 1) };
+    store.receive([record(3, 1), held, record(1, 1)].map(|record| reception(record, None)).into()).unwrap();
+    for n in 1..=3 {
+        let stored = store.object(&record(n, 1).object).unwrap().unwrap();
+        let mut batch = store.db.batch();
+        let key = store.object_key(&stored.object).unwrap();
+        batch.put_row(Cf::Object, key, &ObjectRecord { observables: vec!["canary-value".into()], ..stored });
+        batch.put(Cf::Review, Key::number(n), "canary-case");
+        batch.put(Cf::Contribution, Key::number(n), "canary-draft");
+        batch.put(Cf::Cursor, format!("misp/server/{n}"), "canary-error");
+        batch.commit().unwrap();
+        if n == 1 {
+            store.db.flush().unwrap();
+        }
+    }
+    set_schema(&store, 5);
+    drop(store);
+    let (options, path) = (rocksdb::Options::default(), dir.join("db"));
+    let mut db = rocksdb::DB::open_cf(&options, &path, rocksdb::DB::list_cf(&options, &path).unwrap()).unwrap();
+    [Cf::Summary, Cf::Index, Cf::Change].iter().for_each(|cf| db.drop_cf(cf.name()).unwrap());
+    db.create_cf(PLAINTEXT_INDEX, &options).unwrap();
+    let index = db.cf_handle(PLAINTEXT_INDEX).unwrap();
+    db.put_cf(index, "canary-flushed", []).unwrap();
+    db.flush_cf(index).unwrap();
+    db.put_cf(index, "canary-logged", []).unwrap();
+}
+
+#[test]
+fn schema_5_is_migrated_whole_and_leaves_no_plaintext() {
+    let dir = tempfile::tempdir().unwrap();
+    schema_5(dir.path());
+    // First without keys, as an offline backup opens it.
+    let store = Store::open(&dir.path().join("db"), &StoreOptions::default()).unwrap();
+    assert!(leaks(&store, dir.path()).contains(&"object".to_owned()));
+    drop(store);
+    let store = Store::open(&dir.path().join("db"), &StoreOptions::default()).unwrap();
+    attach_keys(&store, dir.path());
+    assert_eq!(leaks(&store, dir.path()), [""; 0]);
+
+    let [first, third] = [1, 3].map(|n| record(n, 1).object);
+    let migrated = store.object(&first).unwrap().unwrap();
+    assert_eq!((migrated.title.as_str(), migrated.observables), ("canary-title-1", vec!["canary-value".to_owned()]));
+    assert_eq!(store.on_desk(Desk::Review, 1).unwrap()[0].1, b"canary-case");
+    assert_eq!(store.on_desk(Desk::Contribution, 9).unwrap().len(), 3);
+    assert_eq!(store.cursor("misp/server/1").unwrap().unwrap(), b"canary-error");
+    assert_eq!(feed(&store), [(ChangeKind::Stored, first), (ChangeKind::Stored, third)]);
+
+    // Until an object is indexed, every query has it.
+    assert_eq!(find(&store, &[&["a"]]), [1, 3]);
+    store.set_catalog_entry(&first, entry(&store, &["b"])).unwrap();
+    drop(store);
+    let store = open(dir.path());
+    assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![3], vec![1, 3]));
+    assert_eq!(store.unindexed(&uuid(0), 9).unwrap(), [uuid(2), uuid(3)]);
+    assert_eq!(store.objects_since(UnixSeconds(0), 1).unwrap()[0].title, "canary-title-1");
+}
+
+#[test]
+fn reviews_of_schema_2_are_dropped() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    store.note_on_desk(Desk::Review, b"5f1c2d8e another hub owns this uuid").unwrap();
+    set_schema(&store, 2);
+    drop(store);
+    let store = open(dir.path());
+    assert_eq!(store.desk_len(Desk::Review, 9).unwrap(), 0);
+    assert_eq!(store.db.get(Cf::Meta, SCHEMA_KEY).unwrap().unwrap(), SCHEMA_VERSION.to_be_bytes());
+}
+
+#[test]
+fn a_newer_schema_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    set_schema(&open(dir.path()), SCHEMA_VERSION + 1);
+    let newer = Store::open(&dir.path().join("db"), &StoreOptions::default());
+    assert!(
+        matches!(newer, Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION }) if found == SCHEMA_VERSION + 1)
+    );
+}
