@@ -16,17 +16,22 @@ use crate::store::Store;
 /// Postings of one term that are read at a time.
 const CHUNK: usize = 32;
 
+/// Postings that one query holds in memory for terms that cannot be read lazily.
+const COLLECTED_MAX: usize = 1 << 20;
+
 pub(super) const FIRST_UUID: ObjectUuid = ObjectUuid([0; 16]);
 
 /// Reads postings from one snapshot of the index.
 pub(super) struct Postings<'a> {
     store: &'a Store,
     keys: Keys<'a>,
+    /// What is left of [`COLLECTED_MAX`].
+    room: usize,
 }
 
 impl<'a> Postings<'a> {
     pub(super) fn new(store: &'a Store) -> Self {
-        Self { store, keys: store.db.keys(Cf::Index) }
+        Self { store, keys: store.db.keys(Cf::Index), room: COLLECTED_MAX }
     }
 
     /// Up to `limit` postings of a term, from a uuid on.
@@ -47,8 +52,12 @@ impl<'a> Postings<'a> {
         Ok(found)
     }
 
-    fn read_all(&mut self, term: Term) -> Result<Vec<ObjectUuid>> {
-        self.read(term, &FIRST_UUID, usize::MAX)
+    /// All postings of a term, if there is room for that many copies of them.
+    fn read_all(&mut self, term: Term, copies: usize) -> Result<Option<Vec<ObjectUuid>>> {
+        let limit = self.room / copies.max(1);
+        let found = self.read(term, &FIRST_UUID, limit + 1)?;
+        self.room = self.room.saturating_sub(found.len() * copies);
+        Ok((found.len() <= limit).then_some(found))
     }
 }
 
@@ -88,7 +97,8 @@ pub(super) struct Union {
 }
 
 impl Union {
-    pub(super) fn of_terms(postings: &mut Postings<'_>, terms: &[Term], from: &ObjectUuid) -> Result<Self> {
+    /// `None` if the terms match too much to narrow a scan down.
+    pub(super) fn of_terms(postings: &mut Postings<'_>, terms: &[Term], from: &ObjectUuid) -> Result<Option<Self>> {
         let markers = [Term::WILDCARDS.first, Term::WILDCARDS.last].map(|key| Term { first: key, last: key });
         // In the order of the index, so that reading only moves forward.
         let terms: BTreeSet<Term> = terms.iter().copied().chain(markers).collect();
@@ -97,14 +107,17 @@ impl Union {
             let mut list = match term.first == term.last {
                 true => List { buffer: VecDeque::new(), term: Some(term) },
                 // The postings of a range are not in uuid order.
-                false => List::complete(postings.read_all(term)?),
+                false => match postings.read_all(term, 1)? {
+                    Some(uuids) => List::complete(uuids),
+                    None => return Ok(None),
+                },
             };
             if let Some(head) = list.seek(postings, from)? {
                 union.heads.push(Reverse((head, union.lists.len())));
                 union.lists.push(list);
             }
         }
-        Ok(union)
+        Ok(Some(union))
     }
 
     pub(super) fn of_uuids(uuids: Vec<ObjectUuid>) -> Self {
@@ -129,21 +142,26 @@ impl Union {
 
 impl Store {
     /// For each group of terms, the objects of which some version may have one of them. Unindexed objects are in every set.
+    /// `None` for a group that matches too much to hold in memory; [`Store::scan`] has no such limit.
     ///
     /// # Errors
     /// The database's.
-    pub fn candidates(&self, groups: &[Vec<Term>]) -> Result<Vec<BTreeSet<ObjectUuid>>> {
+    pub fn candidates(&self, groups: &[Vec<Term>]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>> {
         let mut postings = Postings::new(self);
-        let mut found = vec![BTreeSet::from_iter(postings.read_all(Term::WILDCARDS)?); groups.len()];
+        let mut found = vec![postings.read_all(Term::WILDCARDS, groups.len())?.map(BTreeSet::from_iter); groups.len()];
         let numbered =
             groups.iter().enumerate().flat_map(|(number, terms)| terms.iter().map(move |term| (*term, number)));
         let mut wanted: Vec<(Term, usize)> = numbered.collect();
         wanted.sort_unstable();
         for same in wanted.chunk_by(|a, b| a.0 == b.0) {
             let Some((term, _)) = same.first() else { continue };
-            let uuids = postings.read_all(*term)?;
+            let uuids = postings.read_all(*term, same.len())?;
             for (_, number) in same {
-                found.get_mut(*number).into_iter().for_each(|set| set.extend(&uuids));
+                match (found.get_mut(*number), &uuids) {
+                    (Some(Some(set)), Some(uuids)) => set.extend(uuids),
+                    (Some(set), None) => *set = None,
+                    _ => {}
+                }
             }
         }
         Ok(found)

@@ -113,8 +113,8 @@ impl Store {
     /// The database's.
     pub fn scan(&self, query: Query) -> Result<Scan<'_>> {
         let (mut postings, from) = (Postings::new(self), *query.uuids.start());
-        let groups =
-            query.terms.iter().map(|terms| Union::of_terms(&mut postings, terms, &from)).collect::<Result<_>>()?;
+        let groups = query.terms.iter().filter_map(|terms| Union::of_terms(&mut postings, terms, &from).transpose());
+        let groups = groups.collect::<Result<_>>()?;
         let mut ranges = Vec::new();
         if query.stored != ANY_TIME {
             ranges.push(TimeRange::new(self, Cf::ObjectByTime, *query.stored.start(), *query.stored.end()));

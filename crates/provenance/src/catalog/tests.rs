@@ -171,7 +171,7 @@ fn scans_agree_with_a_filter_and_read_no_more_than_their_page() {
     assert_eq!(numbers(&store, wide), expected(|n| n % 2 == 1 && (500..900).contains(n)));
     assert_eq!(numbers(&store, Query { uuids: uuid(7)..=uuid(9), versions: 0..=8, ..Query::default() }), [7, 8]);
     let groups = [vec![term(&store, "v3"), term(&store, "v4")], vec![term(&store, "none")], vec![term(&store, "v3")]];
-    assert_eq!(store.candidates(&groups).unwrap(), [[uuid(3), uuid(4)].into(), [].into(), [uuid(3)].into()]);
+    assert_eq!(store.candidates(&groups).unwrap(), [[uuid(3), uuid(4)].into(), [].into(), [uuid(3)].into()].map(Some));
 
     let rows = |query: Query, limit: usize| {
         let before = store.catalog_rows_read();
