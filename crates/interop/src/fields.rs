@@ -4,9 +4,11 @@ use std::borrow::Cow;
 
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
+use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
+use crate::labels::Label;
 use crate::misp::server::moment;
 
 /// The text of a JSON string token, or the digits of a number: scripts write ports and AS numbers without quotes.
@@ -39,6 +41,13 @@ pub fn labels(schema: &dyn Schema, units: &Units, role: FieldRoles) -> Vec<Strin
         labels.extend(texts(schema, &unit, role).map(Cow::into_owned));
     }
     labels
+}
+
+/// Whether any tag states PAP:AMBER, which a marking does not tell from the PAP:AMBER that is assumed where nobody states any.
+pub fn states_pap_amber(schema: &dyn Schema, units: &Units) -> bool {
+    let is_amber = |name: &String| matches!(Label::of_tag(name), Label::Pap(Pap::Amber));
+    // MISP has tags inside other units, too.
+    labels(schema, units, FieldRoles::LABEL).iter().any(is_amber) || crate::misp::states_pap_amber(units)
 }
 
 /// When an object or any element of it was last changed, in POSIX seconds.

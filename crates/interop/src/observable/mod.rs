@@ -17,6 +17,7 @@
 mod address;
 mod digest;
 mod identifier;
+mod index;
 mod key;
 mod mailbox;
 mod name;
@@ -25,6 +26,7 @@ mod refang;
 mod sought;
 #[cfg(test)]
 mod tests;
+mod text;
 mod unit;
 mod web;
 
@@ -35,11 +37,13 @@ use ipnet::IpNet;
 
 pub use digest::Digest;
 pub use identifier::CveId;
+pub use index::{INDEX_KEY_BYTES, IndexKey, IndexKind};
 pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
 pub use plain::plain_value;
 pub(crate) use plain::refanged;
 pub use sought::{KeyRange, Sought};
+pub use text::{in_text, mentioned_in};
 pub(crate) use unit::split_composite;
 pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, values, values_in};
 pub use web::WebAddress;

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::index::{self, IndexKey};
 use super::key::{DOMAIN, inside, network_key};
 use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
@@ -74,6 +75,20 @@ impl Sought {
             Aim::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reversed()))],
         };
         first.into_iter().chain(others).collect()
+    }
+
+    /// Where a hashed index may have it. As with [`Self::keys`], [`Self::accepts`] decides.
+    pub fn index_keys(&self) -> Vec<IndexKey> {
+        let mut keys = match &self.first {
+            Aim::Exactly(observable @ Observable::Address(address)) => {
+                [vec![observable.index_key()], index::around(&(*address).into())].concat()
+            }
+            Aim::Exactly(observable) => vec![observable.index_key()],
+            Aim::Network(network) => [index::inside(network), index::around(network)].concat(),
+            Aim::Below(domain) => vec![index::below(domain)],
+        };
+        keys.extend(self.others.iter().map(Observable::index_key));
+        keys
     }
 
     /// Whether an observable is what is sought.
