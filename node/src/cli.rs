@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::process::ExitCode as ProcessExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use cresset_gateway::accounts::AccountKind;
 use cresset_hub::duration;
 use cresset_protocol::membership::roster::Endpoint;
 
 use self::policy::PolicyCommand;
 use crate::api::leaving::Hold;
-use crate::api::national::AccountKind;
 use crate::api::renewal::KeyKind;
 use crate::api::types::GenerationReason;
 use crate::commands;

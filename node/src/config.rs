@@ -4,17 +4,15 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish, Review, Storage};
 use cresset_hub::review::quality::{Checks, ListsError};
+use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
 use cresset_policy::detectors::{Detectors, Internal, InternalError, NationalSources, NetworkTable, NetworkTableError};
 use cresset_token::KeyStoreConfig;
-use ipnet::IpNet;
+
 use serde::Deserialize;
 use thiserror::Error;
-
-use crate::national::default_pap::DefaultPap;
-use crate::national::link::{FeedSettings, MispSettings};
-use crate::outbound;
 
 /// Where the configuration is when nobody says otherwise.
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
@@ -33,11 +31,11 @@ pub(crate) struct Config {
     /// Prometheus metrics.
     pub(crate) metrics: Metrics,
     /// Own organisation and constituents.
-    pub(crate) national: National,
+    pub(crate) national: GatewayConfig,
     /// MISP servers that events are exchanged with.
-    pub(crate) misp: Vec<MispSettings>,
+    pub(crate) misp: Vec<ServerConfig>,
     /// Feeds whose events this hub publishes.
-    pub(crate) feed: Vec<FeedSettings>,
+    pub(crate) feed: Vec<FeedConfig>,
 }
 
 /// The file as it is written. `serde(flatten)` would lose unknown keys and the positions of errors.
@@ -61,11 +59,11 @@ struct File {
     #[serde(default)]
     certificate: Certificate,
     #[serde(default)]
-    national: National,
+    national: GatewayConfig,
     #[serde(default)]
-    misp: Vec<MispSettings>,
+    misp: Vec<ServerConfig>,
     #[serde(default)]
-    feed: Vec<FeedSettings>,
+    feed: Vec<FeedConfig>,
     #[serde(default)]
     publish: Publish,
     #[serde(default)]
@@ -120,72 +118,6 @@ pub(crate) struct Metrics {
     pub(crate) listen: SocketAddr,
 }
 
-/// `[national]`
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct National {
-    /// Address of the HTTPS listener; without one nobody is served.
-    pub(crate) listen: Option<SocketAddr>,
-    /// Certificate chain in PEM; without one the hub makes a certificate that clients pin.
-    pub(crate) certificate: Option<PathBuf>,
-    /// Its private key in PEM.
-    pub(crate) key: Option<PathBuf>,
-    /// Authorities whose client certificates may stand for an account, in PEM.
-    pub(crate) client_ca: Option<PathBuf>,
-    /// Connections of one address at a time; an IPv6 network of 64 bits counts as one.
-    pub(crate) connections_per_address: usize,
-    /// Identity provider whose tokens may stand for an account.
-    pub(crate) oidc: Option<Oidc>,
-    /// Directory of taxonomies in MISP's own form.
-    pub(crate) taxonomies: Option<PathBuf>,
-    /// PAP of events that state none, by source.
-    pub(crate) default_pap: DefaultPap,
-}
-
-impl Default for National {
-    fn default() -> Self {
-        Self {
-            listen: None,
-            certificate: None,
-            key: None,
-            client_ca: None,
-            connections_per_address: 64,
-            oidc: None,
-            taxonomies: None,
-            default_pap: DefaultPap::default(),
-        }
-    }
-}
-
-/// `[national.oidc]`
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Oidc {
-    /// The provider, as its tokens name it.
-    pub(crate) issuer: String,
-    /// This hub, as the provider names it.
-    pub(crate) audience: String,
-    /// What in a token says who it is for.
-    #[serde(default = "subject")]
-    pub(crate) claim: String,
-    /// File with the provider's key set.
-    #[serde(default)]
-    pub(crate) keys: Option<PathBuf>,
-    /// Where the provider publishes it.
-    #[serde(default)]
-    pub(crate) keys_url: Option<String>,
-    /// Certificates that that server may show or be signed by, in PEM; those of the system if absent.
-    #[serde(default)]
-    pub(crate) ca: Option<PathBuf>,
-    /// Networks beside the public internet where that server may be.
-    #[serde(default, deserialize_with = "outbound::networks")]
-    pub(crate) networks: Vec<IpNet>,
-}
-
-fn subject() -> String {
-    "sub".to_owned()
-}
-
 impl Default for Api {
     fn default() -> Self {
         Self { socket: PathBuf::from("/run/cresset/cresset.sock") }
@@ -225,7 +157,12 @@ impl Config {
         toml::from_str(text)
     }
 
-    /// Accounts and certificate of the national side.
+    /// The servers and feeds to sync with.
+    pub(crate) fn connectors(&self) -> Vec<ConnectorConfig> {
+        self.misp.iter().map(Into::into).chain(self.feed.iter().map(Into::into)).collect()
+    }
+
+    /// Accounts, certificate and local tags of the gateways.
     pub(crate) fn national_dir(&self) -> PathBuf {
         self.hub.data_dir.join("national")
     }

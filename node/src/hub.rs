@@ -1,9 +1,7 @@
 //! The hub as the control API sees it: every question and order of a person, answered in wire types.
 
-mod accounts;
 mod backups;
 mod brake;
-mod colleagues;
 mod consent;
 mod contacts;
 mod contributions;
@@ -51,7 +49,7 @@ use cresset_hub::publish::response::{LeafPosition, PublishAnswer, UnitLabel};
 use cresset_hub::sync::evidence::{self, LogStanding};
 use cresset_hub::sync::replicate::ReplicationStatus;
 use cresset_policy::PolicyBundle;
-use cresset_policy::input::Anchoring as Level;
+
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::{REASON_BYTES_MAX, SHARE_BYTES_MAX};
@@ -298,7 +296,7 @@ impl Hub {
             review: waiting.received + waiting.own,
             review_overdue: waiting.overdue,
             holds: self.parts.store.desk_len(Desk::Hold, COUNTED_MAX)? as u64,
-            contributions: self.contributions_waiting()?,
+            contributions: self.parts.contributions.submitted()?.len() as u64,
             not_taken: self.not_taken(),
             pq: custody_name(self.parts.lifecycle.keys.pq_custody()).to_owned(),
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
@@ -604,16 +602,11 @@ impl Hub {
     }
 
     /// Other Member States whose HEADS leaves name a head of this log that includes the leaf.
-    pub(crate) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
+    fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
         let log = Confirmations::of(&self.parts.store, &self.parts.membership.snapshot(), log)?;
-        let level = match log.level(index) {
-            None => "held",
-            Some(Level::Pending) => "pending",
-            Some(Level::Signed) => "signed",
-            Some(Level::Any | Level::Majority | Level::Full) => "confirmed",
-        };
+
         let confirmed_by = log.states(index).map(|country| country.to_string()).collect();
-        Ok(Anchoring { level: level.to_owned(), confirmed_by, of: log.others })
+        Ok(Anchoring { level: log.level_name(index).to_owned(), confirmed_by, of: log.others })
     }
 
     fn is_included(&self, log: &LogId, index: LeafIndex) -> Result<bool, ServiceError> {

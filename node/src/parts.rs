@@ -1,4 +1,4 @@
-//! The services in one bundle, for the control API and the gateway until each takes only what it needs.
+//! The services in one bundle, for the control API until each route takes only what it needs.
 
 use std::sync::Arc;
 
@@ -12,10 +12,9 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
 use cresset_hub::startup::Services;
 use cresset_hub::sync::Replicator;
+use cresset_misp::contributions::Contributions;
 use cresset_protocol::ids::HubId;
 use cresset_provenance::Store;
-
-use crate::national::contributions::Contributions;
 
 pub(crate) struct Parts {
     pub(crate) me: HubId,

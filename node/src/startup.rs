@@ -5,24 +5,30 @@ pub(crate) mod fixture;
 
 use std::sync::Arc;
 
+use cresset_gateway::HubInfo;
+use cresset_gateway::storage::Storage;
 use cresset_hub::startup::{self, Services, Setup};
 use cresset_interop::Formats;
+use cresset_misp::contributions::{Contributions, DraftLookup};
 use cresset_network::transport::Clock;
 use cresset_token::KeyStore;
 use thiserror::Error;
 
 use crate::config::{Config, ConfigError};
 use crate::hub::Hub;
-use crate::national::contributions::Contributions;
+
 use crate::parts::Parts;
 
 /// A running node.
 pub(crate) struct Node {
     /// What the API calls.
     pub(crate) hub: Arc<Hub>,
-    /// The services, for the API and the gateway.
+    /// The services, for the API.
     pub(crate) parts: Arc<Parts>,
-    services: Services,
+    /// What accounts draft and submit.
+    pub(crate) contributions: Arc<Contributions>,
+    /// The services of the hub.
+    pub(crate) services: Services,
 }
 
 impl Node {
@@ -33,19 +39,22 @@ impl Node {
 
     /// [`Self::start`] with another clock.
     pub(crate) async fn start_at(config: &Config, keys: Arc<dyn KeyStore>, clock: Clock) -> Result<Self, StartError> {
-        let contributions = Arc::new(Contributions::default());
+        let drafts = Arc::new(DraftLookup::default());
         let (checks, detectors) = (config.checks()?, config.detectors()?);
-        let setup =
-            Setup { keys, clock, formats: Formats::default(), detectors, checks, drafts: contributions.clone() };
+        let setup = Setup { keys, clock, formats: Formats::default(), detectors, checks, drafts: drafts.clone() };
         let services = Services::start(&config.hub, setup).await?;
-        let parts = Arc::new(Parts::of(&services, contributions));
+        let queue = Storage::new(services.log.store.clone()).contributions();
+        let contributions =
+            Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
+        drafts.attach(&contributions);
+        let parts = Arc::new(Parts::of(&services, contributions.clone()));
         let hub = Arc::new(Hub::new(parts.clone(), services.replication.clone(), services.sign_us.clone()));
-        Ok(Self { hub, parts, services })
+        Ok(Self { hub, parts, contributions, services })
     }
 
     /// Stops every task and waits until the database is closed.
     pub(crate) async fn stop(self) {
-        drop((self.hub, self.parts));
+        drop((self.hub, self.parts, self.contributions));
         self.services.stop().await;
     }
 }

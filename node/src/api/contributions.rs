@@ -8,45 +8,17 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
+use cresset_misp::contributions::{ContributionList, ContributionSummary};
 use serde::{Deserialize, Serialize};
 
 use super::socket::Caller;
 use super::{Answer, Api, REQUEST_BYTES_MAX, read};
 
-/// `GET /v1/contributions`: what waits for an operator.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ContributionsAnswer {
-    /// Oldest first.
-    pub(crate) contributions: Vec<ContributionLine>,
-}
-
-/// An event that was handed in.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ContributionLine {
-    /// By which commands name it. Its author's next change has another one.
-    pub(crate) id: u64,
-    /// Hyphenated UUID of the event.
-    pub(crate) event: String,
-    /// Version.
-    pub(crate) version: u64,
-    /// Title.
-    pub(crate) title: String,
-    /// Name of the account that handed it in; its pseudonym if it is gone.
-    pub(crate) account: String,
-    /// Name of its organisation.
-    pub(crate) organisation: String,
-    /// POSIX seconds since when it waits.
-    pub(crate) since: u64,
-    /// Whether somebody else has published an event with its UUID, which its author may not see.
-    #[serde(default)]
-    pub(crate) taken: bool,
-}
-
 /// `GET /v1/contributions/{id}`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ContributionAnswer {
     /// What it is.
-    pub(crate) summary: ContributionLine,
+    pub(crate) summary: ContributionSummary,
     /// Its units, marked as they would be for a release.
     pub(crate) units: Vec<ContributedUnit>,
     /// The document.
@@ -62,33 +34,6 @@ pub(crate) struct ContributedUnit {
     pub(crate) value: String,
 }
 
-/// `POST /v1/contributions/publish`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct PublishContribution {
-    /// Which.
-    pub(crate) id: u64,
-    /// Sharing groups by name or hexadecimal id, comma-separated.
-    #[serde(default)]
-    pub(crate) group: Option<String>,
-    /// Hubs by country, domain or hexadecimal id, comma-separated.
-    #[serde(default)]
-    pub(crate) to: Option<String>,
-    /// Decide and explain, release nothing.
-    #[serde(default)]
-    pub(crate) dry_run: bool,
-}
-
-/// `POST /v1/contributions/refuse`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RefuseContribution {
-    /// Which.
-    pub(crate) id: u64,
-    /// Why; its author reads it.
-    pub(crate) reason: String,
-}
-
 pub(super) fn routes() -> Router<Arc<Api>> {
     Router::new()
         .route("/v1/contributions", get(list))
@@ -97,7 +42,7 @@ pub(super) fn routes() -> Router<Arc<Api>> {
         .route("/v1/contributions/refuse", post(refuse))
 }
 
-async fn list(State(api): State<Arc<Api>>) -> Answer<ContributionsAnswer> {
+async fn list(State(api): State<Arc<Api>>) -> Answer<ContributionList> {
     Ok(Json(api.hub.contributions(&api.accounts)?))
 }
 
@@ -119,7 +64,7 @@ async fn refuse(
     State(api): State<Arc<Api>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     body: Body,
-) -> Answer<ContributionLine> {
+) -> Answer<ContributionSummary> {
     let body = read(body, REQUEST_BYTES_MAX).await?;
     let request = serde_json::from_slice(&body).map_err(|error| ServiceError::usage(error.to_string()))?;
     Ok(Json(tokio::task::block_in_place(|| api.hub.refuse_contribution(&api.accounts, caller, request))?))

@@ -31,9 +31,11 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use cresset_gateway::accounts::{AccountAdmin, Accounts};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
+use cresset_misp::MispGateway;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
 use cresset_protocol::limits::{OBJECT_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX};
@@ -44,9 +46,8 @@ use self::types::{
     ErrorAnswer, EvidenceAnswer, ExportAnswer, ExportRequest, GateAnswer, GateRequest, GenerationAnswer,
     GenerationRequest, LogAnswer, LogQuery, ObjectAnswer, ObjectQuery, PeersAnswer, RosterAnswer, StatusAnswer,
 };
+use crate::gateways::Gateways;
 use crate::hub::Hub;
-use crate::national::accounts::Accounts;
-use crate::national::link::Links;
 use cresset_hub::error::ErrorKind;
 
 /// Documents taken in at a time: each may be as large as the object limit, and all of it is in memory.
@@ -58,7 +59,8 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 struct Api {
     hub: Arc<Hub>,
     accounts: Arc<Accounts>,
-    links: Arc<Links>,
+    admin: AccountAdmin,
+    misp: Arc<MispGateway>,
     uploads: Semaphore,
 }
 
@@ -66,8 +68,10 @@ type Answer<T> = Result<Json<T>, Refusal>;
 type Asked<T> = Result<Query<T>, QueryRejection>;
 
 /// All routes.
-pub(crate) fn router(hub: Arc<Hub>, accounts: Arc<Accounts>, links: Arc<Links>) -> Router {
-    let api = Api { hub, accounts, links, uploads: Semaphore::new(UPLOADS_CONCURRENT_MAX) };
+pub(crate) fn router(hub: Arc<Hub>, gateways: &Gateways) -> Router {
+    let (accounts, misp) = (gateways.context.accounts.clone(), gateways.misp.clone());
+    let admin = AccountAdmin::new(accounts.clone(), gateways.context.hub.clone());
+    let api = Api { hub, accounts, admin, misp, uploads: Semaphore::new(UPLOADS_CONCURRENT_MAX) };
     Router::new()
         .route("/v1/publish", post(publish))
         .route("/v1/objects/{uuid}", get(object))

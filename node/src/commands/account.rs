@@ -1,9 +1,9 @@
 //! `cresset account`: who may call the national side.
 
+use cresset_gateway::accounts::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountSummary};
 use cresset_hub::text::{clean, time};
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::national::{AccountKind, AccountLine, AccountOrder, AccountOrganisation, AccountsAnswer};
 use crate::cli::{AccountAddArguments, AccountCommand, AccountKeyArguments};
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
@@ -16,29 +16,29 @@ const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
 pub(crate) fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
     let order = match command {
         AccountCommand::List => {
-            let answer: AccountsAnswer = block_on(client.get("/v1/accounts", Query::default()))?;
+            let answer: AccountList = block_on(client.get("/v1/accounts", Query::default()))?;
             output.print(&answer, list);
             return Ok(ExitCode::Ok);
         }
         AccountCommand::Add(arguments) => add(arguments)?,
         AccountCommand::Key(arguments) => {
             let AccountKeyArguments { account, days, at_once, read_only } = arguments.clone();
-            AccountOrder::Key { account, days, at_once, read_only }
+            AccountRequest::Key { account, days, at_once, read_only }
         }
-        AccountCommand::Disable(named) => AccountOrder::Disable { account: named.account.clone() },
-        AccountCommand::Enable(named) => AccountOrder::Enable { account: named.account.clone() },
-        AccountCommand::Remove(named) => AccountOrder::Remove { account: named.account.clone() },
+        AccountCommand::Disable(named) => AccountRequest::Disable { account: named.account.clone() },
+        AccountCommand::Enable(named) => AccountRequest::Enable { account: named.account.clone() },
+        AccountCommand::Remove(named) => AccountRequest::Remove { account: named.account.clone() },
     };
     let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
-    let answer: AccountsAnswer = block_on(client.post("/v1/accounts", Query::default(), body))?;
+    let answer: AccountList = block_on(client.post("/v1/accounts", Query::default(), body))?;
     output.print(&answer, |answer| outcome(command, answer));
     Ok(ExitCode::Ok)
 }
 
-fn add(arguments: &AccountAddArguments) -> Result<AccountOrder, CommandError> {
+fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
     let certificate =
         arguments.certificate.as_deref().map(|path| files::read(path, CERTIFICATE_BYTES_MAX)).transpose()?;
-    Ok(AccountOrder::Add {
+    Ok(AccountRequest::Add {
         name: arguments.name.clone(),
         kind: arguments.kind,
         organisation: AccountOrganisation {
@@ -62,7 +62,7 @@ fn add(arguments: &AccountAddArguments) -> Result<AccountOrder, CommandError> {
     })
 }
 
-fn outcome(command: &AccountCommand, answer: &AccountsAnswer) -> String {
+fn outcome(command: &AccountCommand, answer: &AccountList) -> String {
     let Some(account) = answer.accounts.first() else { return String::new() };
     let done = match command {
         AccountCommand::Add(_) => "is added",
@@ -82,7 +82,7 @@ fn outcome(command: &AccountCommand, answer: &AccountsAnswer) -> String {
     text
 }
 
-fn list(answer: &AccountsAnswer) -> String {
+fn list(answer: &AccountList) -> String {
     if answer.accounts.is_empty() {
         return "Nobody may call the national side yet. `cresset account add` adds an account.\n".to_owned();
     }
@@ -97,7 +97,7 @@ fn list(answer: &AccountsAnswer) -> String {
 }
 
 /// The strictest TLP that can be shown to it, its groups, and whether it publishes or contributes.
-fn rights(account: &AccountLine) -> String {
+fn rights(account: &AccountSummary) -> String {
     let tlp = match (account.kind, account.cleared, account.need_to_know) {
         (AccountKind::Person, true, _) => "TLP:RED",
         (AccountKind::Person | AccountKind::Organisation, ..) => "TLP:AMBER+STRICT",

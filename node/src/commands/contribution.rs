@@ -1,11 +1,10 @@
 //! `cresset contribution`: what accounts of the national side hand in.
 
 use cresset_hub::publish::response::PublishAnswer;
+use cresset_misp::contributions::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::contributions::{
-    ContributionAnswer, ContributionLine, ContributionsAnswer, PublishContribution, RefuseContribution,
-};
+use crate::api::contributions::ContributionAnswer;
 use crate::cli::ContributionCommand;
 use crate::client::{Client, Query};
 use crate::exit_code::ExitCode;
@@ -14,7 +13,7 @@ use crate::output::{Output, contributions, publish};
 pub(crate) fn run(client: &Client, command: &ContributionCommand, output: Output) -> Outcome {
     match command {
         ContributionCommand::List => {
-            let answer: ContributionsAnswer = block_on(client.get("/v1/contributions", Query::default()))?;
+            let answer: ContributionList = block_on(client.get("/v1/contributions", Query::default()))?;
             output.print(&answer, contributions::list);
         }
         ContributionCommand::Show(arguments) => {
@@ -40,7 +39,8 @@ pub(crate) fn run(client: &Client, command: &ContributionCommand, output: Output
         ContributionCommand::Refuse(arguments) => {
             let request = RefuseContribution { id: arguments.id, reason: arguments.reason.clone() };
             let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-            let answer: ContributionLine = block_on(client.post("/v1/contributions/refuse", Query::default(), body))?;
+            let answer: ContributionSummary =
+                block_on(client.post("/v1/contributions/refuse", Query::default(), body))?;
             output.print(&answer, contributions::refused);
         }
     }

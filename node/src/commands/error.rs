@@ -4,10 +4,14 @@ use std::error::Error as _;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use cresset_gateway::accounts::AccountError;
+use cresset_gateway::listener::ListenerError;
+use cresset_gateway::oidc::OidcError;
 use cresset_hub::lifecycle::enrol::EnrolError;
 use cresset_hub::state::data_dir::DataDirError;
 use cresset_hub::text::clean;
 use cresset_interop::ParseError;
+use cresset_misp::OpenError;
 use cresset_policy::{EngineError, SourceError};
 use cresset_protocol::membership::spoken::SpokenError;
 use cresset_provenance::StoreError;
@@ -21,9 +25,7 @@ use crate::case_file::CaseFileError;
 use crate::client::ClientError;
 use crate::config::ConfigError;
 use crate::exit_code::ExitCode;
-use crate::national::NationalError;
-use crate::national::accounts::AccountsError;
-use crate::national::local_tags::LocalTagsError;
+
 use crate::startup::StartError;
 use cresset_hub::startup::StartError as HubStartError;
 
@@ -82,15 +84,18 @@ pub(crate) enum CommandError {
     /// The node does not start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The national side does not open.
+    /// The HTTPS listener does not open.
     #[error(transparent)]
-    National(#[from] NationalError),
-    /// Its accounts cannot be read.
+    Listener(#[from] ListenerError),
+    /// The identity provider's keys are unavailable.
+    #[error("the identity provider in [national.oidc] cannot be used")]
+    Oidc(#[from] OidcError),
+    /// The accounts cannot be read.
     #[error(transparent)]
-    Accounts(#[from] AccountsError),
-    /// The file of local tags.
+    Accounts(#[from] AccountError),
+    /// The MISP gateway does not open.
     #[error(transparent)]
-    LocalTags(#[from] LocalTagsError),
+    Misp(#[from] OpenError),
     /// Policies that cannot be read.
     #[error(transparent)]
     Source(#[from] SourceError),
@@ -243,7 +248,9 @@ impl CommandError {
                  without any, follow docs/guides/lose-a-token.md"
             }
             Self::Metrics { .. } => "set [metrics] listen to a free address",
-            Self::National(error) => error.hint(),
+            Self::Listener(error) => error.hint(),
+            Self::Oidc(_) => "see docs/guides/accounts.md",
+            Self::Misp(OpenError::Taxonomies(_)) => "the hub's user must be able to read it; see [national]",
             _ => return None,
         };
         Some(hint.to_owned())

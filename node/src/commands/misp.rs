@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::text::{clean, span, time};
+use cresset_misp::connector::{
+    ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport,
+};
 
 use super::publish::exit_code;
 use super::{Outcome, block_on};
-use crate::api::misp::{MispEvent, MispRun, MispServer, MispServers, MispStatus, MispTest};
 use crate::cli::{MispArguments, MispCommand, MispWithdrawArguments};
 use crate::client::{Client, Query, percent_encode};
 use crate::exit_code::ExitCode;
@@ -18,23 +20,23 @@ pub(crate) fn run(client: &Client, command: &MispCommand, output: Output) -> Out
     let order = |server: &MispArguments, order: &str| format!("/v1/misp/{}{order}", percent_encode(&server.name));
     let is_well = match command {
         MispCommand::List => {
-            let answer: MispServers = block_on(client.get("/v1/misp", Query::default()))?;
+            let answer: ConnectorList = block_on(client.get("/v1/misp", Query::default()))?;
             output.print(&answer, |answer| servers(&answer.servers));
             true
         }
         MispCommand::Status(server) => {
-            let answer: MispStatus = block_on(client.get(&order(server, ""), Query::default()))?;
+            let answer: ConnectorStatus = block_on(client.get(&order(server, ""), Query::default()))?;
             output.print(&answer, status);
             true
         }
         MispCommand::Test(server) => {
-            let answer: MispTest = block_on(client.post(&order(server, "/test"), Query::default(), Vec::new()))?;
+            let answer: ConnectionTest = block_on(client.post(&order(server, "/test"), Query::default(), Vec::new()))?;
             output.print(&answer, tested);
             answer.error.is_none()
         }
         MispCommand::Pull(server) | MispCommand::Push(server) => {
             let what = if matches!(command, MispCommand::Pull(_)) { "/pull" } else { "/push" };
-            let answer: MispRun = block_on(client.post(&order(server, what), Query::default(), Vec::new()))?;
+            let answer: SyncReport = block_on(client.post(&order(server, what), Query::default(), Vec::new()))?;
             output.print(&answer, exchange);
             answer.error.is_none()
         }
@@ -48,7 +50,7 @@ pub(crate) fn run(client: &Client, command: &MispCommand, output: Output) -> Out
     Ok(if is_well { ExitCode::Ok } else { ExitCode::Failure })
 }
 
-fn servers(servers: &[MispServer]) -> String {
+fn servers(servers: &[ConnectorInfo]) -> String {
     if servers.is_empty() {
         return "This hub exchanges events with no MISP server. [[misp]] in its configuration names one.\n".to_owned();
     }
@@ -66,7 +68,7 @@ fn servers(servers: &[MispServer]) -> String {
     table.render()
 }
 
-fn status(status: &MispStatus) -> String {
+fn status(status: &ConnectorStatus) -> String {
     let last = status.last.as_ref().map_or_else(
         || "No exchange yet.\n".to_owned(),
         |last| format!("Last {} at {}. {}", last.direction, time(last.finished), exchange(last)),
@@ -74,7 +76,7 @@ fn status(status: &MispStatus) -> String {
     format!("{last}\nAll events so far: {}\n{}", counts(&status.outcomes), events(&status.events))
 }
 
-fn exchange(run: &MispRun) -> String {
+fn exchange(run: &SyncReport) -> String {
     let mut text = counts(&run.outcomes);
     if run.sightings > 0 {
         text.push_str(&format!(" {} new sightings.", run.sightings));
@@ -84,7 +86,7 @@ fn exchange(run: &MispRun) -> String {
     text
 }
 
-fn tested(test: &MispTest) -> String {
+fn tested(test: &ConnectionTest) -> String {
     let mut text = match &test.error {
         None => format!("{} answers: {}.\n", clean(&test.server.url), clean(&test.version)),
         Some(_) => trouble(test.error.as_deref(), test.hint.as_deref()),
@@ -106,7 +108,7 @@ fn counts(outcomes: &BTreeMap<String, usize>) -> String {
     format!("{}.", counts.collect::<Vec<_>>().join(", "))
 }
 
-fn events(events: &[MispEvent]) -> String {
+fn events(events: &[EventOutcome]) -> String {
     let mut table = Table::new(2);
     events.iter().for_each(|event| table.row([&event.uuid, &event.outcome, &event.detail]));
     table.render()

@@ -46,7 +46,7 @@ use crate::client::{Client, Query};
 use crate::config::Config;
 use crate::doctor;
 use crate::exit_code::ExitCode;
-use crate::national::openapi::document;
+use crate::gateways::Gateways;
 use crate::output::{Output, views};
 
 /// How a command ends.
@@ -88,7 +88,7 @@ pub(crate) fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Contribution(command) => contribution::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => {
-            output.print(document(), |document| document.to_pretty_json().unwrap_or_default());
+            output.print(&Gateways::describe(), |document| document.to_pretty_json().unwrap_or_default());
             Ok(ExitCode::Ok)
         }
         Command::Roster(RosterCommand::Import(arguments)) => import(&client(config)?, &arguments.file, output),

@@ -5,12 +5,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cresset_gateway::accounts::Accounts;
+use cresset_gateway::listener::Listener;
+use cresset_gateway::oidc::TokenVerifier;
+use cresset_hub::access::prefetch;
 use cresset_hub::lifecycle::{repair, succession};
 use cresset_token::KeyStore;
-use futures::future::OptionFuture;
+use futures::FutureExt;
+use tokio_util::sync::CancellationToken;
+
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
+
 use tokio::task::JoinSet;
 
 use super::{CommandError, Outcome, signer};
@@ -18,13 +24,9 @@ use crate::api;
 use crate::api::socket::{self, Caller};
 use crate::config::Config;
 use crate::exit_code::ExitCode;
+use crate::gateways::Gateways;
 use crate::key_stores::KeyStores;
 use crate::metrics;
-use crate::national::accounts::Accounts;
-use crate::national::link::Links;
-use crate::national::local_tags::LocalTags;
-use crate::national::tokens::Tokens;
-use crate::national::{self, Listener, NationalError, Side};
 use crate::startup::Node;
 
 /// Answers under way at the end get this long; systemd kills after 30 s.
@@ -88,57 +90,45 @@ async fn live(
     let address = config.metrics.listen;
     let scrapes = TcpListener::bind(address).await.map_err(|source| CommandError::Metrics { address, source })?;
     let accounts = Arc::new(Accounts::open(&config.national_dir())?);
-    let local_tags = LocalTags::open(&config.national_dir())?;
-    let taxonomies =
-        config.national.taxonomies.as_deref().map(national::taxonomies::read).transpose()?.unwrap_or_default();
+
     let node = Node::start(config, keys).await?;
-    let national = match national_side(config, &node) {
-        Ok(national) => national,
+    let (gateways, https) = match open_gateways(config, &node, accounts) {
+        Ok(opened) => opened,
         Err(error) => {
             node.stop().await;
-            return Err(error.into());
+            return Err(error);
         }
     };
     tracing::info!(socket = %config.api.socket.display(), metrics = %address, "the hub runs");
 
-    let (stop, stopped) = watch::channel(());
+    let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
-    let (listener, tokens) = national.unzip();
-    let side =
-        Side::new(node.parts.clone(), node.hub.clone(), accounts.clone(), local_tags).with_tokens(tokens.flatten());
-    let side = side.with_taxonomies(taxonomies).with_default_pap(config.national.default_pap.clone());
-    let side = Arc::new(side);
-    let links = Arc::new(Links::new(&config.misp, &config.feed, &side));
-    let control_api =
-        api::router(node.hub.clone(), accounts, links.clone()).into_make_service_with_connect_info::<Caller>();
-    let control_api = axum::serve(control, control_api).with_graceful_shutdown(until(stopped.clone()));
+
+    let control_api = api::router(node.hub.clone(), &gateways).into_make_service_with_connect_info::<Caller>();
+    let control_api = axum::serve(control, control_api).with_graceful_shutdown(stop.clone().cancelled_owned());
     let metrics_page = axum::serve(scrapes, metrics::router(node.hub.clone()));
-    let metrics_page = metrics_page.with_graceful_shutdown(until(stopped.clone()));
+    let metrics_page = metrics_page.with_graceful_shutdown(stop.clone().cancelled_owned());
     servers.spawn(control_api.into_future());
     servers.spawn(metrics_page.into_future());
-    let national_handle = axum_server::Handle::new();
-    let ahead: OptionFuture<_> = listener.is_some().then(|| national::look_ahead(side.clone())).into();
-    match listener {
-        Some(listener) => drop(servers.spawn(listener.serve(national::router(side), national_handle.clone()))),
-        // Whoever holds it holds the store.
-        None => drop(side),
+    let https_handle = axum_server::Handle::new();
+    if let Some((listener, tokens)) = https {
+        servers.spawn(listener.serve(gateways.router(tokens), https_handle.clone()));
+        let prefetching = prefetch(gateways.context.access.clone(), node.services.ingest.arrivals.subscribe());
+        servers.spawn(stop.clone().run_until_cancelled_owned(prefetching).map(|_| Ok(())));
     }
-    servers.spawn(async move {
-        tokio::select! {
-            () = until(stopped) => {}
-            () = links.run() => {}
-            Some(()) = ahead => {}
-        }
-        Ok(())
-    });
+    for gateway in gateways.all() {
+        servers.spawn(gateway.run(stop.clone()).map(Ok));
+    }
+    // They would keep the database open.
+    drop(gateways);
     let end = tokio::select! {
         () = asked => Some(End::Asked),
         () = succession::listed(&node.parts.lifecycle) => Some(End::NextGeneration),
         () = repair::disk_is_back(&node.parts.lifecycle, reopen_pause) => Some(End::DiskIsBack),
         _ = servers.join_next() => None,
     };
-    drop(stop);
-    national_handle.graceful_shutdown(Some(DRAIN_DEADLINE));
+    stop.cancel();
+    https_handle.graceful_shutdown(Some(DRAIN_DEADLINE));
     let drained = tokio::time::timeout(DRAIN_DEADLINE, async { while servers.join_next().await.is_some() {} }).await;
     if drained.is_err() {
         tracing::warn!("some answers were still under way; what is durable stays");
@@ -149,17 +139,20 @@ async fn live(
     end.ok_or_else(|| CommandError::Runtime(io::Error::other("a listener ended")))
 }
 
-/// Takes the address of the national side, if it has one, and reads who may vouch for its callers.
-fn national_side(config: &Config, node: &Node) -> Result<Option<(Listener, Option<Tokens>)>, NationalError> {
-    let own = node.parts.membership.snapshot().roster.hub(&node.parts.me).map(|own| own.domain.clone());
-    let domain = own.unwrap_or_else(|| "localhost".to_owned());
-    let listener = Listener::open(&config.national, &config.national_dir(), &domain, node.parts.log.now())?;
-    let tokens = config.national.oidc.as_ref().map(Tokens::open).transpose()?;
-    Ok(listener.map(|listener| (listener, tokens)))
-}
+/// The HTTPS listener with the verifier of its bearer tokens.
+type Https = (Listener, Option<TokenVerifier>);
 
-/// Ends when the sender is dropped; answers under way still go out.
-async fn until(mut stopped: watch::Receiver<()>) {
-    // An error means that the sender is gone, which is the signal.
-    while stopped.changed().await.is_ok() {}
+/// Builds the gateways, and binds the HTTPS address if there is one.
+fn open_gateways(
+    config: &Config,
+    node: &Node,
+    accounts: Arc<Accounts>,
+) -> Result<(Gateways, Option<Https>), CommandError> {
+    let directory = config.national_dir();
+    let gateways = Gateways::open(node, accounts, &directory, &config.national, config.connectors())?;
+    let hub = &gateways.context.hub;
+    let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
+    let listener = Listener::open(&config.national, &directory, &domain, hub.now())?;
+    let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
+    Ok((gateways, listener.map(|listener| (listener, tokens))))
 }

@@ -1,21 +1,22 @@
 //! MISP servers and feeds: whether they answer, and whom they tell.
 
+use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
+
 use super::Finding;
-use crate::api::misp::{MispServer, MispServers, MispTest};
 use crate::client::{Client, Query, percent_encode};
 use crate::commands::block_on;
 
 /// Asks through the running hub, which has the way there.
 pub(super) fn check(client: &Client) -> Vec<Finding> {
-    let answer: Result<MispServers, _> = block_on(client.get("/v1/misp", Query::default()));
+    let answer: Result<ConnectorList, _> = block_on(client.get("/v1/misp", Query::default()));
     answer
         .map(|answer| answer.servers.iter().flat_map(|server| of_server(client, server)).collect())
         .unwrap_or_default()
 }
 
-fn of_server(client: &Client, server: &MispServer) -> Vec<Finding> {
+fn of_server(client: &Client, server: &ConnectorInfo) -> Vec<Finding> {
     let path = format!("/v1/misp/{}/test", percent_encode(&server.name));
-    let test: MispTest = match block_on(client.post(&path, Query::default(), Vec::new())) {
+    let test: ConnectionTest = match block_on(client.post(&path, Query::default(), Vec::new())) {
         Ok(test) => test,
         Err(error) => return vec![Finding::fail("misp", format!("{}: {error}", server.name), "see the hub's log")],
     };

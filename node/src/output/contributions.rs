@@ -1,12 +1,13 @@
 //! What waits for an operator, in words.
 
 use cresset_hub::text::{clean, time};
+use cresset_misp::contributions::{ContributionList, ContributionSummary};
 
 use super::table::Table;
-use crate::api::contributions::{ContributionAnswer, ContributionLine, ContributionsAnswer};
+use crate::api::contributions::ContributionAnswer;
 
 /// Everything that waits.
-pub(crate) fn list(answer: &ContributionsAnswer) -> String {
+pub(crate) fn list(answer: &ContributionList) -> String {
     if answer.contributions.is_empty() {
         return "No contribution waits.\n".to_owned();
     }
@@ -20,7 +21,7 @@ pub(crate) fn list(answer: &ContributionsAnswer) -> String {
 
 /// One of them: what is in it, and what can be done.
 pub(crate) fn one(answer: &ContributionAnswer) -> String {
-    let ContributionLine { id, event, version, title, account, organisation, since, taken } = &answer.summary;
+    let ContributionSummary { id, event, version, title, account, organisation, since, taken } = &answer.summary;
     let mut facts = Table::new(0);
     facts.row(["event", &format!("{event} version {version}")]);
     facts.row(["title", title]);
@@ -44,6 +45,6 @@ pub(crate) fn one(answer: &ContributionAnswer) -> String {
 }
 
 /// One that was refused.
-pub(crate) fn refused(line: &ContributionLine) -> String {
+pub(crate) fn refused(line: &ContributionSummary) -> String {
     format!("{}: refused. {} reads the reason.\n", clean(&line.event), clean(&line.account))
 }

@@ -2,11 +2,12 @@
 
 use std::ops::Deref;
 
+use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::HubConfig;
 use cresset_hub::startup::fixture::{TestConsortium, until_signed};
 
 use super::Node;
-use crate::config::{Api, Config, Metrics, National};
+use crate::config::{Api, Config, Metrics};
 
 pub(crate) struct TestNode {
     pub(crate) node: Node,
@@ -26,7 +27,7 @@ impl TestNode {
     }
 
     async fn run(consortium: TestConsortium) -> Self {
-        let (api, metrics, national) = (Api::default(), Metrics::default(), National::default());
+        let (api, metrics, national) = (Api::default(), Metrics::default(), GatewayConfig::default());
         let config =
             Config { hub: consortium.config.clone(), api, metrics, national, misp: Vec::new(), feed: Vec::new() };
         let node = Node::start_at(&config, consortium.keys(), consortium.clock()).await.unwrap();

@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 16] = [
+const DIRECTION: [(&str, &[&str]); 18] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -20,7 +20,12 @@ const DIRECTION: [(&str, &[&str]); 16] = [
     // Its tests send a policy bundle.
     ("crates/network", &["protocol", "crypto", "token", "policy"]),
     ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network"]),
-    ("node", &["protocol", "crypto", "token", "policy", "interop", "provenance", "cli", "network", "hub"]),
+    ("crates/gateway", &["protocol", "crypto", "policy", "provenance", "network", "hub"]),
+    ("crates/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    (
+        "node",
+        &["protocol", "crypto", "token", "policy", "interop", "provenance", "cli", "network", "hub", "gateway", "misp"],
+    ),
     ("pki", &["protocol", "crypto", "token", "policy", "cli"]),
     ("audit", &["protocol", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.

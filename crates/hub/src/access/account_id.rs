@@ -18,7 +18,7 @@ impl AccountId {
     }
 
     /// The pseudonym of a configured server: always the same, so that the access log can be read over restarts.
-    pub fn of_link(name: &str) -> Self {
+    pub fn of_connector(name: &str) -> Self {
         let mut id = [0; 8];
         id.iter_mut().zip(domain::NATIVE.digest(&[b"link", name.as_bytes()])).for_each(|(to, from)| *to = from);
         Self(id)

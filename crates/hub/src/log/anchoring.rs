@@ -55,6 +55,16 @@ impl Confirmations {
         self.confirmed.iter().filter(move |(_, size)| **size > index.0).map(|(country, _)| *country)
     }
 
+    /// The level of a leaf as clients read it: `held` behind a fork, else `pending`, `signed` or `confirmed`.
+    pub fn level_name(&self, index: LeafIndex) -> &'static str {
+        match self.level(index) {
+            None => "held",
+            Some(Anchoring::Pending) => "pending",
+            Some(Anchoring::Signed) => "signed",
+            Some(Anchoring::Any | Anchoring::Majority | Anchoring::Full) => "confirmed",
+        }
+    }
+
     /// The level of a leaf; `None` behind a fork, where nothing is anchored.
     pub fn level(&self, index: LeafIndex) -> Option<Anchoring> {
         if self.frozen_at.is_some_and(|size| index.0 >= size) {

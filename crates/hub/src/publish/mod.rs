@@ -3,6 +3,7 @@
 mod again;
 pub mod approvals;
 mod error;
+mod gateways;
 pub mod group_ids;
 pub mod history;
 pub mod hold;
@@ -44,6 +45,7 @@ use crate::review::{Decided, ReviewQueue};
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
 pub use error::PublishError;
+pub use gateways::KnownVersion;
 pub use obstacle::Obstacle;
 pub use rounds::execute;
 pub(crate) use rounds::{check_quality, check_second_person};

@@ -180,5 +180,5 @@ pub struct ReviewTerms {
 /// Objects that accounts of a gateway are working on. Their distribution is the choice of their authors, not a question for review.
 pub trait Drafts: Send + Sync {
     /// Whether an account has, or may have, a contribution to this object.
-    fn may_have(&self, store: &Store, object: &ObjectUuid) -> bool;
+    fn may_have(&self, object: &ObjectUuid) -> bool;
 }

@@ -175,7 +175,7 @@ pub fn note(
         // A member's distribution is the member's decision, and a MISP server has many such events.
         let distribution = planned.distribution;
         let distribution = match distribution.filter(|_| publisher.is_some()) {
-            Some(level) if !queue.drafts.may_have(&queue.store, &uuid) => Some(level),
+            Some(level) if !queue.drafts.may_have(&uuid) => Some(level),
             _ => None,
         };
         let case = case(queue, planned, order, distribution, before.as_ref().map(|(_, case)| case.since));

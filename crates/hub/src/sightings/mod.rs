@@ -8,6 +8,7 @@ mod exchange;
 mod reported;
 #[cfg(test)]
 mod tests;
+mod visible;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ use crate::publish::Publisher;
 
 pub use exchange::run;
 pub use reported::{Reported, Reporter};
+pub use visible::VisibleSighting;
 
 /// Forwards sightings to the hubs that hold what was seen.
 pub struct Sightings {

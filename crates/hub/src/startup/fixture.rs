@@ -21,7 +21,6 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
 use cresset_protocol::suite::Suite;
-use cresset_provenance::Store;
 use cresset_token::{FileConfig, FileKeyStore, KeyStore, KeyStoreConfig};
 use zeroize::Zeroizing;
 
@@ -167,7 +166,7 @@ impl Deref for TestHub {
 struct NoDrafts;
 
 impl Drafts for NoDrafts {
-    fn may_have(&self, _: &Store, _: &ObjectUuid) -> bool {
+    fn may_have(&self, _: &ObjectUuid) -> bool {
         false
     }
 }

@@ -1,0 +1,199 @@
+//! An account: a person or system that this hub serves, with its policy attributes and rights.
+
+use std::collections::BTreeSet;
+use std::ops::Not;
+
+use cresset_hub::access::{AccountId, Principal};
+use cresset_policy::input::Sector;
+use cresset_policy::{Client, ClientKind};
+use cresset_protocol::ids::{GroupId, ObjectUuid, SpkiDigest, UnixSeconds};
+use minicbor::{Decode, Encode};
+
+use super::KeyDigest;
+
+/// Valid keys of one account: the current one, and those that are being rotated out.
+pub(super) const KEYS_MAX: usize = 4;
+/// Longest name of a person, system or organisation.
+pub(super) const NAME_BYTES_MAX: usize = 200;
+
+/// A person or system that may call the HTTPS API.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Account {
+    /// Its pseudonym.
+    #[n(0)]
+    pub id: AccountId,
+    /// Name of the person or system, for the operator. Erased with the account.
+    #[n(1)]
+    pub name: String,
+    /// The organisation that it belongs to.
+    #[n(2)]
+    pub organisation: Organisation,
+    /// Its kind, for policy.
+    #[n(3)]
+    pub kind: ClientKind,
+    /// Personal clearance for TLP:RED.
+    #[n(4)]
+    pub cleared: bool,
+    /// Need to know of TLP:AMBER.
+    #[n(5)]
+    pub need_to_know: bool,
+    /// Sharing groups whose content reaches it.
+    #[n(6)]
+    pub groups: BTreeSet<GroupId>,
+    /// Digests of its API keys.
+    #[n(7)]
+    pub keys: Vec<AccountKey>,
+    /// Key of its client certificate.
+    #[n(8)]
+    pub certificate: Option<SpkiDigest>,
+    /// When it was created.
+    #[n(9)]
+    pub created: UnixSeconds,
+    /// When it was disabled.
+    #[n(10)]
+    pub disabled: Option<UnixSeconds>,
+    /// Whether its submissions are published without review.
+    #[n(11)]
+    pub publishes: bool,
+    /// Whether it manages the accounts of its organisation.
+    #[cbor(n(12), skip_if = "Not::not")]
+    pub administers: bool,
+    /// Its subject at the identity provider.
+    #[n(13)]
+    pub subject: Option<String>,
+    /// Whether it may submit events for an operator to review.
+    #[cbor(n(14), skip_if = "Not::not")]
+    pub contributes: bool,
+}
+
+/// The organisation of an account.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Organisation {
+    /// Its UUID, supplied by the operator or generated.
+    #[n(0)]
+    pub uuid: ObjectUuid,
+    /// Its name.
+    #[n(1)]
+    pub name: String,
+    /// Its sector under NIS2.
+    #[n(2)]
+    pub sector: Option<Sector>,
+    /// A public body rather than a private one.
+    #[n(3)]
+    pub public_body: bool,
+}
+
+/// An API key with its validity.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct AccountKey {
+    /// Its digest.
+    #[n(0)]
+    pub digest: KeyDigest,
+    /// When it was created.
+    #[n(1)]
+    pub created: UnixSeconds,
+    /// When it expires.
+    #[n(2)]
+    pub expires: UnixSeconds,
+    /// Its scope.
+    #[cbor(n(3), skip_if = "KeyScope::is_full")]
+    pub scope: KeyScope,
+}
+
+/// Which of an account's rights a key has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum KeyScope {
+    /// All of them.
+    #[default]
+    #[n(0)]
+    Full,
+    /// Read-only: for scripts and feeds, whose keys tend to leak.
+    #[n(1)]
+    Read,
+}
+
+impl KeyScope {
+    fn is_full(&self) -> bool {
+        *self == Self::Full
+    }
+}
+
+impl Account {
+    /// The account that a sync connector reads as: a system of the hub's own organisation, without credentials.
+    pub fn of_connector(name: &str, organisation: Organisation) -> Self {
+        Self {
+            id: AccountId::of_connector(name),
+            name: name.to_owned(),
+            organisation,
+            kind: ClientKind::Organisation,
+            cleared: false,
+            need_to_know: true,
+            groups: BTreeSet::new(),
+            keys: Vec::new(),
+            certificate: None,
+            created: UnixSeconds(0),
+            disabled: None,
+            publishes: false,
+            administers: false,
+            subject: None,
+            contributes: false,
+        }
+    }
+
+    /// The account as policy and the access log know it.
+    pub fn principal(&self) -> Principal {
+        let client = Client {
+            cleared: self.cleared,
+            need_to_know: self.need_to_know,
+            sector: self.organisation.sector,
+            groups: self.groups.clone(),
+            public_body: self.organisation.public_body,
+            ..Client::new(self.kind)
+        };
+        Principal { account: self.id, organisation: self.organisation.uuid, client }
+    }
+
+    /// Whether its rights are a subset of another account's, so that the other's owner may hold its key.
+    pub(super) fn is_within(&self, other: &Self) -> bool {
+        // Exhaustive, so that a new right cannot be forgotten here.
+        let Self {
+            id: _,
+            name: _,
+            organisation: Organisation { uuid, name: _, sector, public_body },
+            kind,
+            cleared,
+            need_to_know,
+            groups,
+            keys: _,
+            certificate: _,
+            created: _,
+            disabled: _,
+            publishes,
+            administers,
+            subject: _,
+            contributes,
+        } = self;
+        let theirs = &other.organisation;
+        (uuid, sector, public_body, kind) == (&theirs.uuid, &theirs.sector, &theirs.public_body, &other.kind)
+            && *cleared <= other.cleared
+            && *need_to_know <= other.need_to_know
+            && *publishes <= other.publishes
+            && *contributes <= other.may_write()
+            && *administers <= other.administers
+            && groups.is_subset(&other.groups)
+    }
+
+    /// Whether it may submit anything, with or without review.
+    pub fn may_write(&self) -> bool {
+        self.publishes || self.contributes
+    }
+
+    /// Whether it may call at all.
+    pub fn is_enabled(&self) -> bool {
+        self.disabled.is_none()
+    }
+}

@@ -1,0 +1,234 @@
+//! Account administration for operators.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_hub::access::AccountId;
+use cresset_hub::membership::Snapshot;
+use cresset_network::transport::spki_digest;
+use cresset_policy::ClientKind;
+use cresset_policy::input::Sector;
+use cresset_protocol::ids::{GroupId, ObjectUuid, SpkiDigest, UnixSeconds};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+
+use super::api_key::ApiKey;
+use super::{
+    Account, AccountError, AccountIndex, AccountKey, AccountKind, AccountList, AccountOrganisation, AccountRequest,
+    AccountSummary, Accounts, KeyScope, Organisation,
+};
+use crate::hub_info::HubInfo;
+
+const DAY_S: u64 = 86_400;
+/// Longest lifetime of a key.
+const KEY_DAYS_MAX: u64 = 730;
+/// How long old keys stay valid after a rotation, so that nobody is locked out while the new one is deployed.
+const OVERLAP_S: u64 = 14 * DAY_S;
+
+/// Adds, changes and lists accounts.
+pub struct AccountAdmin {
+    pub(super) accounts: Arc<Accounts>,
+    pub(super) hub: HubInfo,
+}
+
+impl AccountAdmin {
+    /// The hub supplies the time and the names of sharing groups.
+    pub fn new(accounts: Arc<Accounts>, hub: HubInfo) -> Self {
+        Self { accounts, hub }
+    }
+
+    /// Every account.
+    pub fn list(&self) -> AccountList {
+        let snapshot = self.hub.membership();
+        let lines = self.accounts.snapshot().all().map(|account| summary(account, &snapshot)).collect();
+        AccountList { accounts: lines, key: None }
+    }
+
+    /// Adds or changes an account for the operator with this Unix user id.
+    pub fn apply(&self, uid: u32, request: AccountRequest) -> Result<AccountList, AccountError> {
+        let accounts = &self.accounts;
+        let now = self.hub.now();
+        let (action, account, key) = match request {
+            AccountRequest::Add {
+                name,
+                kind,
+                organisation,
+                cleared,
+                need_to_know,
+                groups,
+                certificate,
+                publishes,
+                contributes,
+                administers,
+                subject,
+                read_only,
+                days,
+            } => {
+                if administers && kind != AccountKind::Constituent {
+                    return Err(AccountError::invalid(
+                        "accounts of the hub's own organisation are for its operators to manage",
+                    ));
+                }
+                if kind == AccountKind::Auditor
+                    && (publishes || contributes || cleared || need_to_know || !groups.is_empty())
+                {
+                    return Err(AccountError::invalid(
+                        "an auditor reads the access log and no content: give the account no other rights",
+                    ));
+                }
+                if publishes && kind == AccountKind::Constituent {
+                    return Err(AccountError::ConstituentPublishes);
+                }
+                let (key, entry) = new_key(now, days, scope(read_only))?;
+                let account = Account {
+                    id: AccountId::generate()?,
+                    name,
+                    organisation: organisation_of(organisation, kind, &accounts.snapshot())?,
+                    kind: client_kind(kind),
+                    cleared,
+                    need_to_know,
+                    groups: self.group_ids(&groups)?,
+                    keys: vec![entry],
+                    certificate: certificate.as_deref().map(certificate_key).transpose()?,
+                    created: now,
+                    disabled: None,
+                    publishes,
+                    contributes,
+                    administers,
+                    subject,
+                };
+                accounts.add(account.clone())?;
+                ("added", account, Some(key))
+            }
+            AccountRequest::Key { account, days, at_once, read_only } => {
+                let (key, entry) = new_key(now, days, scope(read_only))?;
+                let change = |account: &mut Account| replace_keys(account, entry, now, at_once);
+                ("given a new key", accounts.change(&account_id(&account)?, change)?, Some(key))
+            }
+            AccountRequest::Disable { account } => {
+                let change = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
+                ("disabled", accounts.change(&account_id(&account)?, change)?, None)
+            }
+            AccountRequest::Enable { account } => {
+                ("enabled", accounts.change(&account_id(&account)?, |account| account.disabled = None)?, None)
+            }
+            AccountRequest::Remove { account } => ("removed", accounts.remove(&account_id(&account)?)?, None),
+        };
+        tracing::info!(account = %account.id, uid, "an account was {action}");
+        let accounts = vec![summary(&account, &self.hub.membership())];
+        Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()) })
+    }
+
+    pub(super) fn group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>, AccountError> {
+        let snapshot = self.hub.membership();
+        let find = |name: &String| {
+            let group = snapshot.groups.values().find(|group| group.name == *name || group.id.to_string() == *name);
+            group.map(|group| group.id).ok_or_else(|| AccountError::UnknownGroup(name.clone()))
+        };
+        names.iter().map(find).collect()
+    }
+}
+
+pub(super) const fn scope(read_only: bool) -> KeyScope {
+    if read_only { KeyScope::Read } else { KeyScope::Full }
+}
+
+/// Adds a key; the old ones expire at once or after the overlap.
+pub(super) fn replace_keys(account: &mut Account, key: AccountKey, now: UnixSeconds, at_once: bool) {
+    let others_end = if at_once { now } else { UnixSeconds(now.0.saturating_add(OVERLAP_S)) };
+    account.keys.iter_mut().for_each(|key| key.expires = key.expires.min(others_end));
+    account.keys.retain(|key| now < key.expires);
+    account.keys.push(key);
+}
+
+pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey), AccountError> {
+    if !(1..=KEY_DAYS_MAX).contains(&days) {
+        return Err(AccountError::invalid(format!("a key lives 1 to {KEY_DAYS_MAX} days")));
+    }
+    let key = ApiKey::generate()?;
+    let expires = UnixSeconds(now.0.saturating_add(days * DAY_S));
+    let entry = AccountKey { digest: key.digest(), created: now, expires, scope };
+    Ok((key, entry))
+}
+
+pub(super) fn account_id(text: &str) -> Result<AccountId, AccountError> {
+    AccountId::parse(text).ok_or(AccountError::NotFound)
+}
+
+fn organisation_of(
+    request: AccountOrganisation,
+    kind: AccountKind,
+    known: &AccountIndex,
+) -> Result<Organisation, AccountError> {
+    let is_served = |kind: AccountKind| kind == AccountKind::Constituent;
+    let is_colleague = |account: &&Arc<Account>| {
+        account.organisation.name == request.name && is_served(account_kind(account.kind)) == is_served(kind)
+    };
+    let uuid = match &request.uuid {
+        Some(text) => {
+            ObjectUuid::parse_hyphenated(text).map_err(|_| AccountError::invalid(format!("`{text}` is not a UUID")))?
+        }
+        // Colleagues share their drafts, so the same name means the same organisation.
+        None => match known.all().find(is_colleague) {
+            Some(colleague) => colleague.organisation.uuid,
+            None => ObjectUuid(uuid::Uuid::new_v4().into_bytes()),
+        },
+    };
+    let sector = |name: &String| {
+        let known = || Sector::NAMES.join(", ");
+        Sector::from_name(name)
+            .ok_or_else(|| AccountError::invalid(format!("unknown sector `{name}`: expected one of {}", known())))
+    };
+    let sector = request.sector.as_ref().map(sector).transpose()?;
+    Ok(Organisation { uuid, name: request.name, sector, public_body: request.public_body })
+}
+
+fn certificate_key(pem: &str) -> Result<SpkiDigest, AccountError> {
+    let unusable = || AccountError::invalid("the client certificate is not a certificate in PEM");
+    let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| unusable())?;
+    spki_digest(&certificate).map_err(|_| unusable())
+}
+
+fn client_kind(kind: AccountKind) -> ClientKind {
+    match kind {
+        AccountKind::Organisation => ClientKind::Organisation,
+        AccountKind::Person => ClientKind::Person,
+        AccountKind::Constituent => ClientKind::Constituent,
+        AccountKind::Auditor => ClientKind::Auditor,
+    }
+}
+
+fn account_kind(kind: ClientKind) -> AccountKind {
+    match kind {
+        ClientKind::Organisation => AccountKind::Organisation,
+        ClientKind::Person => AccountKind::Person,
+        ClientKind::Constituent | ClientKind::Anyone => AccountKind::Constituent,
+        ClientKind::Auditor => AccountKind::Auditor,
+    }
+}
+
+pub(super) fn summary(account: &Account, snapshot: &Snapshot) -> AccountSummary {
+    let group = |id: &GroupId| snapshot.groups.get(id).map_or_else(|| id.to_string(), |group| group.name.clone());
+    let organisation = &account.organisation;
+    AccountSummary {
+        id: account.id.to_string(),
+        name: account.name.clone(),
+        kind: account_kind(account.kind),
+        organisation: AccountOrganisation {
+            name: organisation.name.clone(),
+            uuid: Some(organisation.uuid.hyphenated()),
+            sector: organisation.sector.map(|sector| sector.name().to_owned()),
+            public_body: organisation.public_body,
+        },
+        cleared: account.cleared,
+        need_to_know: account.need_to_know,
+        groups: account.groups.iter().map(group).collect(),
+        keys_end: account.keys.iter().map(|key| key.expires.0).collect(),
+        certificate: account.certificate.is_some(),
+        publishes: account.publishes,
+        contributes: account.contributes,
+        administers: account.administers,
+        subject: account.subject.clone(),
+        disabled: account.disabled.map(|since| since.0),
+    }
+}

@@ -1,0 +1,101 @@
+//! API keys: 40 letters and digits, the form that common clients expect. The hub stores digests only.
+
+use std::hash::{Hash, Hasher};
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use cresset_crypto::{RandomnessError, random_secret};
+use cresset_protocol::domain;
+use minicbor::{Decode, Encode};
+use zeroize::{Zeroize, Zeroizing};
+
+/// Characters of a key: 238 bits, so that a plain digest at rest is enough.
+const KEY_CHARS: usize = 40;
+const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+
+/// A new key, shown once.
+pub(crate) struct ApiKey(Zeroizing<String>);
+
+impl ApiKey {
+    /// Generates a key.
+    pub(crate) fn generate() -> Result<Self, RandomnessError> {
+        let mut text = Zeroizing::new(String::with_capacity(KEY_CHARS));
+        while text.len() < KEY_CHARS {
+            let random = random_secret::<64>()?;
+            // Rejection sampling: bytes beyond the last whole multiple of the alphabet would bias the result.
+            let unbiased = random.iter().filter(|byte| usize::from(**byte) < 256 / ALPHABET.len() * ALPHABET.len());
+            let letters = unbiased.filter_map(|byte| ALPHABET.get(usize::from(*byte) % ALPHABET.len()));
+            let missing = KEY_CHARS - text.len();
+            text.extend(letters.take(missing).map(|letter| char::from(*letter)));
+        }
+        Ok(Self(text))
+    }
+
+    /// The text, for its owner.
+    pub(crate) fn reveal(&self) -> &str {
+        &self.0
+    }
+
+    /// What the hub stores.
+    pub(crate) fn digest(&self) -> KeyDigest {
+        KeyDigest::digest(&self.0)
+    }
+}
+
+/// Digest of a key, compared in constant time.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[cbor(transparent)]
+pub struct KeyDigest(#[cbor(n(0), with = "minicbor::bytes")] [u8; 32]);
+
+impl PartialEq for KeyDigest {
+    fn eq(&self, other: &Self) -> bool {
+        verify_slices_are_equal(&self.0, &other.0).is_ok()
+    }
+}
+
+impl Eq for KeyDigest {}
+
+impl Hash for KeyDigest {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(&self.0);
+    }
+}
+
+impl KeyDigest {
+    /// Digest of a presented key; `None` if the text does not have the form of one.
+    pub(crate) fn of(text: &str) -> Option<Self> {
+        let is_key = text.len() == KEY_CHARS && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        is_key.then(|| Self::digest(text))
+    }
+
+    fn digest(key: &str) -> Self {
+        Self(domain::AT_REST.digest(&[b"api key", key.as_bytes()]))
+    }
+}
+
+impl Zeroize for KeyDigest {
+    fn zeroize(&mut self) {
+        self.0.zeroize();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_has_40_characters_and_is_found_by_its_digest() {
+        let (one, other) = (ApiKey::generate().unwrap(), ApiKey::generate().unwrap());
+        assert_eq!(one.reveal().len(), 40);
+        assert_eq!(KeyDigest::of(one.reveal()), Some(one.digest()));
+        assert_ne!(one.digest(), other.digest());
+    }
+
+    #[test]
+    fn a_malformed_key_has_no_digest() {
+        let short = "a".repeat(39);
+        let spaced = format!("{short} ");
+        for text in ["", short.as_str(), spaced.as_str(), &"ü".repeat(20), &"a".repeat(41)] {
+            assert_eq!(KeyDigest::of(text), None, "{text}");
+        }
+    }
+}

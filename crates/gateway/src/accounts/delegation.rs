@@ -1,0 +1,139 @@
+//! Account administration that is delegated to a constituent's administrator.
+//!
+//! It cannot escalate rights: a new account gets a subset of the administrator's, and only such an account gets a new key from it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_hub::access::AccountId;
+use cresset_hub::membership::Snapshot;
+use cresset_policy::ClientKind;
+
+use super::admin::{account_id, new_key, replace_keys, scope, summary};
+use super::{Account, AccountAdmin, AccountError, AccountList, AccountSummary, Accounts, ColleagueRequest, KeyRequest};
+
+/// Accounts of one organisation; operators may add more.
+const COLLEAGUES_MAX: usize = 200;
+
+impl AccountAdmin {
+    /// The accounts that an administrator manages.
+    pub(crate) fn colleagues(&self, administrator: &Account) -> AccountList {
+        let snapshot = self.hub.membership();
+        let accounts = self.accounts.snapshot();
+        let colleagues = accounts.all().filter(|account| are_colleagues(administrator, account));
+        AccountList {
+            accounts: colleagues.map(|account| summary_for(account, administrator, &snapshot)).collect(),
+            key: None,
+        }
+    }
+
+    /// Every account as an auditor sees it: no names of persons or sharing groups.
+    pub(crate) fn pseudonyms(&self) -> AccountList {
+        let unnamed = |account: AccountSummary| AccountSummary {
+            name: String::new(),
+            subject: None,
+            groups: BTreeSet::new(),
+            ..account
+        };
+        let AccountList { accounts, key } = self.list();
+        AccountList { accounts: accounts.into_iter().map(unnamed).collect(), key }
+    }
+
+    /// Adds an account with a subset of the administrator's rights.
+    pub(crate) fn add_colleague(
+        &self,
+        administrator: &Account,
+        request: ColleagueRequest,
+    ) -> Result<AccountList, AccountError> {
+        let now = self.hub.now();
+        if self.accounts.snapshot().all().filter(|account| are_colleagues(administrator, account)).count()
+            >= COLLEAGUES_MAX
+        {
+            return Err(AccountError::invalid(format!(
+                "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
+            )));
+        }
+        let groups = self.group_ids(&request.groups).unwrap_or_default();
+        let (key, entry) = new_key(now, request.days, scope(request.read_only))?;
+        let account = Account {
+            id: AccountId::generate()?,
+            name: request.name,
+            organisation: administrator.organisation.clone(),
+            kind: administrator.kind,
+            cleared: false,
+            need_to_know: request.need_to_know,
+            groups,
+            keys: vec![entry],
+            certificate: None,
+            created: now,
+            disabled: None,
+            publishes: false,
+            contributes: request.contributes,
+            administers: false,
+            subject: None,
+        };
+        // An unknown group gets the same error as a forbidden one, so that the administrator cannot probe for groups.
+        if account.groups.len() != request.groups.iter().collect::<BTreeSet<_>>().len()
+            || !account.is_within(administrator)
+        {
+            return Err(AccountError::invalid("an account cannot get more rights than yours: ask the hub's operators"));
+        }
+        self.accounts.add(account.clone())?;
+        Ok(self.logged(administrator, &account, "added", Some(key.reveal().to_owned())))
+    }
+
+    /// Gives a colleague's account a new key.
+    pub(crate) fn rekey_colleague(
+        &self,
+        administrator: &Account,
+        id: &str,
+        request: &KeyRequest,
+    ) -> Result<AccountList, AccountError> {
+        let colleague = colleague(&self.accounts, administrator, id)?;
+        if !colleague.is_within(administrator) || !colleague.is_enabled() {
+            return Err(AccountError::invalid(
+                "this account has more rights than yours, or is disabled: the hub's operators can give it a key",
+            ));
+        }
+        // Otherwise a leaked key with a day left could get one for two years, and revoke the owner's.
+        if colleague.administers {
+            return Err(AccountError::invalid("this account looks after others: the hub's operators give it its keys"));
+        }
+        let now = self.hub.now();
+        let (key, entry) = new_key(now, request.days, scope(request.read_only))?;
+        let changed =
+            self.accounts.change(&colleague.id, |account| replace_keys(account, entry, now, request.at_once))?;
+        Ok(self.logged(administrator, &changed, "given a new key", Some(key.reveal().to_owned())))
+    }
+
+    /// Disables a colleague's account. Only operators enable one again: they may have disabled it themselves.
+    pub(crate) fn disable_colleague(&self, administrator: &Account, id: &str) -> Result<AccountList, AccountError> {
+        let (colleague, now) = (colleague(&self.accounts, administrator, id)?, self.hub.now());
+        let disable = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
+        let changed = self.accounts.change(&colleague.id, disable)?;
+        Ok(self.logged(administrator, &changed, "disabled", None))
+    }
+
+    fn logged(&self, by: &Account, account: &Account, action: &str, key: Option<String>) -> AccountList {
+        tracing::info!(account = %account.id, by = %by.id, "an account was {action}");
+        AccountList { accounts: vec![summary_for(account, by, &self.hub.membership())], key }
+    }
+}
+
+/// Leaves out the sharing groups that the administrator is not in.
+fn summary_for(account: &Account, administrator: &Account, snapshot: &Snapshot) -> AccountSummary {
+    let groups = account.groups.intersection(&administrator.groups).copied().collect();
+    summary(&Account { groups, ..account.clone() }, snapshot)
+}
+
+fn are_colleagues(administrator: &Account, account: &Account) -> bool {
+    (administrator.kind, account.kind) == (ClientKind::Constituent, ClientKind::Constituent)
+        && administrator.organisation.uuid == account.organisation.uuid
+}
+
+/// An account of another organisation is reported as not found.
+fn colleague(accounts: &Accounts, administrator: &Account, id: &str) -> Result<Arc<Account>, AccountError> {
+    let known =
+        accounts.snapshot().get(&account_id(id)?).filter(|account| are_colleagues(administrator, account)).cloned();
+    known.ok_or(AccountError::NotFound)
+}

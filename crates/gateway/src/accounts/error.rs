@@ -1,0 +1,49 @@
+//! Why accounts cannot be read or changed.
+
+use cresset_crypto::RandomnessError;
+use cresset_hub::error::ServiceError;
+use cresset_hub::state::data_dir::DataDirError;
+use thiserror::Error;
+
+/// Why accounts cannot be read or changed.
+#[derive(Debug, Error)]
+pub enum AccountError {
+    /// The file cannot be read or written.
+    #[error(transparent)]
+    File(#[from] DataDirError),
+    /// No key or id can be generated.
+    #[error("this machine gives no randomness")]
+    Randomness(#[from] RandomnessError),
+    /// No such account, or none that the caller manages.
+    #[error("that account is not here")]
+    NotFound,
+    /// The hub is in no such sharing group.
+    #[error("this hub is in no sharing group `{0}`")]
+    UnknownGroup(String),
+    /// A constituent was to get the right to publish.
+    #[error("only accounts of the hub's own organisation can publish")]
+    ConstituentPublishes,
+    /// The request is invalid, or exceeds a limit or the caller's rights.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl AccountError {
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Self::Invalid(message.into())
+    }
+}
+
+impl From<AccountError> for ServiceError {
+    fn from(error: AccountError) -> Self {
+        let message = error.to_string();
+        match error {
+            AccountError::File(_) | AccountError::Randomness(_) => Self::internal(message),
+            AccountError::NotFound => Self::not_found_text(message).hint("`cresset account list` shows their ids"),
+            AccountError::UnknownGroup(_) => Self::usage(message).hint("`cresset status` lists its groups"),
+            AccountError::ConstituentPublishes => Self::usage(message)
+                .hint("with --contributes it submits events for you to publish: `cresset contribution list`"),
+            AccountError::Invalid(_) => Self::usage(message),
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! All accounts, in memory and in one file.
+//!
+//! The file holds names of people. A removed account is gone from it at once; backups must not keep it longer than the names may be kept.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cresset_hub::access::AccountId;
+use cresset_hub::state::data_dir;
+use cresset_hub::state::data_dir::DataDirError;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
+use parking_lot::{Mutex, RwLock};
+
+use super::account::{KEYS_MAX, NAME_BYTES_MAX};
+use super::{Account, AccountError, KeyDigest, KeyScope};
+
+/// Accounts of one hub.
+const ACCOUNTS_MAX: usize = 10_000;
+const ACCOUNTS_BYTES_MAX: usize = ACCOUNTS_MAX * 8_192;
+
+/// Every account of this hub.
+#[derive(Debug)]
+pub struct Accounts {
+    path: PathBuf,
+    index: RwLock<Arc<AccountIndex>>,
+    /// Serialises changes, so that none is lost.
+    write_lock: Mutex<()>,
+}
+
+/// One state of the accounts, indexed by credential.
+#[derive(Debug, Default)]
+pub struct AccountIndex {
+    accounts: BTreeMap<AccountId, Arc<Account>>,
+    by_key: HashMap<KeyDigest, (Arc<Account>, UnixSeconds, KeyScope)>,
+    by_certificate: HashMap<SpkiDigest, Arc<Account>>,
+    by_subject: HashMap<String, Arc<Account>>,
+}
+
+impl Accounts {
+    /// Reads the file in a directory, which is created if it is missing. A missing file means no accounts.
+    pub fn open(directory: &Path) -> Result<Self, AccountError> {
+        data_dir::create_private(directory)?;
+        let path = directory.join("accounts.cbor");
+        let accounts = match data_dir::read(&path, ACCOUNTS_BYTES_MAX) {
+            Ok(bytes) => codec::decode(&bytes, ACCOUNTS_BYTES_MAX)
+                .map_err(|_| DataDirError::Damaged { path: path.clone(), what: "accounts" })?,
+            Err(DataDirError::Missing { .. }) => Vec::new(),
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Self { path, index: RwLock::new(Arc::new(AccountIndex::new(accounts))), write_lock: Mutex::new(()) })
+    }
+
+    /// The accounts as they are now.
+    pub fn snapshot(&self) -> Arc<AccountIndex> {
+        self.index.read().clone()
+    }
+
+    /// Adds an account.
+    pub(crate) fn add(&self, account: Account) -> Result<(), AccountError> {
+        self.write(|accounts| {
+            if accounts.len() >= ACCOUNTS_MAX {
+                return Err(AccountError::invalid(format!("this hub has {ACCOUNTS_MAX} accounts already")));
+            }
+            if account.certificate.is_some() && accounts.values().any(|other| other.certificate == account.certificate)
+            {
+                return Err(AccountError::invalid("another account has this client certificate"));
+            }
+            if account.subject.is_some() && accounts.values().any(|other| other.subject == account.subject) {
+                return Err(AccountError::invalid("another account has this subject"));
+            }
+            accounts.insert(account.id, Arc::new(account));
+            Ok(())
+        })
+    }
+
+    /// Changes an account.
+    pub fn change(&self, id: &AccountId, change: impl FnOnce(&mut Account)) -> Result<Account, AccountError> {
+        self.write(|accounts| {
+            let account = accounts.get_mut(id).ok_or(AccountError::NotFound)?;
+            let changed = Arc::make_mut(account);
+            change(changed);
+            Ok(changed.clone())
+        })
+    }
+
+    /// Removes an account with its name and keys.
+    pub(crate) fn remove(&self, id: &AccountId) -> Result<Account, AccountError> {
+        self.write(|accounts| accounts.remove(id).map(Arc::unwrap_or_clone).ok_or(AccountError::NotFound))
+    }
+
+    /// Writes the file first, so that no change takes effect without being durable.
+    fn write<T>(
+        &self,
+        change: impl FnOnce(&mut BTreeMap<AccountId, Arc<Account>>) -> Result<T, AccountError>,
+    ) -> Result<T, AccountError> {
+        let _guard = self.write_lock.lock();
+        let mut accounts = self.snapshot().accounts.clone();
+        let outcome = change(&mut accounts)?;
+        let accounts: Vec<Account> = accounts.into_values().map(Arc::unwrap_or_clone).collect();
+        accounts.iter().try_for_each(check)?;
+        data_dir::write(&self.path, &codec::encode(&accounts))?;
+        *self.index.write() = Arc::new(AccountIndex::new(accounts));
+        Ok(outcome)
+    }
+}
+
+impl AccountIndex {
+    fn new(accounts: Vec<Account>) -> Self {
+        let mut index = Self::default();
+        for account in accounts.into_iter().map(Arc::new) {
+            for key in &account.keys {
+                index.by_key.insert(key.digest, (account.clone(), key.expires, key.scope));
+            }
+            if let Some(subject) = &account.subject {
+                index.by_subject.insert(subject.clone(), account.clone());
+            }
+            if let Some(key) = account.certificate {
+                index.by_certificate.insert(key, account.clone());
+            }
+            index.accounts.insert(account.id, account);
+        }
+        index
+    }
+
+    /// The enabled account with this unexpired key, and the key's scope.
+    pub(crate) fn by_key(&self, digest: &KeyDigest, now: UnixSeconds) -> Option<(&Arc<Account>, KeyScope)> {
+        let (account, expires, scope) = self.by_key.get(digest)?;
+        (account.is_enabled() && now < *expires).then_some((account, *scope))
+    }
+
+    /// The enabled account with this client certificate.
+    pub(crate) fn by_certificate(&self, key: &SpkiDigest) -> Option<&Arc<Account>> {
+        self.by_certificate.get(key).filter(|account| account.is_enabled())
+    }
+
+    /// The enabled account with this subject at the identity provider.
+    pub(crate) fn by_subject(&self, subject: &str) -> Option<&Arc<Account>> {
+        self.by_subject.get(subject).filter(|account| account.is_enabled())
+    }
+
+    /// An account, disabled or not.
+    pub fn get(&self, id: &AccountId) -> Option<&Arc<Account>> {
+        self.accounts.get(id)
+    }
+
+    /// All accounts, by pseudonym.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Account>> {
+        self.accounts.values()
+    }
+}
+
+fn check(account: &Account) -> Result<(), AccountError> {
+    let name =
+        |name: &str| !name.trim().is_empty() && name.len() <= NAME_BYTES_MAX && !name.chars().any(char::is_control);
+    if !name(&account.name) || !name(&account.organisation.name) || !account.subject.as_deref().is_none_or(name) {
+        return Err(AccountError::invalid(format!(
+            "names and subjects have 1 to {NAME_BYTES_MAX} bytes and no control characters"
+        )));
+    }
+    if account.keys.len() > KEYS_MAX {
+        return Err(AccountError::invalid(format!(
+            "an account has {KEYS_MAX} keys at most: wait until one of them ends, or end it"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,191 @@
+//! Requests and responses about accounts, for the control API and HTTPS.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The kind of an account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum AccountKind {
+    /// A system of the hub's own organisation, for example its MISP.
+    Organisation,
+    /// A person of the hub's own organisation.
+    Person,
+    /// Somebody whom the hub serves: a national SOC, an ISAC, an operator.
+    Constituent,
+    /// Somebody who reads the access log, and no content.
+    Auditor,
+}
+
+/// `POST /v1/accounts`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum AccountRequest {
+    /// Add an account, with its first key.
+    Add {
+        /// Name of the person or system.
+        name: String,
+        /// Its kind.
+        kind: AccountKind,
+        /// Its organisation.
+        organisation: AccountOrganisation,
+        /// May read TLP:RED.
+        cleared: bool,
+        /// Has a need to know of TLP:AMBER.
+        need_to_know: bool,
+        /// Sharing groups by name or hexadecimal id.
+        groups: Vec<String>,
+        /// Client certificate in PEM.
+        certificate: Option<String>,
+        /// Its submissions are published without review; own organisation only.
+        publishes: bool,
+        /// It may submit events for an operator to review.
+        contributes: bool,
+        /// It manages the accounts of its organisation; constituents only.
+        #[serde(default)]
+        administers: bool,
+        /// Its subject at the identity provider in `[national.oidc]`.
+        #[serde(default)]
+        subject: Option<String>,
+        /// The key is read-only.
+        #[serde(default)]
+        read_only: bool,
+        /// Lifetime of the key in days.
+        days: u64,
+    },
+    /// Give it a new key.
+    Key {
+        /// Hexadecimal id.
+        account: String,
+        /// Lifetime of the key in days.
+        days: u64,
+        /// Revoke its other keys now, not in two weeks.
+        at_once: bool,
+        /// The new key is read-only.
+        #[serde(default)]
+        read_only: bool,
+    },
+    /// Disable it.
+    Disable {
+        /// Hexadecimal id.
+        account: String,
+    },
+    /// Enable it again.
+    Enable {
+        /// Hexadecimal id.
+        account: String,
+    },
+    /// Remove it with its name and keys.
+    Remove {
+        /// Hexadecimal id.
+        account: String,
+    },
+}
+
+/// A new account in the administrator's organisation.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ColleagueOrder)]
+pub(crate) struct ColleagueRequest {
+    /// Name of the person or system.
+    pub(crate) name: String,
+    /// Has a need to know of TLP:AMBER.
+    #[serde(default)]
+    pub(crate) need_to_know: bool,
+    /// Sharing groups by name or hexadecimal id.
+    #[serde(default)]
+    pub(crate) groups: Vec<String>,
+    /// May submit events for an operator to review.
+    #[serde(default)]
+    pub(crate) contributes: bool,
+    /// The key is read-only.
+    #[serde(default)]
+    pub(crate) read_only: bool,
+    /// Lifetime of the key in days.
+    #[serde(default = "year")]
+    pub(crate) days: u64,
+}
+
+/// A new key.
+#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = KeyOrder)]
+pub(crate) struct KeyRequest {
+    /// Revoke the other keys now, not in two weeks.
+    #[serde(default)]
+    pub(crate) at_once: bool,
+    /// The key is read-only.
+    #[serde(default)]
+    pub(crate) read_only: bool,
+    /// Lifetime of the key in days.
+    #[serde(default = "year")]
+    pub(crate) days: u64,
+}
+
+fn year() -> u64 {
+    365
+}
+
+/// The organisation of an account.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AccountOrganisation {
+    /// Its name.
+    pub name: String,
+    /// Its UUID; generated if absent.
+    pub uuid: Option<String>,
+    /// Its sector under NIS2.
+    pub sector: Option<String>,
+    /// Whether it is a public body.
+    pub public_body: bool,
+}
+
+/// A list of accounts, or the one that a request changed.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = AccountsAnswer)]
+pub struct AccountList {
+    /// The accounts.
+    pub accounts: Vec<AccountSummary>,
+    /// A new key. It is shown only this once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+}
+
+/// One account.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = AccountLine)]
+pub struct AccountSummary {
+    /// Its pseudonym in every log.
+    pub id: String,
+    /// Name of the person or system.
+    pub name: String,
+    /// Its kind.
+    pub kind: AccountKind,
+    /// Its organisation.
+    pub organisation: AccountOrganisation,
+    /// May read TLP:RED.
+    pub cleared: bool,
+    /// Has a need to know of TLP:AMBER.
+    pub need_to_know: bool,
+    /// Sharing groups by name.
+    pub groups: BTreeSet<String>,
+    /// When its keys expire, in POSIX seconds.
+    pub keys_end: Vec<u64>,
+    /// Whether it has a client certificate.
+    pub certificate: bool,
+    /// Whether its submissions are published without review.
+    pub publishes: bool,
+    /// Whether it may submit events for an operator to review.
+    #[serde(default)]
+    pub contributes: bool,
+    /// Whether it manages the accounts of its organisation.
+    #[serde(default)]
+    pub administers: bool,
+    /// Its subject at the identity provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// When it was disabled, in POSIX seconds.
+    pub disabled: Option<u64>,
+}

@@ -1,0 +1,220 @@
+//! Identifies the caller by API key, bearer token or client certificate before any handler sees the request.
+
+mod scopes;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::{ConnectInfo, MatchedPath, Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use axum_server::tls::TlsInfo;
+use cresset_hub::access::{AccountId, READERS_MAX};
+use cresset_network::transport::spki_digest;
+use cresset_protocol::ids::SpkiDigest;
+use governor::Quota;
+use ipnet::IpNet;
+use rustls::pki_types::CertificateDer;
+
+use crate::accounts::{Account, Accounts, KeyDigest, KeyScope};
+use crate::caller::Caller;
+use crate::error::HttpError;
+use crate::hub_info::HubInfo;
+use crate::limits::{KeyedSemaphore, RateLimit, ResponseLimit, client_prefix, quota};
+use crate::oidc::TokenVerifier;
+use crate::openapi::ALTERNATE_KEY_HEADER;
+
+pub use scopes::RouteScopes;
+
+/// Names a request in its response and in the log.
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+/// Requests of one account: a server that pulls makes one for each object.
+const REQUESTS: Quota = quota(200, 2_000);
+/// Failed authentications from one address.
+const FAILURES: Quota = quota(1, 30);
+/// Concurrent requests of one account: one reader is always left for others.
+const CONCURRENT_REQUESTS: usize = READERS_MAX - 1;
+
+/// State of [`authenticate`].
+pub(crate) struct Authenticator {
+    accounts: Arc<Accounts>,
+    tokens: Option<TokenVerifier>,
+    hub: HubInfo,
+    scopes: RouteScopes,
+    requests: RateLimit<AccountId>,
+    failures: RateLimit<IpNet>,
+    permits: KeyedSemaphore<AccountId>,
+    responses: ResponseLimit,
+}
+
+/// What a request presents.
+enum Credential {
+    Key(KeyDigest),
+    Token(String),
+    Certificate(SpkiDigest),
+}
+
+/// The parts of a request that authentication needs.
+struct RequestInfo {
+    client: Option<IpNet>,
+    credential: Option<Credential>,
+    method: Method,
+    /// The route's pattern, not the path: paths hold values that people searched for.
+    route: Option<String>,
+}
+
+impl Authenticator {
+    pub(crate) fn new(
+        accounts: Arc<Accounts>,
+        tokens: Option<TokenVerifier>,
+        hub: HubInfo,
+        scopes: RouteScopes,
+    ) -> Self {
+        let (requests, failures) = (RateLimit::new(REQUESTS), RateLimit::new(FAILURES));
+        let (permits, responses) = (KeyedSemaphore::new(CONCURRENT_REQUESTS), ResponseLimit::new());
+        Self { accounts, tokens, hub, scopes, requests, failures, permits, responses }
+    }
+
+    async fn admit(&self, info: &RequestInfo) -> Result<Arc<Account>, HttpError> {
+        let too_often = || HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.");
+        let identified = match &info.credential {
+            Some(credential) => self.identify(credential).await,
+            None => None,
+        };
+        let Some((account, scope)) = identified else {
+            // Only failures count by address, so that a neighbour who guesses does not lock out a valid key.
+            let may_try = info.client.is_none_or(|client| self.failures.try_acquire(&client));
+            return Err(if may_try { HttpError::unauthenticated() } else { too_often() });
+        };
+        if !self.requests.try_acquire(&account.id) {
+            return Err(too_often());
+        }
+        match &info.route {
+            Some(route) if !self.scopes.allows(&info.method, route, account.kind, scope) => Err(HttpError::forbidden(
+                "This account, or this key of it, may not do that. Whoever made the key can make one that may do more.",
+            )),
+            _ => Ok(account),
+        }
+    }
+
+    async fn identify(&self, credential: &Credential) -> Option<(Arc<Account>, KeyScope)> {
+        let full = |account: &Arc<Account>| (account.clone(), KeyScope::Full);
+        match credential {
+            Credential::Key(key) => {
+                self.accounts.snapshot().by_key(key, self.hub.now()).map(|(account, scope)| (account.clone(), scope))
+            }
+            Credential::Token(token) => {
+                let subject = self.tokens.as_ref()?.subject(token).await?;
+                self.accounts.snapshot().by_subject(&subject).map(full)
+            }
+            Credential::Certificate(key) => self.accounts.snapshot().by_certificate(key).map(full),
+        }
+    }
+}
+
+impl RequestInfo {
+    fn of(request: &Request) -> Self {
+        let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+        let certificate = request.extensions().get::<Arc<TlsInfo>>().and_then(|tls| tls.peer_certificates.first());
+        Self {
+            client: peer.map(|ConnectInfo(address)| client_prefix(address.ip())),
+            credential: Credential::of(request.headers(), certificate),
+            method: request.method().clone(),
+            route: request.extensions().get::<MatchedPath>().map(|route| route.as_str().to_owned()),
+        }
+    }
+}
+
+impl Credential {
+    /// A header wins over a client certificate: it identifies the caller more precisely.
+    fn of(headers: &HeaderMap, certificate: Option<&Vec<u8>>) -> Option<Self> {
+        let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+        if let Some(value) = text(ALTERNATE_KEY_HEADER).or_else(|| text(header::AUTHORIZATION.as_str())) {
+            let value = value.strip_prefix("Bearer ").unwrap_or(value).trim();
+            // Keys are alphanumeric; tokens have three parts with dots between them.
+            return match value.contains('.') {
+                true => Some(Self::Token(value.to_owned())),
+                false => KeyDigest::of(value).map(Self::Key),
+            };
+        }
+        let key = spki_digest(&CertificateDer::from(certificate?.as_slice())).ok()?;
+        Some(Self::Certificate(key))
+    }
+}
+
+/// Middleware that passes a request on with its [`Caller`] or rejects it, and logs it.
+pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut request: Request, next: Next) -> Response {
+    let started = Instant::now();
+    let (info, path) = (RequestInfo::of(&request), request.uri().path().to_owned());
+    let (account, mut response) = match auth.admit(&info).await {
+        Ok(account) => {
+            let id = account.id;
+            let caller = Caller::new(account, auth.permits.of(id).acquire_owned().await.ok());
+            request.extensions_mut().insert(caller.clone());
+            let response = auth.responses.send(next.run(request).await, caller).await;
+            (id.to_string(), response.unwrap_or_else(|| too_much_unread().render(&path)))
+        }
+        Err(error) => ("-".to_owned(), close_connection(error.render(&path)).await),
+    };
+    let (status, ms) = (response.status().as_u16(), started.elapsed().as_millis() as u64);
+    let RequestInfo { method, route, .. } = info;
+    let route = route.as_deref().unwrap_or("-");
+    // Generated here: a client's own request id does not belong in our log.
+    let id = uuid::Uuid::new_v4().simple().to_string();
+    tracing::info!(target: "cresset::access", request = id, %method, route, account, status, ms, "national side");
+    response.headers_mut().extend(HeaderValue::from_str(&id).ok().map(|id| (REQUEST_ID, id)));
+    response
+}
+
+fn too_much_unread() -> HttpError {
+    HttpError::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "Too many long answers wait to be read: read them to the end, or ask for pages with `limit` and `page`.",
+    )
+}
+
+/// Only authenticated callers may keep a connection open.
+pub(crate) async fn close_connection(mut response: Response) -> Response {
+    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::accounts::{AccountKey, ApiKey, Organisation};
+    use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+
+    #[test]
+    fn a_key_is_accepted_in_each_header_until_it_expires() {
+        let folder = tempfile::tempdir().unwrap();
+        let accounts = Accounts::open(folder.path()).unwrap();
+        let key = ApiKey::generate().unwrap();
+        let organisation =
+            Organisation { uuid: ObjectUuid([1; 16]), name: "AT".into(), sector: None, public_body: true };
+        let (created, expires) = (UnixSeconds(0), UnixSeconds(100));
+        let keys = vec![AccountKey { digest: key.digest(), created, expires, scope: KeyScope::Full }];
+        let analyst = Account { keys, ..Account::of_connector("an analyst", organisation) };
+        accounts.add(analyst.clone()).unwrap();
+        let found = |name: &'static str, value: &str, now: u64| {
+            let mut headers = HeaderMap::new();
+            headers.insert(name, HeaderValue::from_str(value).unwrap());
+            let Some(Credential::Key(digest)) = Credential::of(&headers, None) else { return None };
+            accounts.snapshot().by_key(&digest, UnixSeconds(now)).map(|(account, _)| account.id)
+        };
+        assert_eq!(found("authorization", key.reveal(), 99), Some(analyst.id));
+        assert_eq!(found("authorization", &format!("Bearer {}", key.reveal()), 99), Some(analyst.id));
+        assert_eq!(found("x-misp-auth", key.reveal(), 99), Some(analyst.id));
+        assert_eq!(found("authorization", key.reveal(), 100), None);
+        assert_eq!(found("authorization", ApiKey::generate().unwrap().reveal(), 99), None);
+
+        accounts.change(&analyst.id, |account| account.disabled = Some(UnixSeconds(50))).unwrap();
+        assert_eq!(found("authorization", key.reveal(), 99), None);
+        let reopened = Accounts::open(folder.path()).unwrap();
+        assert!(reopened.snapshot().all().all(|account| account.id == analyst.id && !account.is_enabled()));
+        accounts.remove(&analyst.id).unwrap();
+        assert_eq!(accounts.snapshot().all().count(), 0);
+    }
+}

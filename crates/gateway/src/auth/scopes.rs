@@ -1,0 +1,50 @@
+//! Which routes are open to read-only keys and to auditors.
+
+use std::collections::HashSet;
+
+use axum::http::Method;
+use cresset_policy::ClientKind;
+use utoipa::openapi::OpenApi;
+
+use crate::accounts::KeyScope;
+use crate::openapi;
+
+/// Tags of routes that show no content.
+const AUDITOR_TAGS: [&str; 3] = ["Server", "Accounts", "Records"];
+
+/// Derived from the OpenAPI description, so that a new route is closed to both unless it says otherwise. Read-only keys may call `GET`
+/// routes and those marked `x-only-reads`; auditors may call those tagged `Server`, `Accounts` or `Records`.
+pub struct RouteScopes {
+    read_only: HashSet<String>,
+    auditors: HashSet<String>,
+}
+
+impl RouteScopes {
+    /// Reads a description.
+    pub fn of(description: &OpenApi) -> Self {
+        let mut scopes = Self { read_only: HashSet::new(), auditors: HashSet::new() };
+        for (path, item) in &description.paths.paths {
+            for (method, operation) in openapi::operations(item) {
+                if method == "GET" || openapi::only_reads(operation) {
+                    scopes.read_only.insert(name(method, path));
+                }
+                let tags = operation.tags.as_deref().unwrap_or_default();
+                if !tags.is_empty() && tags.iter().all(|tag| AUDITOR_TAGS.contains(&tag.as_str())) {
+                    scopes.auditors.insert(name(method, path));
+                }
+            }
+        }
+        scopes
+    }
+
+    /// Whether a caller of this kind, with a key of this scope, may call a route at all.
+    pub fn allows(&self, method: &Method, route: &str, kind: ClientKind, scope: KeyScope) -> bool {
+        let method = if *method == Method::HEAD { "GET" } else { method.as_str() };
+        let is_in = |routes: &HashSet<String>| routes.contains(&name(method, &openapi::described_path(route)));
+        (scope == KeyScope::Full || is_in(&self.read_only)) && (kind != ClientKind::Auditor || is_in(&self.auditors))
+    }
+}
+
+fn name(method: &str, path: &str) -> String {
+    format!("{method} {path}")
+}

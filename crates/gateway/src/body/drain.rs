@@ -1,0 +1,46 @@
+//! Reads the rest of a request that was answered early. A connection that is closed with unread data is reset, and a client that is
+//! still sending then sees a connection error in place of the response.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::header::EXPECT;
+use axum::middleware::Next;
+use axum::response::Response;
+use futures::{StreamExt, stream};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+/// Longest time spent on discarding one body.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest pause in it.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Discards what the route has not read of the body, before the response is sent.
+pub(crate) async fn drain_body(request: Request, next: Next) -> Response {
+    if request.body().is_end_stream() {
+        return next.run(request).await;
+    }
+    // A client that waits for `100 Continue` sends nothing until the body is asked for.
+    let is_sending = Arc::new(AtomicBool::new(!request.headers().contains_key(EXPECT)));
+    let (parts, body) = request.into_parts();
+    let rest = Arc::new(Mutex::new(body.into_data_stream().fuse()));
+    let lent = stream::unfold((rest.clone(), is_sending.clone()), async |(rest, is_sending)| {
+        is_sending.store(true, Ordering::Relaxed);
+        let piece = rest.lock().await.next().await?;
+        Some((piece, (rest, is_sending)))
+    });
+    let response = next.run(Request::from_parts(parts, Body::from_stream(lent.fuse()))).await;
+    if is_sending.load(Ordering::Relaxed) {
+        let discard = async {
+            let mut rest = rest.lock().await;
+            while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, rest.next()).await {}
+        };
+        // A client that sends for longer loses the connection.
+        timeout(DRAIN_TIMEOUT, discard).await.ok();
+    }
+    response
+}

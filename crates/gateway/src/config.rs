@@ -1,0 +1,74 @@
+//! The `[national]` section of the configuration.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use cresset_hub::access::DefaultPap;
+use ipnet::IpNet;
+use serde::Deserialize;
+
+/// `[national]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct GatewayConfig {
+    /// Address of the HTTPS listener; without one nobody is served.
+    pub listen: Option<SocketAddr>,
+    /// Certificate chain in PEM; without one the hub makes a self-signed certificate for clients to pin.
+    pub certificate: Option<PathBuf>,
+    /// Its private key in PEM.
+    pub key: Option<PathBuf>,
+    /// Authorities whose client certificates may identify an account, in PEM.
+    pub client_ca: Option<PathBuf>,
+    /// Concurrent connections from one address; an IPv6 /64 counts as one.
+    pub connections_per_address: usize,
+    /// Identity provider whose tokens may identify an account.
+    pub oidc: Option<OidcConfig>,
+    /// Directory of tag taxonomies, for gateways that list them.
+    pub taxonomies: Option<PathBuf>,
+    /// PAP of objects that state none, by source.
+    pub default_pap: DefaultPap,
+}
+
+impl Default for GatewayConfig {
+    fn default() -> Self {
+        Self {
+            listen: None,
+            certificate: None,
+            key: None,
+            client_ca: None,
+            connections_per_address: 64,
+            oidc: None,
+            taxonomies: None,
+            default_pap: DefaultPap::default(),
+        }
+    }
+}
+
+/// `[national.oidc]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OidcConfig {
+    /// The `iss` claim of its tokens.
+    pub issuer: String,
+    /// The `aud` claim that names this hub.
+    pub audience: String,
+    /// The claim that identifies the caller.
+    #[serde(default = "default_claim")]
+    pub claim: String,
+    /// File with the provider's key set (JWKS).
+    #[serde(default)]
+    pub keys: Option<PathBuf>,
+    /// URL of the key set, in place of `keys`.
+    #[serde(default)]
+    pub keys_url: Option<String>,
+    /// That server's certificate or authority in PEM; the system's authorities if absent.
+    #[serde(default)]
+    pub ca: Option<PathBuf>,
+    /// Non-public networks that the server may be in.
+    #[serde(default, deserialize_with = "crate::outbound::networks")]
+    pub networks: Vec<IpNet>,
+}
+
+fn default_claim() -> String {
+    "sub".to_owned()
+}

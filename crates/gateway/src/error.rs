@@ -1,0 +1,137 @@
+//! Error responses: a JSON object with the same fields for every route and status.
+
+use axum::Json;
+use axum::extract::Request;
+use axum::http::header::LOCATION;
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_provenance::StoreError;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// Why a request fails.
+#[derive(Clone, Debug)]
+pub struct HttpError {
+    status: StatusCode,
+    message: String,
+    location: Option<String>,
+}
+
+/// Why a request failed, and what to do about it.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Refused)]
+pub(crate) struct ErrorBody {
+    /// The same as `message`; clients differ in where they look.
+    name: String,
+    /// The reason.
+    message: String,
+    /// The same as `message`.
+    errors: String,
+    /// The path of the request.
+    url: String,
+}
+
+impl HttpError {
+    /// The client reads `message`.
+    pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into(), location: None }
+    }
+
+    /// Status 400.
+    pub fn bad_request(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    /// Status 403.
+    pub fn forbidden(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, message)
+    }
+
+    /// A fault of the hub. The cause is logged for the operator; the client gets the status only.
+    pub fn server_fault(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
+        tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
+        Self::new(status, "This server cannot answer at the moment. Its operator finds the reason in its log.")
+    }
+
+    /// Status 500, as [`Self::server_fault`].
+    pub fn internal(cause: &dyn std::fmt::Display) -> Self {
+        Self::server_fault(StatusCode::INTERNAL_SERVER_ERROR, cause)
+    }
+
+    /// Adds a `Location` header.
+    pub fn with_location(self, location: String) -> Self {
+        Self { location: Some(location), ..self }
+    }
+
+    /// Whether it says no more than that there is nothing.
+    pub fn is_not_found(&self) -> bool {
+        self.status == StatusCode::NOT_FOUND && self.location.is_none()
+    }
+
+    /// The same whether a credential is unknown, expired or disabled.
+    pub(crate) fn unauthenticated() -> Self {
+        Self::forbidden(
+            "Authentication failed. Please make sure you pass the API key of an API enabled user along in the Authorization header.",
+        )
+    }
+
+    /// The response to a request for `path`.
+    pub(crate) fn render(&self, path: &str) -> Response {
+        let message = || self.message.clone();
+        let body = ErrorBody { name: message(), message: message(), errors: message(), url: path.to_owned() };
+        let mut response = (self.status, Json(body)).into_response();
+        let location = self.location.as_ref().and_then(|location| HeaderValue::from_str(location).ok());
+        response.headers_mut().extend(location.map(|location| (LOCATION, location)));
+        response
+    }
+}
+
+impl From<StoreError> for HttpError {
+    fn from(error: StoreError) -> Self {
+        let error = ServiceError::from(error);
+        Self::server_fault(status_of(error.kind), &error)
+    }
+}
+
+impl From<ServiceError> for HttpError {
+    fn from(error: ServiceError) -> Self {
+        match status_of(error.kind) {
+            // Hints name commands, which only operators can run.
+            StatusCode::BAD_REQUEST => Self::bad_request(error.message.lines().next().unwrap_or_default()),
+            StatusCode::NOT_FOUND => Self::new(StatusCode::NOT_FOUND, error.message),
+            status => Self::server_fault(status, &error),
+        }
+    }
+}
+
+/// The HTTP status for a kind of error.
+pub fn status_of(kind: ErrorKind) -> StatusCode {
+    match kind {
+        ErrorKind::Invalid => StatusCode::BAD_REQUEST,
+        ErrorKind::NotFound => StatusCode::NOT_FOUND,
+        ErrorKind::Busy => StatusCode::SERVICE_UNAVAILABLE,
+        ErrorKind::Integrity => StatusCode::UNPROCESSABLE_ENTITY,
+        ErrorKind::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
+        ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+impl IntoResponse for HttpError {
+    fn into_response(self) -> Response {
+        let mut response = self.status.into_response();
+        response.extensions_mut().insert(self);
+        response
+    }
+}
+
+/// Middleware that writes the body of a handler's error: handlers do not know the path that it repeats.
+pub(crate) async fn render_errors(request: Request, next: Next) -> Response {
+    let path = request.uri().path().to_owned();
+    let response = next.run(request).await;
+    match response.extensions().get::<HttpError>() {
+        Some(error) => error.render(&path),
+        None => response,
+    }
+}

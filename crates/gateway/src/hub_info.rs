@@ -1,0 +1,59 @@
+//! What gateways know about the hub that they run in.
+
+use std::sync::Arc;
+
+use cresset_hub::log::LocalLog;
+use cresset_hub::membership::{Membership, Snapshot};
+use cresset_network::transport::Clock;
+use cresset_protocol::ids::{HubId, UnixSeconds};
+
+/// The hub's identity, clock and current roster.
+#[derive(Clone)]
+pub struct HubInfo {
+    id: HubId,
+    origin: String,
+    clock: Clock,
+    membership: Arc<Membership>,
+}
+
+impl HubInfo {
+    /// Of the hub that writes this log.
+    pub fn new(log: &LocalLog) -> Self {
+        Self {
+            id: log.me,
+            origin: log.origin.to_string(),
+            clock: log.clock.clone(),
+            membership: log.membership.clone(),
+        }
+    }
+
+    /// This hub.
+    pub fn id(&self) -> HubId {
+        self.id
+    }
+
+    /// The time.
+    pub fn now(&self) -> UnixSeconds {
+        (self.clock)()
+    }
+
+    /// The roster and the sharing groups.
+    pub fn membership(&self) -> Arc<Snapshot> {
+        self.membership.snapshot()
+    }
+
+    /// Country and domain of a hub in the roster.
+    pub fn name_of(&self, hub: &HubId) -> Option<String> {
+        self.membership().roster.hub(hub).map(|hub| format!("{} {}", hub.country, hub.domain))
+    }
+
+    /// Country and domain of this hub; its log's origin if it is not in the roster.
+    pub fn name(&self) -> String {
+        self.name_of(&self.id).unwrap_or_else(|| self.origin.clone())
+    }
+
+    /// The domain of this hub, if it is in the roster.
+    pub fn domain(&self) -> Option<String> {
+        self.membership().roster.hub(&self.id).map(|hub| hub.domain.clone())
+    }
+}

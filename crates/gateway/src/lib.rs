@@ -1,0 +1,35 @@
+//! The HTTPS side of a hub, for its own organisation and its constituents. Hubs never talk to each other over it, and no caller is
+//! anonymous.
+//!
+//! This crate has what every protocol needs: the [`listener`], [`accounts`], authentication, [`limits`], the OpenAPI description and
+//! [`outbound`] HTTP. A protocol is a [`Gateway`] in a crate of its own, built from [`GatewayContext`].
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+pub mod accounts;
+mod auth;
+pub mod body;
+mod caller;
+pub mod config;
+mod error;
+mod hub_info;
+pub mod limits;
+pub mod listener;
+pub mod oidc;
+pub mod openapi;
+pub mod outbound;
+mod router;
+mod routes;
+mod services;
+pub mod storage;
+
+pub use auth::RouteScopes;
+pub use caller::Caller;
+pub use error::{HttpError, status_of};
+pub use hub_info::HubInfo;
+pub use router::{describe, router};
+pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};
+pub use services::{Gateway, GatewayContext};

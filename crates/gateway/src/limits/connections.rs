@@ -1,0 +1,120 @@
+//! Limits open connections, in total and by address, so that idle connections of one client cannot exhaust the listener.
+
+use std::collections::HashMap;
+use std::future::{Ready, ready};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum_server::accept::Accept;
+use ipnet::IpNet;
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tower_http::add_extension::AddExtension;
+
+use super::client_prefix;
+use super::prefix::site_prefix;
+
+/// Concurrent connections, including those in their handshake.
+const CONNECTIONS_MAX: usize = 1_024;
+/// A site may have this many times the connections of one address.
+const SITE_FACTOR: usize = 4;
+
+/// An acceptor that rejects connections beyond the limits.
+#[derive(Clone)]
+pub(crate) struct ConnectionLimit {
+    permits: Arc<Semaphore>,
+    from: Arc<Mutex<HashMap<IpNet, usize>>>,
+    per_address: usize,
+}
+
+/// Held for the life of a connection.
+pub(crate) struct ConnectionPermit {
+    from: [IpNet; 2],
+    limit: ConnectionLimit,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl ConnectionLimit {
+    pub(crate) fn new(per_address: usize) -> Self {
+        Self { permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)), from: Arc::default(), per_address }
+    }
+
+    /// Fails if the total, the address or its site is at its limit.
+    fn try_acquire(&self, address: IpAddr) -> io::Result<ConnectionPermit> {
+        let permit = self.permits.clone().try_acquire_owned().map_err(|_| io::Error::other("too many connections"))?;
+        let mut counts = self.from.lock();
+        let from = [client_prefix(address), site_prefix(address)];
+        let is_full = |(from, max): (&IpNet, usize)| counts.get(from).is_some_and(|count| *count >= max);
+        if from.iter().zip([self.per_address, self.per_address.saturating_mul(SITE_FACTOR)]).any(is_full) {
+            return Err(io::Error::other("too many connections from one address or site"));
+        }
+        from.iter().for_each(|from| *counts.entry(*from).or_default() += 1);
+        Ok(ConnectionPermit { from, limit: self.clone(), _permit: permit })
+    }
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        let mut counts = self.limit.from.lock();
+        for from in &self.from {
+            match counts.get_mut(from) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => drop(counts.remove(from)),
+            }
+        }
+    }
+}
+
+impl<S> Accept<TcpStream, S> for ConnectionLimit {
+    type Stream = TcpStream;
+    type Service = AddExtension<S, Arc<ConnectionPermit>>;
+    type Future = Ready<io::Result<(TcpStream, Self::Service)>>;
+
+    fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
+        // With Nagle's algorithm the first response waits some 40 ms for the client to acknowledge the TLS session tickets.
+        let address = stream.set_nodelay(true).and_then(|()| stream.peer_addr());
+        let permit = address.and_then(|address| self.try_acquire(address.ip()));
+        // The service, and with it the permit, lives as long as the connection.
+        ready(permit.map(|permit| (stream, AddExtension::new(service, Arc::new(permit)))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[test]
+    fn connections_are_counted_by_address_and_released() {
+        let limit = ConnectionLimit::new(2);
+        let from = |last: u8| IpAddr::from(Ipv4Addr::new(192, 0, 2, last));
+        let (one, _two) = (limit.try_acquire(from(1)).unwrap(), limit.try_acquire(from(1)).unwrap());
+        assert!(limit.try_acquire(from(1)).is_err());
+        let other = limit.try_acquire(from(2)).unwrap();
+        drop(one);
+        assert!(limit.try_acquire(from(1)).is_ok());
+        drop(other);
+        assert_eq!(limit.from.lock().len(), 2, "an address and its site");
+        assert_eq!(limit.permits.available_permits(), CONNECTIONS_MAX - 1);
+    }
+
+    #[tokio::test]
+    async fn accepted_connections_send_without_delay() {
+        let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, _) = ConnectionLimit::new(1).accept(listener.accept().await.unwrap().0, ()).await.unwrap();
+        assert!(stream.nodelay().unwrap());
+    }
+
+    #[test]
+    fn one_site_cannot_take_all_connections() {
+        let (limit, from) = (ConnectionLimit::new(2), |text: String| text.parse::<IpAddr>().unwrap());
+        let inside = |network: usize| limit.try_acquire(from(format!("2001:db8:1:{network}::1")));
+        let taken: Vec<ConnectionPermit> = (0..2 * SITE_FACTOR).map(|network| inside(network).unwrap()).collect();
+        assert!(inside(taken.len()).is_err(), "one customer has 65,536 networks");
+        assert!(limit.try_acquire(from("2001:db8:2::1".into())).is_ok());
+    }
+}

@@ -1,0 +1,17 @@
+//! Limits that keep one client from starving the others, or from learning something by timing.
+
+mod connections;
+mod padding;
+mod prefix;
+mod rate;
+mod responses;
+mod semaphores;
+mod throughput;
+
+pub(crate) use connections::ConnectionLimit;
+pub use padding::pad_latency;
+pub(crate) use prefix::client_prefix;
+pub(crate) use rate::{RateLimit, quota};
+pub(crate) use responses::ResponseLimit;
+pub use semaphores::KeyedSemaphore;
+pub use throughput::MinThroughput;

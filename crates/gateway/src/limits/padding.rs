@@ -1,0 +1,29 @@
+//! Pads not-found latency against timing attacks: the time of a lookup would tell a hidden object from an absent one.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+const STEP: Duration = Duration::from_millis(250);
+
+/// Sleeps until the next multiple of 250 ms after `started`.
+pub async fn pad_latency(started: Instant) {
+    sleep_until(started + padded(started.elapsed())).await;
+}
+
+fn padded(elapsed: Duration) -> Duration {
+    let steps = elapsed.as_millis() / STEP.as_millis() + 1;
+    STEP * u32::try_from(steps).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latency_is_rounded_up_to_a_step() {
+        for (elapsed, expected) in [(0, 250), (249, 250), (250, 500), (300, 500)] {
+            assert_eq!(padded(Duration::from_millis(elapsed)).as_millis(), expected, "{elapsed}");
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Rate limits by key, with bounded memory.
+
+use std::hash::Hash;
+use std::num::NonZeroU32;
+
+use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+
+/// Keys that are tracked; idle ones are evicted first.
+const KEYS_MAX: usize = 65_536;
+
+/// A token bucket for each key.
+pub(crate) struct RateLimit<K: Hash + Eq + Clone>(DefaultKeyedRateLimiter<K>);
+
+/// `per_second` requests in the long run, `burst` at once. For constants: zero does not compile.
+pub(crate) const fn quota(per_second: u32, burst: u32) -> Quota {
+    let per_second = NonZeroU32::new(per_second).expect("a rate is above zero");
+    Quota::per_second(per_second).allow_burst(NonZeroU32::new(burst).expect("a burst is above zero"))
+}
+
+impl<K: Hash + Eq + Clone> RateLimit<K> {
+    pub(crate) fn new(quota: Quota) -> Self {
+        Self(RateLimiter::keyed(quota))
+    }
+
+    /// Takes one token; `false` if there is none, or if there are too many keys to track.
+    pub(crate) fn try_acquire(&self, key: &K) -> bool {
+        if self.0.len() >= KEYS_MAX {
+            self.0.retain_recent();
+        }
+        self.0.len() < KEYS_MAX && self.0.check_key(key).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_has_its_own_burst() {
+        let limit = RateLimit::new(quota(1, 3));
+        assert_eq!([0; 4].map(|_| limit.try_acquire(&"a")), [true, true, true, false]);
+        assert!(limit.try_acquire(&"b"));
+    }
+}

@@ -1,0 +1,240 @@
+//! Bounds the memory and time of responses that clients have not read yet.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Bytes, HttpBody, to_bytes};
+use axum::http::header::CONTENT_LENGTH;
+use axum::response::Response;
+use cresset_protocol::ids::ObjectUuid;
+use futures::{Stream, StreamExt, stream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{Instant, timeout};
+
+use super::{KeyedSemaphore, MinThroughput};
+use crate::body::{CHUNK_BYTES, Chunk, Streaming, chunked};
+use crate::caller::Caller;
+
+/// Unread bytes of all responses together.
+const UNREAD_BYTES_MAX: usize = 512 << 20;
+/// The same for one organisation, however many accounts it has: three of the largest responses.
+const UNREAD_BYTES_PER_ORGANISATION: usize = 192 << 20;
+/// What a streaming response counts as: the compressed object and the part that is being written.
+const STREAMING_BYTES: usize = 64 << 20;
+/// A slower client is cut off.
+const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs(30), bytes_per_s: 256 << 10 };
+
+/// Permits for unread bytes.
+pub(crate) struct ResponseLimit {
+    all: Arc<Semaphore>,
+    of_organisations: KeyedSemaphore<ObjectUuid>,
+    throughput: MinThroughput,
+}
+
+impl ResponseLimit {
+    pub(crate) fn new() -> Self {
+        let (all, of_organisations) =
+            (Semaphore::new(UNREAD_BYTES_MAX), KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION));
+        Self { all: Arc::new(all), of_organisations, throughput: MIN_THROUGHPUT }
+    }
+
+    /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
+    pub(crate) async fn send(&self, response: Response, caller: Caller) -> Option<Response> {
+        let (mut parts, content) = response.into_parts();
+        let (throughput, (connection, chunks)) = (self.throughput, mpsc::channel(1));
+        // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
+        if parts.extensions.remove::<Streaming>().is_some() && !content.is_end_stream() {
+            let kept = (self.reserve(STREAMING_BYTES, &caller)?, caller);
+            tokio::spawn(async move {
+                forward(content.into_data_stream(), connection, |sent| throughput.time_for(sent)).await;
+                drop(kept);
+            });
+            return Some(Response::from_parts(parts, chunked(chunks, ())));
+        }
+        // The body is complete in memory.
+        let content = to_bytes(content, usize::MAX).await.ok()?;
+        if content.len() <= CHUNK_BYTES {
+            return Some(Response::from_parts(parts, content.into()));
+        }
+        let length = content.len();
+        let kept = (self.reserve(length, &caller)?, caller);
+        parts.headers.insert(CONTENT_LENGTH, length.into());
+        tokio::spawn(async move {
+            // Copied, because a slice would keep the whole body in memory.
+            let chunks = content.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
+            forward(stream::iter(chunks), connection, |_| throughput.time_for(length)).await;
+            drop(kept);
+        });
+        Some(Response::from_parts(parts, chunked(chunks, ())))
+    }
+
+    fn reserve(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {
+        let (bytes, of_organisation) = (u32::try_from(bytes).ok()?, self.of_organisations.of(caller.organisation.uuid));
+        let own = of_organisation.try_acquire_many_owned(bytes).ok()?;
+        Some([own, self.all.clone().try_acquire_many_owned(bytes).ok()?])
+    }
+}
+
+/// Forwards chunks as the client takes them, then the end marker. `time_for` is the time that the client may take for so many bytes;
+/// waiting for the writer does not count.
+async fn forward(
+    chunks: impl Stream<Item = Result<Bytes, axum::Error>>,
+    connection: mpsc::Sender<Chunk>,
+    time_for: impl Fn(usize) -> Duration,
+) {
+    let (mut chunks, mut sent, mut waited) = (pin!(chunks), 0, Duration::ZERO);
+    while let Some(chunk) = chunks.next().await {
+        let Ok(chunk) = chunk else { return };
+        sent += chunk.len();
+        let began = Instant::now();
+        match timeout(time_for(sent).saturating_sub(waited), connection.send(Some(chunk))).await {
+            Ok(Ok(())) => waited += began.elapsed(),
+            _ => return,
+        }
+    }
+    // A client that is too slow or gone does not get the end marker either.
+    let _ = timeout(time_for(sent).saturating_sub(waited), connection.send(None)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use axum::Router;
+    use axum::body::Body;
+    use axum::extract::{Request, State};
+    use axum::routing::get;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+    use tower::ServiceExt;
+    use tower_http::compression::CompressionLayer;
+
+    use super::*;
+    use crate::accounts::{Account, Organisation};
+
+    fn caller(permit: OwnedSemaphorePermit) -> Caller {
+        let organisation =
+            Organisation { uuid: ObjectUuid([1; 16]), name: "AT".into(), sector: None, public_body: true };
+        Caller::new(Arc::new(Account::of_connector("a client", organisation)), Some(permit))
+    }
+
+    /// More than the buffers of both ends of a connection hold.
+    const LENGTH: usize = 24 << 20;
+
+    async fn long_response(limit: &ResponseLimit, permits: &KeyedSemaphore<u8>) -> Option<Response> {
+        let caller = caller(permits.of(0).acquire_owned().await.unwrap());
+        limit.send(Response::new(vec![b'x'; LENGTH].into()), caller).await
+    }
+
+    #[tokio::test]
+    async fn a_long_response_is_compressed() {
+        let shared = Arc::new((ResponseLimit::new(), KeyedSemaphore::new(1)));
+        let content = async |State(shared): State<Arc<(ResponseLimit, KeyedSemaphore<u8>)>>| {
+            long_response(&shared.0, &shared.1).await.unwrap()
+        };
+        let routes = Router::new().route("/", get(content)).layer(CompressionLayer::new()).with_state(shared);
+        let request = Request::get("/").header("accept-encoding", "gzip").body(Body::empty()).unwrap();
+        let packed = to_bytes(routes.oneshot(request).await.unwrap().into_body(), LENGTH).await.unwrap();
+        let mut text = Vec::new();
+        flate2::read::GzDecoder::new(&*packed).read_to_end(&mut text).unwrap();
+        assert_eq!(text.len(), LENGTH);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_permit_is_held_until_the_client_has_read() {
+        let shared = Arc::new((ResponseLimit::new(), KeyedSemaphore::new(1)));
+        let content = async |State(shared): State<Arc<(ResponseLimit, KeyedSemaphore<u8>)>>| {
+            long_response(&shared.0, &shared.1).await.unwrap()
+        };
+        let routes = Router::new().route("/", get(content)).with_state(shared.clone());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = tokio::spawn(async move { axum::serve(listener, routes).await });
+
+        let mut client = TcpStream::connect(address).await.unwrap();
+        client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
+        let mut read = vec![client.read_u8().await.unwrap()];
+        let permit = shared.1.of(0);
+        assert!(timeout(Duration::from_millis(300), permit.acquire()).await.is_err(), "the place is free too soon");
+        client.read_to_end(&mut read).await.unwrap();
+        assert!(read.len() > LENGTH && read.starts_with(b"HTTP/1.1 200"), "{}", read.len());
+        assert!(timeout(MIN_THROUGHPUT.grace, permit.acquire()).await.is_ok(), "the place is lost");
+        server.abort();
+    }
+
+    #[tokio::test]
+    async fn a_slow_reader_is_cut_off() {
+        let throughput = MinThroughput { grace: Duration::from_millis(100), bytes_per_s: u64::MAX };
+        let (limit, permits) = (ResponseLimit { throughput, ..ResponseLimit::new() }, KeyedSemaphore::new(1));
+        let response = long_response(&limit, &permits).await.unwrap();
+        assert!(permits.of(0).try_acquire().is_err());
+        assert!(timeout(MIN_THROUGHPUT.grace, permits.of(0).acquire()).await.is_ok(), "the place is taken for ever");
+        assert!(to_bytes(response.into_body(), usize::MAX).await.is_err(), "a part looks like the whole");
+    }
+
+    /// A streaming response and its writer.
+    fn streaming() -> (mpsc::Sender<Chunk>, Response) {
+        let (writer, chunks) = mpsc::channel(1);
+        let mut response = Response::new(chunked(chunks, ()));
+        response.extensions_mut().insert(Streaming);
+        (writer, response)
+    }
+
+    #[tokio::test]
+    async fn a_streamed_response_arrives_whole_or_fails() {
+        let (limit, permits) = (ResponseLimit::new(), KeyedSemaphore::new(1));
+        for is_whole in [true, false] {
+            let (writer, response) = streaming();
+            let caller = caller(permits.of(0).acquire_owned().await.unwrap());
+            let response = limit.send(response, caller).await.unwrap();
+            let write = async move {
+                for _ in 0..9 {
+                    writer.send(Some(Bytes::from_static(b"abc"))).await.unwrap();
+                }
+                if is_whole {
+                    writer.send(None).await.unwrap();
+                }
+            };
+            let (read, ()) = tokio::join!(to_bytes(response.into_body(), usize::MAX), write);
+            assert_eq!(read.map(|read| read.len()).ok(), is_whole.then_some(27));
+        }
+        drop(permits.of(0).acquire().await);
+    }
+
+    #[tokio::test]
+    async fn a_client_that_stops_reading_stops_the_writer() {
+        let throughput = MinThroughput { grace: Duration::from_millis(100), bytes_per_s: u64::MAX };
+        let (limit, permits) = (ResponseLimit { throughput, ..ResponseLimit::new() }, KeyedSemaphore::new(2));
+        for hangs_up in [false, true] {
+            let (writer, response) = streaming();
+            let caller = caller(permits.of(0).acquire_owned().await.unwrap());
+            let mut unread = limit.send(response, caller).await;
+            assert!(unread.is_some());
+            if hangs_up {
+                unread = None;
+            }
+            let write = async { while writer.send(Some(Bytes::from_static(b"abc"))).await.is_ok() {} };
+            assert!(timeout(MIN_THROUGHPUT.grace, write).await.is_ok(), "it is written for ever: {hangs_up}");
+            assert!(
+                timeout(MIN_THROUGHPUT.grace, permits.of(0).acquire_many(2)).await.is_ok(),
+                "the place is taken for ever"
+            );
+            drop(unread);
+        }
+    }
+
+    #[tokio::test]
+    async fn unread_bytes_are_limited_by_organisation() {
+        let (limit, permits) = (ResponseLimit::new(), KeyedSemaphore::new(9));
+        let mut unread = Vec::new();
+        while let Some(response) = long_response(&limit, &permits).await {
+            unread.push(response);
+        }
+        assert_eq!(unread.len(), UNREAD_BYTES_PER_ORGANISATION / LENGTH);
+        unread.clear();
+        // Wait until the sending tasks have ended.
+        drop(permits.of(0).acquire_many(9).await);
+        assert!(long_response(&limit, &permits).await.is_some(), "room is lost");
+    }
+}

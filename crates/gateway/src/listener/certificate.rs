@@ -1,0 +1,96 @@
+//! The server certificate: the organisation's own, or a self-signed one, so that a first client works without a certification authority.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cresset_hub::state::data_dir;
+use cresset_protocol::ids::UnixSeconds;
+use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P384_SHA384, date_time_ymd};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::ListenerError;
+
+/// Lifetime of a self-signed certificate. Clients pin it, so frequent rotation would only break them.
+const SELF_SIGNED_LIFE_S: u64 = 5 * 365 * 86_400;
+
+/// Certificate chain, leaf first, and the leaf's key.
+pub(super) struct Identity {
+    pub(super) chain: Vec<CertificateDer<'static>>,
+    pub(super) key: PrivateKeyDer<'static>,
+}
+
+impl Identity {
+    /// Reads the configured files.
+    pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, ListenerError> {
+        let chain = certificates(certificate)?;
+        let key = PrivateKeyDer::from_pem_slice(&read(key)?)
+            .map_err(|_| ListenerError::Pem { path: key.to_owned(), what: "private key" })?;
+        Ok(Self { chain, key })
+    }
+
+    /// Reads the self-signed certificate, or generates it.
+    pub(super) fn own(directory: &Path, domain: &str, now: UnixSeconds) -> Result<Self, ListenerError> {
+        let (certificate, key) = (self_signed_path(directory), directory.join("key.pem"));
+        // The certificate is written last: if it exists, so does the key.
+        if !certificate.exists() {
+            let (made, pair) = self_signed(domain, now)?;
+            data_dir::write(&key, pair.serialize_pem().as_bytes())?;
+            data_dir::write(&certificate, made.as_bytes())?;
+            tracing::info!(path = %certificate.display(), "generated a self-signed HTTPS certificate");
+        }
+        Self::read(&certificate, &key)
+    }
+}
+
+/// The path of the self-signed certificate; clients need a copy.
+pub fn self_signed_path(directory: &Path) -> PathBuf {
+    directory.join("certificate.pem")
+}
+
+/// All certificates of a PEM file; at least one.
+pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, ListenerError> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+    match found {
+        Ok(chain) if !chain.is_empty() => Ok(chain),
+        _ => Err(ListenerError::Pem { path: path.to_owned(), what: "certificate" }),
+    }
+}
+
+fn self_signed(domain: &str, now: UnixSeconds) -> Result<(String, KeyPair), ListenerError> {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)?;
+    let names = [domain, "localhost", "127.0.0.1", "::1"].map(str::to_owned);
+    let mut parameters = CertificateParams::new(names)?;
+    parameters.distinguished_name.push(DnType::CommonName, domain);
+    let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
+    parameters.not_before = at(now.0.saturating_sub(3_600));
+    parameters.not_after = at(now.0.saturating_add(SELF_SIGNED_LIFE_S));
+    Ok((parameters.self_signed(&key)?.pem(), key))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, ListenerError> {
+    fs::read(path).map_err(|source| ListenerError::File { path: path.to_owned(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_self_signed_certificate_is_generated_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let make = || Identity::own(directory.path(), "at.hub.example", UnixSeconds(1_790_000_000)).unwrap();
+        let first = make();
+        assert_eq!(first.chain, make().chain);
+        webpki::EndEntityCert::try_from(&first.chain[0]).unwrap();
+    }
+
+    #[test]
+    fn a_file_without_pem_is_rejected() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x.pem");
+        fs::write(&path, "no certificate").unwrap();
+        assert!(matches!(certificates(&path), Err(ListenerError::Pem { what: "certificate", .. })));
+    }
+}

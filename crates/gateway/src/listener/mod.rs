@@ -1,0 +1,100 @@
+//! The HTTPS listener: TLS 1.3, with limits on connections and time.
+
+mod certificate;
+mod error;
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum_server::Handle;
+use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
+use cresset_protocol::ids::UnixSeconds;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig, version};
+
+use self::certificate::Identity;
+use crate::config::GatewayConfig;
+use crate::limits::ConnectionLimit;
+
+pub use certificate::{certificates, self_signed_path};
+pub use error::ListenerError;
+
+/// For a client that connects and sends nothing.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// For the headers of each request, including the idle time before it.
+pub const HEADERS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest TLS handshake.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A bound socket with its TLS configuration.
+pub struct Listener {
+    socket: TcpListener,
+    tls: Arc<ServerConfig>,
+    connections: ConnectionLimit,
+}
+
+impl Listener {
+    /// Binds the configured address; `None` if there is none.
+    pub fn open(
+        config: &GatewayConfig,
+        directory: &Path,
+        domain: &str,
+        now: UnixSeconds,
+    ) -> Result<Option<Self>, ListenerError> {
+        let Some(address) = config.listen else { return Ok(None) };
+        let identity = match (&config.certificate, &config.key) {
+            (Some(certificate), Some(key)) => Identity::read(certificate, key)?,
+            (None, None) => Identity::own(directory, domain, now)?,
+            _ => return Err(ListenerError::IncompleteIdentity),
+        };
+        let tls = tls(identity, config.client_ca.as_deref())?;
+        let socket = TcpListener::bind(address).map_err(|source| ListenerError::Address { address, source })?;
+        Ok(Some(Self { socket, tls: Arc::new(tls), connections: ConnectionLimit::new(config.connections_per_address) }))
+    }
+
+    /// Serves until it is shut down through the handle.
+    pub async fn serve(self, routes: Router, handle: Handle<SocketAddr>) -> io::Result<()> {
+        let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(self.tls)).handshake_timeout(HANDSHAKE_TIMEOUT);
+        let mut server = axum_server::from_tcp(self.socket)?
+            .acceptor(acceptor.acceptor(self.connections))
+            .handle(handle)
+            .first_request_timeout(FIRST_REQUEST_TIMEOUT)
+            // An HTTP/2 connection could be kept open for ever without a request.
+            .http1_only();
+        server.http_builder().http1().header_read_timeout(HEADERS_TIMEOUT);
+        server.serve(routes.into_make_service_with_connect_info::<SocketAddr>()).await
+    }
+}
+
+fn tls(identity: Identity, client_authorities: Option<&Path>) -> Result<ServerConfig, ListenerError> {
+    let provider = Arc::new(provider());
+    let builder = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&[&version::TLS13])?;
+    let builder = match client_authorities {
+        None => builder.with_no_client_auth(),
+        Some(path) => {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(certificates(path)?);
+            // A client certificate is optional: an API key or token identifies a caller, too.
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+            let unusable = |_| ListenerError::ClientAuthority { path: path.to_owned() };
+            builder.with_client_cert_verifier(verifier.allow_unauthenticated().build().map_err(unusable)?)
+        }
+    };
+    let mut tls = builder.with_single_cert(identity.chain, identity.key)?;
+    tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(tls)
+}
+
+/// Prefers the hybrid post-quantum group, and falls back to classical ones for clients with older TLS libraries.
+fn provider() -> CryptoProvider {
+    CryptoProvider {
+        kx_groups: vec![kx_group::X25519MLKEM768, kx_group::SECP384R1, kx_group::SECP256R1, kx_group::X25519],
+        ..default_provider()
+    }
+}

@@ -1,0 +1,72 @@
+//! An identity provider for tests.
+
+#![allow(clippy::unwrap_used, reason = "test support")]
+
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384};
+use serde_json::{Value, json};
+
+use super::{OidcError, TokenVerifier};
+use crate::config::OidcConfig;
+
+/// The subject of valid tokens.
+pub const SUBJECT: &str = "analyst-7";
+pub(super) const ISSUER: &str = "https://login.cert.example";
+pub(super) const AUDIENCE: &str = "cresset";
+
+/// A provider with one key, and its published form.
+pub(super) struct Provider {
+    pub(super) key: EncodingKey,
+    pub(super) published: Value,
+}
+
+impl Provider {
+    pub(super) fn new(algorithm: Algorithm) -> Self {
+        let kind = if algorithm == Algorithm::ES384 { &PKCS_ECDSA_P384_SHA384 } else { &PKCS_ECDSA_P256_SHA256 };
+        let key = EncodingKey::from_ec_der(&KeyPair::generate_for(kind).unwrap().serialize_der());
+        let mut published = serde_json::to_value(Jwk::from_encoding_key(&key, algorithm).unwrap()).unwrap();
+        published["kid"] = json!("current");
+        Self { key, published }
+    }
+
+    pub(super) fn token(&self, header: &Header, claims: &Value) -> String {
+        encode(header, claims, &self.key).unwrap()
+    }
+}
+
+pub(super) fn header(algorithm: Algorithm, name: &str) -> Header {
+    Header { kid: Some(name.to_owned()), ..Header::new(algorithm) }
+}
+
+pub(super) fn claims() -> Value {
+    let now = get_current_timestamp();
+    json!({ "iss": ISSUER, "aud": AUDIENCE, "sub": SUBJECT, "exp": now + 600, "nbf": now - 10 })
+}
+
+/// A verifier that knows these keys.
+pub(super) fn hub(keys: &[&Value]) -> (Result<TokenVerifier, OidcError>, tempfile::TempDir) {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("keys.json");
+    std::fs::write(&path, json!({ "keys": keys }).to_string()).unwrap();
+    (TokenVerifier::open(&OidcConfig { keys: Some(path), ..settings() }), folder)
+}
+
+pub(super) fn settings() -> OidcConfig {
+    OidcConfig {
+        issuer: ISSUER.into(),
+        audience: AUDIENCE.into(),
+        claim: "sub".into(),
+        keys: None,
+        keys_url: None,
+        ca: None,
+        networks: Vec::new(),
+    }
+}
+
+/// A verifier, and a token that it accepts.
+pub fn good_token() -> (TokenVerifier, String, tempfile::TempDir) {
+    let provider = Provider::new(Algorithm::ES256);
+    let (tokens, folder) = hub(&[&provider.published]);
+    (tokens.unwrap(), provider.token(&header(Algorithm::ES256, "current"), &claims()), folder)
+}

@@ -1,0 +1,126 @@
+//! Caches the identity provider's keys.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::RwLock;
+use reqwest::Method;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::OidcError;
+use super::key_set::KeySet;
+use crate::outbound::{OutboundError, Remote};
+
+/// Largest key set.
+pub(super) const KEYS_BYTES_MAX: usize = 1 << 20;
+/// Age at which the keys are fetched again, so that a revoked key stops working.
+pub(super) const FRESH_FOR: Duration = Duration::from_secs(600);
+/// How long stale keys are used while fetching fails. It is bounded because whoever stole a key may also block the provider.
+pub(super) const STALE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// Shortest time between fetches, whatever key ids tokens name.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Where the provider's keys come from.
+pub(super) enum Source {
+    File(PathBuf),
+    Server { remote: Remote, path: String },
+}
+
+pub(super) struct KeyCache {
+    source: Source,
+    keys: RwLock<Arc<KeySet>>,
+    /// Locked during a fetch.
+    refresh: Arc<Mutex<Refresh>>,
+}
+
+/// When the last fetch succeeded, and when one was last tried.
+#[derive(Clone, Copy, Default)]
+struct Refresh {
+    done: Option<Instant>,
+    tried: Option<Instant>,
+}
+
+impl KeyCache {
+    /// Reads the keys if they are in a file; a server is asked on first use, so it may be down at the start.
+    pub(super) fn open(source: Source) -> Result<Self, OidcError> {
+        let (keys, done) = match &source {
+            Source::File(path) => (read_file(path)?, Some(Instant::now())),
+            Source::Server { .. } => (KeySet::default(), None),
+        };
+        let refresh = Mutex::new(Refresh { done, tried: None });
+        Ok(Self { source, keys: RwLock::new(Arc::new(keys)), refresh: Arc::new(refresh) })
+    }
+
+    pub(super) fn keys(&self) -> Arc<KeySet> {
+        self.keys.read().clone()
+    }
+
+    fn replace(&self, keys: KeySet) {
+        *self.keys.write() = Arc::new(keys);
+    }
+
+    /// Fetches the keys if they are old or lack `key_id`.
+    pub(super) async fn refresh(self: &Arc<Self>, key_id: Option<&str>) {
+        // Callers wait for another's fetch only while there are no keys at all.
+        let mut refresh = match self.refresh.clone().try_lock_owned() {
+            Ok(refresh) => refresh,
+            Err(_) if self.keys().is_empty() => self.refresh.clone().lock_owned().await,
+            Err(_) => return,
+        };
+        let is_over = |since: Option<Instant>, span: Duration| since.is_none_or(|since| since.elapsed() >= span);
+        let is_wanted = is_over(refresh.done, FRESH_FOR) || self.keys().find(key_id).is_none();
+        if !is_wanted || !is_over(refresh.tried, RETRY_INTERVAL) {
+            return;
+        }
+        refresh.tried = Some(Instant::now());
+        let key_cache = self.clone();
+        let read = async move {
+            match key_cache.read().await {
+                Ok(keys) => {
+                    key_cache.replace(keys);
+                    refresh.done = Some(Instant::now());
+                }
+                Err(error) if is_over(refresh.done, STALE_MAX) => {
+                    key_cache.replace(KeySet::default());
+                    tracing::error!(%error, "the identity provider's keys cannot be read: no token counts until they can");
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "the identity provider's keys cannot be read: the last ones count for a day");
+                }
+            }
+        };
+        // In a task of its own, so that a client that disconnects does not cancel the fetch for everybody.
+        if tokio::spawn(read).await.is_err() {
+            tracing::error!("reading the identity provider's keys came to no end");
+        }
+    }
+
+    /// Simulates the passing of time.
+    #[cfg(test)]
+    pub(super) fn advance(&self, span: Duration) {
+        let mut refresh = self.refresh.try_lock().unwrap();
+        let Refresh { done, tried } = *refresh;
+        *refresh = Refresh { done: done.map(|done| done - span), tried: tried.map(|tried| tried - span) };
+    }
+
+    async fn read(&self) -> Result<KeySet, OidcError> {
+        match &self.source {
+            Source::File(path) => read_file(path),
+            Source::Server { remote, path } => {
+                let answer = timeout(FETCH_TIMEOUT, remote.send(remote.request(Method::GET, path), KEYS_BYTES_MAX));
+                let answer = answer.await.map_err(|_| OutboundError::Timeout)??;
+                let keys = answer.status.is_success().then(|| KeySet::parse(&answer.body)).flatten();
+                keys.ok_or(OidcError::NoKeys)
+            }
+        }
+    }
+}
+
+fn read_file(path: &Path) -> Result<KeySet, OidcError> {
+    let unreadable = |source| OidcError::File { path: path.to_owned(), source };
+    let bytes = std::fs::read(path).map_err(unreadable)?;
+    KeySet::parse(&bytes).ok_or(OidcError::NoKeys)
+}

@@ -1,0 +1,81 @@
+//! The identity provider's public keys (RFC 7517), each with the one algorithm that it signs with.
+
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, PublicKeyUse};
+use jsonwebtoken::{Algorithm, DecodingKey};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Keys of one provider.
+const KEYS_MAX: usize = 100;
+
+/// The usable keys.
+#[derive(Default)]
+pub(super) struct KeySet(Vec<SigningKey>);
+
+/// A signature verification key.
+pub(super) struct SigningKey {
+    name: Option<String>,
+    pub(super) algorithm: Algorithm,
+    pub(super) key: DecodingKey,
+}
+
+#[derive(Deserialize)]
+struct Document {
+    keys: Vec<Value>,
+}
+
+impl KeySet {
+    /// Skips keys of other types and purposes; `None` if none is left.
+    pub(super) fn parse(document: &[u8]) -> Option<Self> {
+        let document: Document = serde_json::from_slice(document).ok()?;
+        let keys = document
+            .keys
+            .into_iter()
+            .take(KEYS_MAX)
+            .filter_map(|key| SigningKey::new(&serde_json::from_value(key).ok()?));
+        let keys: Vec<SigningKey> = keys.collect();
+        (!keys.is_empty()).then_some(Self(keys))
+    }
+
+    /// The key with this id; without an id, the only key.
+    pub(super) fn find(&self, name: Option<&str>) -> Option<&SigningKey> {
+        match (name, self.0.as_slice()) {
+            (Some(name), keys) => keys.iter().find(|key| key.name.as_deref() == Some(name)),
+            (None, [only]) => Some(only),
+            (None, _) => None,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl SigningKey {
+    fn new(key: &Jwk) -> Option<Self> {
+        if !matches!(key.common.public_key_use, None | Some(PublicKeyUse::Signature)) {
+            return None;
+        }
+        let algorithm = algorithm(&key.algorithm, key.common.key_algorithm)?;
+        Some(Self { name: key.common.key_id.clone(), algorithm, key: DecodingKey::from_jwk(key).ok()? })
+    }
+}
+
+/// Asymmetric algorithms only: a shared secret would let this hub forge tokens, and would allow algorithm confusion.
+fn algorithm(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -> Option<Algorithm> {
+    match (key, stated) {
+        (AlgorithmParameters::RSA(_), None | Some(KeyAlgorithm::RS256)) => Some(Algorithm::RS256),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS384)) => Some(Algorithm::RS384),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::RS512)) => Some(Algorithm::RS512),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS256)) => Some(Algorithm::PS256),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS384)) => Some(Algorithm::PS384),
+        (AlgorithmParameters::RSA(_), Some(KeyAlgorithm::PS512)) => Some(Algorithm::PS512),
+        (AlgorithmParameters::EllipticCurve(key), stated) => match (&key.curve, stated) {
+            (EllipticCurve::P256, None | Some(KeyAlgorithm::ES256)) => Some(Algorithm::ES256),
+            (EllipticCurve::P384, None | Some(KeyAlgorithm::ES384)) => Some(Algorithm::ES384),
+            _ => None,
+        },
+        (AlgorithmParameters::OctetKeyPair(_), None | Some(KeyAlgorithm::EdDSA)) => Some(Algorithm::EdDSA),
+        _ => None,
+    }
+}

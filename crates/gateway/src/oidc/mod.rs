@@ -1,0 +1,118 @@
+//! Verifies bearer tokens of the organisation's identity provider (OpenID Connect).
+//!
+//! The algorithm comes from the key set. The token's own `alg` is only compared with it.
+
+mod key_cache;
+mod key_set;
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use jsonwebtoken::{Validation, decode, decode_header};
+use serde_json::{Map, Value};
+use thiserror::Error;
+
+use self::key_cache::{KeyCache, Source};
+use crate::config::OidcConfig;
+use crate::outbound::{AllowList, Egress, OutboundError, Remote};
+
+/// Longest token.
+const TOKEN_BYTES_MAX: usize = 16 << 10;
+/// Tolerated clock skew.
+const LEEWAY_S: u64 = 30;
+
+/// Verifies tokens of one issuer for one audience.
+pub struct TokenVerifier {
+    issuer: String,
+    audience: String,
+    claim: String,
+    key_cache: Arc<KeyCache>,
+}
+
+impl TokenVerifier {
+    /// Reads the keys if they are in a file; a server is asked on first use.
+    pub fn open(settings: &OidcConfig) -> Result<Self, OidcError> {
+        let source = match (&settings.keys, &settings.keys_url) {
+            (Some(path), None) => Source::File(path.clone()),
+            (None, Some(url)) => {
+                let (server, path) = split(url).ok_or_else(|| OidcError::Address(url.clone()))?;
+                let egress = Egress {
+                    ca: settings.ca.clone(),
+                    allow_list: AllowList(settings.networks.clone()),
+                    ..Egress::default()
+                };
+                Source::Server { remote: Remote::new(server, &egress)?, path: path.to_owned() }
+            }
+            _ => return Err(OidcError::Source),
+        };
+        Ok(Self {
+            issuer: settings.issuer.clone(),
+            audience: settings.audience.clone(),
+            claim: settings.claim.clone(),
+            key_cache: Arc::new(KeyCache::open(source)?),
+        })
+    }
+
+    /// The subject of a token; `None` if the token is invalid.
+    pub(crate) async fn subject(&self, token: &str) -> Option<String> {
+        if token.len() > TOKEN_BYTES_MAX {
+            return None;
+        }
+        let key_id = decode_header(token).ok()?.kid;
+        self.key_cache.refresh(key_id.as_deref()).await;
+        let keys = self.key_cache.keys();
+        let key = keys.find(key_id.as_deref())?;
+        let mut rules = Validation::new(key.algorithm);
+        rules.leeway = LEEWAY_S;
+        rules.validate_nbf = true;
+        rules.set_issuer(&[&self.issuer]);
+        rules.set_audience(&[&self.audience]);
+        rules.set_required_spec_claims(&["exp", "iss", "aud"]);
+        let claims = decode::<Map<String, Value>>(token, &key.key, &rules).ok()?.claims;
+        claims.get(&self.claim)?.as_str().map(str::to_owned)
+    }
+}
+
+impl fmt::Debug for TokenVerifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TokenVerifier").field("issuer", &self.issuer).finish_non_exhaustive()
+    }
+}
+
+/// Splits a URL into server and path.
+fn split(url: &str) -> Option<(&str, &str)> {
+    let host = url.find("://")? + 3;
+    let path = host + url.get(host..)?.find('/')?;
+    Some((url.get(..path)?, url.get(path + 1..)?))
+}
+
+/// Why the identity provider's keys are unavailable.
+#[derive(Debug, Error)]
+pub enum OidcError {
+    /// No source of keys is configured, or two.
+    #[error("[national.oidc] needs either `keys` or `keys_url`")]
+    Source,
+    /// `keys_url` is invalid.
+    #[error("`{0}` is no address of a key set like https://login.example/keys")]
+    Address(String),
+    /// The file cannot be read.
+    #[error("cannot read `{}`", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The key set has no usable key.
+    #[error("the identity provider's key set holds no key for signatures that this hub knows")]
+    NoKeys,
+    /// The provider does not answer.
+    #[error("the identity provider's keys cannot be fetched: {0}")]
+    Outbound(#[from] OutboundError),
+}
+
+#[cfg(any(test, feature = "test-util"))]
+pub mod fixture;
+#[cfg(test)]
+mod tests;

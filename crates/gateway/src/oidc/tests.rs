@@ -1,0 +1,147 @@
+//! One test for each way in which a token can be invalid.
+
+mod fetching;
+
+use axum::Router;
+use axum::routing::get;
+use data_encoding::BASE64URL_NOPAD;
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
+use serde_json::json;
+use tokio::sync::Notify;
+
+use super::fixture::*;
+use super::*;
+use crate::outbound::fixture::TestServer;
+
+fn without(name: &str) -> Value {
+    let mut claims = claims();
+    claims.as_object_mut().unwrap().remove(name);
+    claims
+}
+
+fn with(name: &str, value: Value) -> Value {
+    let mut claims = claims();
+    claims[name] = value;
+    claims
+}
+
+#[tokio::test]
+async fn a_valid_token_gives_its_subject() {
+    for algorithm in [Algorithm::ES256, Algorithm::ES384] {
+        let provider = Provider::new(algorithm);
+        let (tokens, _folder) = hub(&[&provider.published]);
+        let tokens = tokens.unwrap();
+        let subject = tokens.subject(&provider.token(&header(algorithm, "current"), &claims())).await;
+        assert_eq!(subject.as_deref(), Some(SUBJECT));
+        // A single key needs no id.
+        assert!(tokens.subject(&provider.token(&Header::new(algorithm), &claims())).await.is_some());
+    }
+}
+
+#[tokio::test]
+async fn invalid_claims_are_rejected() {
+    let provider = Provider::new(Algorithm::ES256);
+    let (tokens, _folder) = hub(&[&provider.published]);
+    let tokens = tokens.unwrap();
+    let now = get_current_timestamp();
+    let wrong = [
+        ("ended", with("exp", json!(now - 60))),
+        ("without an end", without("exp")),
+        ("with an end that is no number", with("exp", json!("never"))),
+        ("not yet good", with("nbf", json!(now + 60))),
+        ("for somebody else", with("aud", json!("another program"))),
+        ("for nobody", without("aud")),
+        ("of another issuer", with("iss", json!("https://login.elsewhere.example"))),
+        ("of nobody", without("iss")),
+        ("without a subject", without("sub")),
+        ("with a subject that is no text", with("sub", json!(["analyst-7"]))),
+        ("too long", with("padding", json!("x".repeat(TOKEN_BYTES_MAX)))),
+    ];
+    for (what, claims) in wrong {
+        let token = provider.token(&header(Algorithm::ES256, "current"), &claims);
+        assert_eq!(tokens.subject(&token).await, None, "a token {what}");
+    }
+}
+
+#[tokio::test]
+async fn forged_signatures_are_rejected() {
+    let (provider, stranger) = (Provider::new(Algorithm::ES256), Provider::new(Algorithm::ES256));
+    let (tokens, _folder) = hub(&[&provider.published]);
+    let tokens = tokens.unwrap();
+    let good = provider.token(&header(Algorithm::ES256, "current"), &claims());
+    let part = |value: &Value| BASE64URL_NOPAD.encode(value.to_string().as_bytes());
+    let (head, rest) = good.split_once('.').unwrap();
+    let signature = rest.split_once('.').unwrap().1;
+    // Algorithm confusion: the public key as an HMAC secret.
+    let point = |name: &str| BASE64URL_NOPAD.decode(provider.published[name].as_str().unwrap().as_bytes()).unwrap();
+    let public = [vec![4], point("x"), point("y")].concat();
+    let hashed = |secret: &[u8]| {
+        encode(&header(Algorithm::HS256, "current"), &claims(), &EncodingKey::from_secret(secret).unwrap()).unwrap()
+    };
+    let wrong = [
+        ("signed by another key", stranger.token(&header(Algorithm::ES256, "current"), &claims())),
+        ("of an unknown key", provider.token(&header(Algorithm::ES256, "next"), &claims())),
+        ("with other content", format!("{head}.{}.{signature}", part(&with("sub", json!("director"))))),
+        ("that says it needs no signature", format!("{}.{}.", part(&json!({ "alg": "none" })), part(&claims()))),
+        ("without its signature", format!("{head}.{}.", part(&claims()))),
+        ("hashed with the public key", hashed(&public)),
+        ("hashed with the public key as published", hashed(provider.published.to_string().as_bytes())),
+        ("of two parts", format!("{head}.{}", part(&claims()))),
+        ("of no parts", "..".to_owned()),
+    ];
+    for (what, token) in wrong {
+        assert_eq!(tokens.subject(&token).await, None, "a token {what}");
+    }
+}
+
+/// Anybody can present a token with an unknown key id.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disconnect_does_not_cancel_the_key_fetch() {
+    let provider = Provider::new(Algorithm::ES256);
+    let (asked, answer) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let (told, ready, keys) = (asked.clone(), answer.clone(), json!({ "keys": [provider.published] }).to_string());
+    let serve = async move || {
+        told.notify_one();
+        ready.notified().await;
+        keys
+    };
+    let server = TestServer::start(Router::new().route("/keys", get(serve)));
+    let Egress { ca, allow_list: AllowList(networks), .. } = server.egress();
+    let keys_url = Some(format!("{}/keys", server.url()));
+    let tokens = TokenVerifier::open(&OidcConfig { keys: None, keys_url, ca, networks, ..settings() }).unwrap();
+
+    let unknown = provider.token(&header(Algorithm::ES256, "unknown"), &claims());
+    tokio::select! {
+        _ = tokens.subject(&unknown) => panic!("no answer yet"),
+        () = asked.notified() => {}
+    }
+    answer.notify_one();
+    let subject = tokens.subject(&provider.token(&header(Algorithm::ES256, "current"), &claims())).await;
+    assert_eq!(subject.as_deref(), Some(SUBJECT));
+}
+
+#[tokio::test]
+async fn a_token_without_key_id_is_not_tried_with_several_keys() {
+    let (one, mut other) = (Provider::new(Algorithm::ES256), Provider::new(Algorithm::ES256));
+    other.published["kid"] = json!("next");
+    let (tokens, _folder) = hub(&[&one.published, &other.published]);
+    let tokens = tokens.unwrap();
+    assert!(tokens.subject(&other.token(&header(Algorithm::ES256, "next"), &claims())).await.is_some());
+    assert_eq!(tokens.subject(&one.token(&Header::new(Algorithm::ES256), &claims())).await, None);
+}
+
+#[test]
+fn symmetric_and_encryption_keys_are_ignored() {
+    let mut other = Provider::new(Algorithm::ES256).published;
+    other["use"] = json!("enc");
+    let secret = json!({ "kty": "oct", "k": "c2VjcmV0", "kid": "current", "alg": "HS256" });
+    let (tokens, _folder) = hub(&[&other, &secret]);
+    assert!(matches!(tokens, Err(OidcError::NoKeys)));
+}
+
+#[test]
+fn an_address_is_split_into_server_and_path() {
+    assert_eq!(split("https://login.example/realms/x/certs"), Some(("https://login.example", "realms/x/certs")));
+    assert_eq!(split("https://login.example"), None);
+    assert_eq!(split("login.example/keys"), None);
+}

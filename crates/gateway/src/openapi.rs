@@ -1,0 +1,156 @@
+//! The OpenAPI description. It is generated from the handlers and the calls that mount them, so it cannot fall behind; a test finds routes
+//! that were mounted without one.
+
+use serde_json::Value;
+use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn, PathItem};
+use utoipa::openapi::request_body::RequestBody;
+use utoipa::openapi::security::{ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder, SecurityScheme};
+use utoipa::openapi::{
+    Components, Content, OpenApi, Ref, RefOr, Required, Response, ResponseBuilder, Schema, SecurityRequirement,
+};
+use utoipa::{OpenApi as _, PartialSchema, ToSchema};
+
+use crate::error::ErrorBody;
+
+/// Carries the API key where a proxy needs `Authorization` for itself.
+pub(crate) const ALTERNATE_KEY_HEADER: &str = "X-MISP-AUTH";
+
+#[derive(utoipa::OpenApi)]
+#[openapi(info(
+    title = "Cresset: the national side",
+    description = "For the hub's own organisation and its constituents. MISP's API, as far as PyMISP and MISP servers use it, and what goes beyond it. \
+                   An account sees what policy serves to it, and no trace of the rest."
+))]
+struct Description;
+
+/// Errors that any request may get.
+const COMMON_ERRORS: [(&str, &str); 6] = [
+    ("400", "The request cannot be read, or asks for something that this server cannot look at."),
+    ("403", "Nobody knows this caller, or the account may not do this."),
+    ("404", "There is nothing, or nothing for this account."),
+    ("413", "The request or its answer is too large."),
+    ("429", "Too many calls: try again in a minute."),
+    ("503", "This server cannot answer at the moment."),
+];
+
+/// Marks a `POST` that changes nothing.
+const ONLY_READS: &str = "x-only-reads";
+
+/// Merges the descriptions of routers.
+pub(crate) fn document(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
+    complete(parts.into_iter().fold(Description::openapi(), OpenApi::merge_from))
+}
+
+/// The path of a route in OpenAPI's syntax, which lacks axum's wildcards.
+pub fn described_path(route: &str) -> String {
+    route.replace("{*", "{")
+}
+
+/// The operations of a path, by method.
+pub fn operations(item: &PathItem) -> impl Iterator<Item = (&'static str, &Operation)> {
+    let operations = [
+        ("GET", &item.get),
+        ("POST", &item.post),
+        ("PUT", &item.put),
+        ("PATCH", &item.patch),
+        ("DELETE", &item.delete),
+    ];
+    operations.into_iter().filter_map(|(method, operation)| Some((method, operation.as_ref()?)))
+}
+
+/// Whether a `POST` changes nothing.
+pub fn only_reads(operation: &Operation) -> bool {
+    operation.extensions.as_ref().is_some_and(|marks| marks.get(ONLY_READS) == Some(&Value::Bool(true)))
+}
+
+/// Adds what all routes have in common.
+fn complete(mut document: OpenApi) -> OpenApi {
+    let mut components = document.components.take().unwrap_or_default();
+    components.schemas.insert(ErrorBody::name().into_owned(), ErrorBody::schema());
+    for (path, mut item) in std::mem::take(&mut document.paths.paths) {
+        let path = described_path(&path);
+        if let (Some(get), Some(post)) = (&item.get, &mut item.post)
+            && (&get.operation_id, &get.summary) == (&post.operation_id, &post.summary)
+        {
+            // One handler for both means that the `POST` is a query.
+            post.extensions.get_or_insert_default().insert(ONLY_READS.to_owned(), true.into());
+        }
+        let methods = [
+            ("get", &mut item.get),
+            ("post", &mut item.post),
+            ("put", &mut item.put),
+            ("patch", &mut item.patch),
+            ("delete", &mut item.delete),
+        ];
+        for (method, operation) in methods {
+            let Some(operation) = operation else { continue };
+            operation.operation_id = Some(operation_id(method, &path));
+            if method == "get" {
+                move_body_to_query(operation, &components);
+            }
+            for (status, text) in COMMON_ERRORS {
+                operation.responses.responses.entry(status.to_owned()).or_insert_with(|| error_response(text).into());
+            }
+        }
+        document.paths.paths.insert(path, item);
+    }
+    let schemes = security_schemes();
+    document.security = Some(schemes.iter().map(|(name, _)| SecurityRequirement::new(*name, [""; 0])).collect());
+    components.add_security_schemes_from_iter(schemes);
+    document.components = Some(components);
+    document
+}
+
+/// What `POST` takes in its body, `GET` takes in the query string.
+fn move_body_to_query(operation: &mut Operation, components: &Components) {
+    let Some(RefOr::T(body)) = operation.request_body.take() else { return };
+    let Some(Schema::Object(fields)) = schema_of(&body, components) else { return };
+    let parameter = |(name, field): (&String, &RefOr<Schema>)| -> RefOr<Parameter> {
+        let description = match field {
+            RefOr::T(Schema::Object(object)) => object.description.clone(),
+            RefOr::T(Schema::OneOf(one)) => one.description.clone(),
+            RefOr::T(Schema::Array(array)) => array.description.clone(),
+            _ => None,
+        };
+        let parameter = ParameterBuilder::new().name(name).parameter_in(ParameterIn::Query).required(Required::False);
+        parameter.description(description).schema(Some(String::schema())).build().into()
+    };
+    operation.parameters.get_or_insert_default().extend(fields.properties.iter().map(parameter));
+}
+
+fn schema_of<'a>(body: &'a RequestBody, components: &'a Components) -> Option<&'a Schema> {
+    let Some(RefOr::T(Content { schema: Some(schema), .. })) = body.content.get("application/json") else {
+        return None;
+    };
+    match schema {
+        RefOr::T(schema) => Some(schema),
+        RefOr::Ref(Ref { ref_location, .. }) => match components.schemas.get(ref_location.rsplit_once('/')?.1)? {
+            RefOr::T(schema) => Some(schema),
+            RefOr::Ref(_) => None,
+        },
+    }
+}
+
+/// Unique, and stable as long as the route is.
+fn operation_id(method: &str, path: &str) -> String {
+    let text = path.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    std::iter::once(method).chain(text).collect::<Vec<_>>().join("_")
+}
+
+fn error_response(text: &str) -> Response {
+    let content = Content::new(Some(Ref::from_schema_name(ErrorBody::name())));
+    ResponseBuilder::new().description(text).content("application/json", content).build()
+}
+
+/// The ways to authenticate; one is enough.
+fn security_schemes() -> [(&'static str, SecurityScheme); 4] {
+    let key = |header: &str| SecurityScheme::ApiKey(ApiKey::Header(ApiKeyValue::new(header)));
+    let token = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).bearer_format("JWT").build();
+    let certificate = SecurityScheme::MutualTls { description: None, deprecated: None, extensions: None };
+    [
+        ("key", key("Authorization")),
+        ("key-beside-a-proxy", key(ALTERNATE_KEY_HEADER)),
+        ("token", SecurityScheme::Http(token)),
+        ("certificate", certificate),
+    ]
+}

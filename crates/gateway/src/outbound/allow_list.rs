@@ -1,0 +1,200 @@
+//! The egress allow-list: outbound requests may go to the public internet and to networks that an operator names.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use ipnet::IpNet;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use serde::{Deserialize, Deserializer};
+use thiserror::Error;
+use tokio::net::lookup_host;
+use url::{Host, Url};
+
+use super::OutboundError;
+
+/// IPv4 networks that are not the public internet, with their prefix lengths (IANA special-purpose registry, and multicast).
+const NON_PUBLIC_V4: [([u8; 4], u32); 15] = [
+    ([0, 0, 0, 0], 8),
+    ([10, 0, 0, 0], 8),
+    ([100, 64, 0, 0], 10),
+    ([127, 0, 0, 0], 8),
+    ([169, 254, 0, 0], 16),
+    ([172, 16, 0, 0], 12),
+    ([192, 0, 0, 0], 24),
+    ([192, 0, 2, 0], 24),
+    ([192, 88, 99, 0], 24),
+    ([192, 168, 0, 0], 16),
+    ([198, 18, 0, 0], 15),
+    ([198, 51, 100, 0], 24),
+    ([203, 0, 113, 0], 24),
+    ([224, 0, 0, 0], 4),
+    ([240, 0, 0, 0], 4),
+];
+
+/// Global unicast. Everything else is blocked, including NAT64 (64:ff9b::/96).
+const GLOBAL_V6: (u16, u32) = (0x2000, 3);
+/// Blocked within it: IETF protocol assignments with Teredo, documentation (two blocks), 6to4.
+const NON_PUBLIC_V6: [([u16; 2], u32); 4] =
+    [([0x2001, 0], 23), ([0x2001, 0x0db8], 32), ([0x2002, 0], 16), ([0x3fff, 0], 20)];
+
+/// Non-public networks that one connection may use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AllowList(pub Vec<IpNet>);
+
+impl AllowList {
+    /// Whether a request may go to an address.
+    pub(super) fn allows(&self, address: IpAddr) -> bool {
+        // `::ffff:127.0.0.1` is 127.0.0.1 to the system.
+        let address = address.to_canonical();
+        let is_public = match address {
+            IpAddr::V4(address) => is_public_v4(address),
+            IpAddr::V6(address) => is_public_v6(address),
+        };
+        is_public || self.0.iter().any(|network| network.contains(&address))
+    }
+
+    /// Checks a literal address in any spelling: `url` has normalised `0x7f.1` and `2130706433` by now.
+    pub(super) fn check_literal(&self, url: &Url) -> Result<(), OutboundError> {
+        let address = match url.host() {
+            Some(Host::Ipv4(address)) => IpAddr::V4(address),
+            Some(Host::Ipv6(address)) => IpAddr::V6(address),
+            Some(Host::Domain(_)) => return Ok(()),
+            None => return Err(OutboundError::Address(url.to_string())),
+        };
+        if self.allows(address) { Ok(()) } else { Err(OutboundError::Blocked(address.to_string())) }
+    }
+
+    /// Rejects a name that resolves here to blocked addresses only.
+    pub(super) async fn check_name(&self, url: &Url) -> Result<(), OutboundError> {
+        let Some(Host::Domain(name)) = url.host() else { return self.check_literal(url) };
+        match lookup_host((name, 0)).await.map(|found| found.map(|address| address.ip()).collect::<Vec<_>>()) {
+            Ok(found) if !found.iter().any(|address| self.allows(*address)) => {
+                Err(OutboundError::Blocked(name.to_owned()))
+            }
+            // A machine behind a proxy often cannot resolve public names.
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_public_v4(address: Ipv4Addr) -> bool {
+    let bits = address.to_bits();
+    !NON_PUBLIC_V4.iter().any(|(network, length)| (bits ^ u32::from_be_bytes(*network)) >> (32 - length) == 0)
+}
+
+fn is_public_v6(address: Ipv6Addr) -> bool {
+    let [first, second, ..] = address.segments();
+    let bits = u32::from(first) << 16 | u32::from(second);
+    let is_in = |network: u32, length: u32| (bits ^ network) >> (32 - length) == 0;
+    let (open, length) = GLOBAL_V6;
+    let is_closed =
+        |([first, second], length): &([u16; 2], u32)| is_in(u32::from(*first) << 16 | u32::from(*second), *length);
+    is_in(u32::from(open) << 16, length) && !NON_PUBLIC_V6.iter().any(is_closed)
+}
+
+/// Filters addresses while connecting, so that DNS rebinding cannot bypass the check.
+pub(super) struct Resolver {
+    allow_list: Arc<AllowList>,
+    /// The operator's proxy, which may be at any address.
+    proxy: Option<String>,
+}
+
+impl Resolver {
+    pub(super) fn new(allow_list: Arc<AllowList>, proxy: Option<String>) -> Self {
+        Self { allow_list, proxy }
+    }
+}
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let (allow_list, is_proxy) = (self.allow_list.clone(), self.proxy.as_deref() == Some(name.as_str()));
+        Box::pin(async move {
+            let found = lookup_host((name.as_str(), 0)).await?;
+            let allowed: Vec<SocketAddr> =
+                found.filter(|address| is_proxy || allow_list.allows(address.ip())).collect();
+            if allowed.is_empty() {
+                return Err(BlockedName(name.as_str().to_owned()).into());
+            }
+            Ok(Box::new(allowed.into_iter()) as Addrs)
+        })
+    }
+}
+
+/// A name that resolves to blocked addresses only.
+#[derive(Debug, Error)]
+#[error("`{0}` leads to no public address")]
+pub(super) struct BlockedName(pub(super) String);
+
+/// Deserialises a list of networks or single addresses.
+pub fn networks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<IpNet>, D::Error> {
+    let read = |text: &String| {
+        let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        network.map_err(|_| serde::de::Error::custom(format!("`{text}` is no network like 10.1.0.0/16")))
+    };
+    Vec::<String>::deserialize(deserializer)?.iter().map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_public_addresses_are_allowed_by_default() {
+        let open = ["1.1.1.1", "100.63.255.255", "100.128.0.1", "172.32.0.1", "192.0.1.1", "223.255.255.255"];
+        let open_v6 = ["2001:200::1", "2606:4700::1111", "2a00:1450:4001::1", "::ffff:8.8.8.8"];
+        for address in open.iter().chain(&open_v6) {
+            assert!(AllowList::default().allows(address.parse().unwrap()), "{address}");
+        }
+        let closed = [
+            "0.0.0.0",
+            "10.255.255.255",
+            "100.64.0.1",
+            "100.127.255.255",
+            "127.8.8.8",
+            "169.254.169.254",
+            "172.16.0.1",
+            "172.31.255.255",
+            "192.0.0.8",
+            "192.0.2.1",
+            "192.88.99.1",
+            "192.168.1.1",
+            "198.19.255.255",
+            "198.51.100.1",
+            "203.0.113.1",
+            "224.0.0.1",
+            "239.255.255.255",
+            "240.0.0.1",
+            "255.255.255.255",
+            "::",
+            "::1",
+            "::7f00:1",
+            "::ffff:127.0.0.1",
+            "::ffff:10.0.0.1",
+            "64:ff9b::7f00:1",
+            "64:ff9b:1::1",
+            "100::1",
+            "2001::1",
+            "2001:10::1",
+            "2001:db8::1",
+            "2002:7f00:1::1",
+            "3fff:fff::1",
+            "4000::1",
+            "fc00::1",
+            "fd12::1",
+            "fe80::1",
+            "fec0::1",
+            "ff02::1",
+        ];
+        for address in closed {
+            assert!(!AllowList::default().allows(address.parse().unwrap()), "{address}");
+        }
+    }
+
+    #[test]
+    fn configured_networks_are_allowed() {
+        let allow_list = AllowList(vec!["10.1.0.0/16".parse().unwrap(), "fd12::/32".parse().unwrap()]);
+        let allows = |address: &str| allow_list.allows(address.parse().unwrap());
+        assert!(allows("10.1.2.3") && allows("::ffff:10.1.2.3") && allows("fd12::5"));
+        assert!(!allows("10.2.0.1") && !allows("127.0.0.1") && !allows("fd13::1"));
+    }
+}

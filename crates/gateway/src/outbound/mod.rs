@@ -1,0 +1,222 @@
+//! HTTP requests to servers outside the consortium. All of them go through this module.
+//!
+//! URLs are written by people and names are resolved by machines that others control, so a [`Remote`] guards against request forgery: it is
+//! bound to one server, uses HTTPS only, checks the [`AllowList`] when it connects, and follows no redirect. A key that is meant for one
+//! host cannot reach another.
+
+mod allow_list;
+mod tls;
+
+use std::error::Error as StdError;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use reqwest::header::{HeaderMap, LOCATION};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Method, Proxy, RequestBuilder, StatusCode};
+use thiserror::Error;
+use url::Url;
+
+use crate::body::BoundedBuffer;
+
+pub use allow_list::{AllowList, networks};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest pause within a response body. Before its headers a server may take all of [`RESPONSE_TIMEOUT`], for example to save a large
+/// event.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// For a whole response, so that a server cannot trickle it for ever.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+const USER_AGENT: &str = "Cresset";
+/// Longest quote of a server's text in an error.
+const QUOTE_CHARS_MAX: usize = 200;
+
+/// How a server is reached.
+#[derive(Clone, Debug, Default)]
+pub struct Egress {
+    /// Its certificate or authority in PEM; the system's authorities if absent.
+    pub ca: Option<PathBuf>,
+    /// Non-public networks that it may be in.
+    pub allow_list: AllowList,
+    /// HTTP proxy to use.
+    pub proxy: Option<String>,
+}
+
+/// A client for one server.
+#[derive(Clone, Debug)]
+pub struct Remote {
+    base: Url,
+    allow_list: Arc<AllowList>,
+    is_proxied: bool,
+    idle_timeout: Duration,
+    http: Client,
+}
+
+/// A complete response.
+#[derive(Clone, Debug)]
+pub struct Response {
+    /// Its status.
+    pub status: StatusCode,
+    /// Its headers.
+    pub headers: HeaderMap,
+    /// Its body, decompressed.
+    pub body: Vec<u8>,
+}
+
+impl Remote {
+    /// Validates the URL and the settings. Nothing is sent yet.
+    pub fn new(address: &str, egress: &Egress) -> Result<Self, OutboundError> {
+        let unusable = || OutboundError::Address(address.to_owned());
+        let base = Url::parse(address).map_err(|_| unusable())?;
+        let has_user = !base.username().is_empty() || base.password().is_some();
+        if base.scheme() != "https" || has_user || base.query().is_some() || base.fragment().is_some() {
+            return Err(unusable());
+        }
+        let allow_list = Arc::new(egress.allow_list.clone());
+        // Names are checked by the resolver, which never sees a literal address.
+        allow_list.check_literal(&base)?;
+        let proxy = egress.proxy.as_deref().map(proxy).transpose()?;
+        let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
+        let mut http = Client::builder()
+            .use_preconfigured_tls(tls::config(egress.ca.as_deref())?)
+            .https_only(true)
+            .http1_only()
+            .redirect(Policy::none())
+            .referer(false)
+            // Proxy variables of the environment are ignored.
+            .no_proxy()
+            .dns_resolver(Arc::new(allow_list::Resolver::new(allow_list.clone(), proxy_host)))
+            .user_agent(USER_AGENT)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(RESPONSE_TIMEOUT);
+        let is_proxied = proxy.is_some();
+        if let Some(proxy) = proxy {
+            http = http.proxy(Proxy::all(proxy).map_err(OutboundError::of)?);
+        }
+        Ok(Self {
+            base,
+            allow_list,
+            is_proxied,
+            idle_timeout: IDLE_TIMEOUT,
+            http: http.build().map_err(OutboundError::of)?,
+        })
+    }
+
+    /// Builds a request for a path below the server's URL. The path cannot change the host.
+    pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
+        let mut url = self.base.clone();
+        url.set_path(&format!("{}/{path}", self.base.path().trim_end_matches('/')));
+        self.http.request(method, url)
+    }
+
+    /// Sends a request and reads a response of at most `bytes_max` after decompression.
+    pub async fn send(&self, request: RequestBuilder, bytes_max: usize) -> Result<Response, OutboundError> {
+        if self.is_proxied {
+            // The proxy resolves names itself, so check beforehand what can be checked here.
+            self.allow_list.check_name(&self.base).await?;
+        }
+        let mut response = request.send().await.map_err(OutboundError::of)?;
+        let (status, headers) = (response.status(), response.headers().clone());
+        if status.is_redirection() && status != StatusCode::NOT_MODIFIED {
+            let target = headers.get(LOCATION).and_then(|target| target.to_str().ok()).unwrap_or_default();
+            return Err(OutboundError::Redirect(target.chars().take(QUOTE_CHARS_MAX).collect()));
+        }
+        let too_large = OutboundError::TooLarge(bytes_max);
+        if response.content_length().is_some_and(|length| length > bytes_max as u64) {
+            return Err(too_large);
+        }
+        let mut body = BoundedBuffer::with_limit(bytes_max);
+        loop {
+            let chunk =
+                tokio::time::timeout(self.idle_timeout, response.chunk()).await.map_err(|_| OutboundError::Timeout)?;
+            let Some(chunk) = chunk.map_err(OutboundError::of)? else { break };
+            if body.write_all(&chunk).is_err() {
+                return Err(too_large);
+            }
+        }
+        Ok(Response { status, headers, body: body.finish() })
+    }
+}
+
+/// The operator configures the proxy, so it may be at any address and use plain HTTP.
+fn proxy(address: &str) -> Result<Url, OutboundError> {
+    let url = Url::parse(address).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
+    url.ok_or_else(|| OutboundError::Proxy(address.to_owned()))
+}
+
+/// Why there is no response.
+#[derive(Debug, Error)]
+pub enum OutboundError {
+    /// The server's URL is invalid.
+    #[error("`{0}` is no address like https://misp.example, without user, `?` and `#`")]
+    Address(String),
+    /// The proxy's URL is invalid.
+    #[error("`{0}` is no address of a proxy like http://proxy.example:3128")]
+    Proxy(String),
+    /// The address is not on the allow-list.
+    #[error(
+        "`{0}` is not on the public internet\nhint: if that is right, name its network in `networks` of this connection"
+    )]
+    Blocked(String),
+    /// The file of certificates is unusable.
+    #[error("`{}` holds no usable certificate in PEM", .0.display())]
+    Authority(PathBuf),
+    /// There is no trust anchor.
+    #[error("this system has no list of certificate authorities\nhint: name one in `ca` of this connection")]
+    NoAuthorities,
+    /// TLS cannot be set up.
+    #[error("TLS cannot be set up for outbound calls")]
+    Tls(#[from] rustls::Error),
+    /// The server took too long.
+    #[error("the server did not answer in time")]
+    Timeout,
+    /// The response exceeds its limit.
+    #[error("the answer has more than {0} bytes")]
+    TooLarge(usize),
+    /// The server redirects.
+    #[error("the server redirects to `{0}`, which is not followed\nhint: use the address that it is really at")]
+    Redirect(String),
+    /// The connection failed.
+    #[error("no answer: {0}")]
+    Connection(String),
+}
+
+impl OutboundError {
+    /// Finds the root cause.
+    fn of(error: reqwest::Error) -> Self {
+        let mut cause: Option<&(dyn StdError + 'static)> = Some(&error);
+        let mut deepest = String::new();
+        while let Some(fault) = cause {
+            if let Some(allow_list::BlockedName(name)) = fault.downcast_ref() {
+                return Self::Blocked(name.clone());
+            }
+            deepest = fault.to_string();
+            cause = fault.source();
+        }
+        if error.is_timeout() {
+            return Self::Timeout;
+        }
+        Self::Connection(deepest.chars().take(QUOTE_CHARS_MAX).collect())
+    }
+
+    /// Whether only this response is at fault, so that other requests may succeed.
+    pub const fn is_response_too_large(&self) -> bool {
+        matches!(self, Self::TooLarge(_))
+    }
+}
+
+/// Where common systems keep their trusted authorities.
+const SYSTEM_AUTHORITIES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+
+/// The system's own list, as one file.
+fn system_authorities() -> Option<&'static Path> {
+    SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.is_file())
+}
+
+#[cfg(any(test, feature = "test-util"))]
+pub mod fixture;
+#[cfg(test)]
+mod tests;

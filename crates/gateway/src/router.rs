@@ -1,0 +1,64 @@
+//! Mounts all routes behind authentication, limits and compression.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::StatusCode;
+use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use tower_http::CompressionLevel;
+use tower_http::catch_panic::CatchPanicLayer;
+use tower_http::compression::CompressionLayer;
+use tower_http::decompression::RequestDecompressionLayer;
+use tower_http::timeout::TimeoutLayer;
+use utoipa::openapi::OpenApi;
+
+use crate::accounts::AccountAdmin;
+use crate::auth::{Authenticator, RouteScopes, authenticate, close_connection};
+use crate::body::drain_body;
+use crate::error::{HttpError, render_errors};
+use crate::oidc::TokenVerifier;
+use crate::routes::BuiltIn;
+use crate::services::{Gateway, GatewayContext};
+use crate::{openapi, routes};
+
+/// Longest time until a response begins.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The OpenAPI description of the built-in routes and those of `gateways`.
+pub fn describe(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
+    let built_in = routes::authenticated().into_openapi();
+    openapi::document([routes::public().into_openapi()].into_iter().chain(gateways).chain([built_in]))
+}
+
+/// Everything that the listener serves.
+pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways: &[Arc<dyn Gateway>]) -> Router {
+    let GatewayContext { hub, access, accounts, .. } = context;
+    let (gateways, descriptions): (Vec<Router>, Vec<OpenApi>) =
+        gateways.iter().map(|gateway| gateway.clone().routes().split_for_parts()).unzip();
+    let description = describe(descriptions);
+    let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), RouteScopes::of(&description));
+    let state = Arc::new(BuiltIn::new(AccountAdmin::new(accounts.clone(), hub.clone()), access.clone(), description));
+    let authenticated = gateways
+        .into_iter()
+        .fold(Router::from(routes::authenticated()).with_state(state), Router::merge)
+        .fallback(no_such_route)
+        .method_not_allowed_fallback(no_such_route)
+        .layer(from_fn(render_errors))
+        .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
+        .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
+    Router::from(routes::public())
+        .with_state(access.clone())
+        .layer(map_response(close_connection))
+        .merge(authenticated)
+        .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
+        // Handlers limit the size of a body after decompression.
+        .layer(RequestDecompressionLayer::new())
+        .layer(TimeoutLayer::with_status_code(StatusCode::SERVICE_UNAVAILABLE, RESPONSE_TIMEOUT))
+        .layer(CatchPanicLayer::new())
+        .layer(from_fn(drain_body))
+}
+
+async fn no_such_route() -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, "This server does not offer that.")
+}

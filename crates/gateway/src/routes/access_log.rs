@@ -1,0 +1,90 @@
+//! The access log for auditors: who read and published what, under pseudonyms. Objects appear as digests, which only somebody who knows the
+//! object can match.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use cresset_hub::access::AccessRecord;
+use cresset_policy::ClientKind;
+use cresset_protocol::domain;
+use data_encoding::HEXLOWER;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::BuiltIn;
+use crate::caller::Caller;
+use crate::error::HttpError;
+
+/// Entries in one response.
+const ENTRIES_MAX: usize = 1_000;
+/// Length of an object's digest.
+const DIGEST_BYTES: usize = 16;
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Since {
+    /// Number of the first entry; `next` of the previous response.
+    #[serde(default)]
+    #[param(required = false)]
+    from: u64,
+}
+
+/// A page of the access log.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct AccessLog {
+    /// Entries, the oldest first.
+    entries: Vec<AccessEntry>,
+    /// The `from` of the next page.
+    next: u64,
+}
+
+/// What one account did.
+#[derive(Debug, Serialize, ToSchema)]
+struct AccessEntry {
+    /// Its position in the log.
+    number: u64,
+    /// POSIX seconds.
+    at: u64,
+    /// The account's pseudonym.
+    account: String,
+    /// What it did: `read` is for TLP:RED only.
+    act: String,
+    /// A truncated digest of the object's UUID.
+    object: String,
+}
+
+/// Who read TLP:RED, and who submitted what was published.
+#[utoipa::path(
+    get,
+    path = "/access-log",
+    tag = "Records",
+    params(Since),
+    responses((status = 200, description = "A thousand entries at most.", body = AccessLog))
+)]
+pub(super) async fn list(
+    State(state): State<Arc<BuiltIn>>,
+    caller: Caller,
+    since: Result<Query<Since>, QueryRejection>,
+) -> Result<Json<AccessLog>, HttpError> {
+    if caller.kind != ClientKind::Auditor {
+        return Err(HttpError::new(StatusCode::FORBIDDEN, "The access log is for auditors."));
+    }
+    let Query(Since { from }) = since.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
+    let rows = state.access.records(from, ENTRIES_MAX)?;
+    let next = rows.last().map_or(from, |(number, _)| number.saturating_add(1));
+    let entry = |(number, record): (u64, Option<AccessRecord>)| {
+        let AccessRecord { action: act, object, account, at } = record?;
+        Some(AccessEntry { number, at, account, act, object: object_digest(&object) })
+    };
+    Ok(Json(AccessLog { entries: rows.into_iter().filter_map(entry).collect(), next }))
+}
+
+/// UUIDs cannot be guessed, so an unkeyed digest reveals nothing.
+fn object_digest(object: &str) -> String {
+    let digest = domain::AT_REST.digest(&[b"access log", object.as_bytes()]);
+    HEXLOWER.encode(digest.get(..DIGEST_BYTES).unwrap_or_default())
+}

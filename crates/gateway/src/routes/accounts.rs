@@ -1,0 +1,103 @@
+//! Accounts over HTTPS: a constituent's administrator manages those of its organisation; auditors see all, under pseudonyms.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::JsonRejection;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use cresset_hub::error::ServiceError;
+use cresset_policy::ClientKind;
+use governor::Quota;
+
+use super::BuiltIn;
+use crate::accounts::{Account, AccountAdmin, AccountError, AccountList, ColleagueRequest, KeyRequest};
+use crate::caller::Caller;
+use crate::error::HttpError;
+use crate::limits::quota;
+
+/// Changes of accounts that one organisation may make at once; after that, one a second.
+pub const ACCOUNT_CHANGES_BURST: u32 = 60;
+pub(super) const CHANGES: Quota = quota(1, ACCOUNT_CHANGES_BURST);
+
+/// The accounts of the caller's organisation; for auditors all accounts, without names of persons.
+#[utoipa::path(
+    get, path = "/accounts", tag = "Accounts",
+    responses((status = 200, description = "Accounts.", body = AccountList))
+)]
+pub(super) async fn list(State(state): State<Arc<BuiltIn>>, caller: Caller) -> Result<Json<AccountList>, HttpError> {
+    if caller.kind == ClientKind::Auditor {
+        return Ok(Json(state.admin.pseudonyms()));
+    }
+    check_administrator(&caller)?;
+    Ok(Json(state.admin.colleagues(&caller)))
+}
+
+/// Adds an account to the caller's organisation, with a subset of the caller's rights.
+#[utoipa::path(
+    post, path = "/accounts", tag = "Accounts", request_body = ColleagueRequest,
+    responses((status = 200, description = "The account, and its key, once.", body = AccountList))
+)]
+pub(super) async fn add(
+    State(state): State<Arc<BuiltIn>>,
+    caller: Caller,
+    request: Result<Json<ColleagueRequest>, JsonRejection>,
+) -> Result<Json<AccountList>, HttpError> {
+    let request = parsed(request)?;
+    change(state, caller, move |admin, caller| admin.add_colleague(caller, request)).await
+}
+
+/// Gives an account of the caller's organisation a new key.
+#[utoipa::path(
+    post, path = "/accounts/{account}/key", tag = "Accounts",
+    params(("account" = String, Path, description = "Its pseudonym")), request_body = KeyRequest,
+    responses((status = 200, description = "The account, and its new key, once.", body = AccountList))
+)]
+pub(super) async fn key(
+    State(state): State<Arc<BuiltIn>>,
+    caller: Caller,
+    Path(account): Path<String>,
+    request: Result<Json<KeyRequest>, JsonRejection>,
+) -> Result<Json<AccountList>, HttpError> {
+    let request = parsed(request)?;
+    change(state, caller, move |admin, caller| admin.rekey_colleague(caller, &account, &request)).await
+}
+
+/// Disables an account of the caller's organisation.
+#[utoipa::path(
+    post, path = "/accounts/{account}/disable", tag = "Accounts",
+    params(("account" = String, Path, description = "Its pseudonym")),
+    responses((status = 200, description = "The account.", body = AccountList))
+)]
+pub(super) async fn disable(
+    State(state): State<Arc<BuiltIn>>,
+    caller: Caller,
+    Path(account): Path<String>,
+) -> Result<Json<AccountList>, HttpError> {
+    change(state, caller, move |admin, caller| admin.disable_colleague(caller, &account)).await
+}
+
+/// Runs a change on a blocking thread, because it is written to disk.
+async fn change(
+    state: Arc<BuiltIn>,
+    caller: Caller,
+    apply: impl FnOnce(&AccountAdmin, &Account) -> Result<AccountList, AccountError> + Send + 'static,
+) -> Result<Json<AccountList>, HttpError> {
+    check_administrator(&caller)?;
+    if !state.account_changes.try_acquire(&caller.organisation.uuid) {
+        let message = "Your organisation changes accounts too often: try again in a minute.";
+        return Err(HttpError::new(StatusCode::TOO_MANY_REQUESTS, message));
+    }
+    let interrupted = |_| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, "The change could not be finished.");
+    let changed = tokio::task::spawn_blocking(move || apply(&state.admin, &caller)).await.map_err(interrupted)?;
+    Ok(Json(changed.map_err(ServiceError::from)?))
+}
+
+fn check_administrator(caller: &Account) -> Result<(), HttpError> {
+    let message = "This account does not look after others. The hub's operators decide who does.";
+    if caller.administers { Ok(()) } else { Err(HttpError::forbidden(message)) }
+}
+
+fn parsed<T>(body: Result<Json<T>, JsonRejection>) -> Result<T, HttpError> {
+    body.map(|Json(body)| body).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
+}

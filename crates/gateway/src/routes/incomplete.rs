@@ -1,0 +1,32 @@
+//! Tells clients when the hub cannot read everything that it stores, so that a missing result is not taken for "unknown".
+//!
+//! It does not say how much or what is lost: the caller may not be entitled to know.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::Response;
+use cresset_hub::access::Access;
+
+use crate::error::HttpError;
+
+/// Header in which a search or list states its number of results.
+pub const RESULT_COUNT: HeaderName = HeaderName::from_static("x-result-count");
+const INCOMPLETE: HeaderName = HeaderName::from_static("x-cresset-incomplete");
+const MESSAGE: &str = "This server cannot read some of the events that it stores, so results may be missing. Its operator has to restore them.";
+
+/// Adds a header to every response. Most clients ignore it, so a search without any result fails instead of being empty.
+pub(crate) async fn flag_incomplete(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
+    let path = request.uri().path().to_owned();
+    let mut response = next.run(request).await;
+    if !access.is_incomplete() {
+        return response;
+    }
+    if response.status().is_success() && response.headers().get(RESULT_COUNT).is_some_and(|count| count == "0") {
+        response = HttpError::new(StatusCode::SERVICE_UNAVAILABLE, MESSAGE).render(&path);
+    }
+    response.headers_mut().insert(INCOMPLETE, HeaderValue::from_static(MESSAGE));
+    response
+}

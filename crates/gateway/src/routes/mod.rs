@@ -1,0 +1,70 @@
+//! The routes that every hub has, whatever its gateways.
+
+mod access_log;
+mod accounts;
+mod incomplete;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use cresset_hub::access::Access;
+use cresset_protocol::ids::ObjectUuid;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::accounts::AccountAdmin;
+use crate::limits::RateLimit;
+
+pub use accounts::ACCOUNT_CHANGES_BURST;
+pub use incomplete::RESULT_COUNT;
+pub(crate) use incomplete::flag_incomplete;
+
+/// State of the authenticated routes.
+pub(crate) struct BuiltIn {
+    admin: AccountAdmin,
+    /// By organisation: each change is written to disk at once.
+    account_changes: RateLimit<ObjectUuid>,
+    access: Arc<Access>,
+    description: OpenApi,
+}
+
+impl BuiltIn {
+    pub(crate) fn new(admin: AccountAdmin, access: Arc<Access>, description: OpenApi) -> Self {
+        Self { admin, account_changes: RateLimit::new(accounts::CHANGES), access, description }
+    }
+}
+
+pub(crate) fn public() -> OpenApiRouter<Arc<Access>> {
+    OpenApiRouter::new().routes(routes!(live)).routes(routes!(ready))
+}
+
+pub(crate) fn authenticated() -> OpenApiRouter<Arc<BuiltIn>> {
+    OpenApiRouter::new()
+        .routes(routes!(accounts::list, accounts::add))
+        .routes(routes!(accounts::key))
+        .routes(routes!(accounts::disable))
+        .routes(routes!(access_log::list))
+        .routes(routes!(description))
+}
+
+/// Whether the server runs.
+#[utoipa::path(get, path = "/health/live", tag = "Server", security(()), responses((status = 200, description = "It runs.", body = String)))]
+async fn live() -> &'static str {
+    "live\n"
+}
+
+/// For load balancers: whether the store can be read.
+#[utoipa::path(get, path = "/health/ready", tag = "Server", security(()), responses((status = 200, description = "It can.", body = String), (status = 503, description = "It cannot.")))]
+async fn ready(State(access): State<Arc<Access>>) -> Result<&'static str, StatusCode> {
+    access.is_ready().then_some("ready\n").ok_or(StatusCode::SERVICE_UNAVAILABLE)
+}
+
+/// This description.
+#[utoipa::path(get, path = "/openapi.json", tag = "Server", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
+async fn description(State(state): State<Arc<BuiltIn>>) -> Response {
+    Json(&state.description).into_response()
+}

@@ -1,0 +1,62 @@
+//! What a gateway is, and what it is built from.
+
+use std::sync::Arc;
+
+use cresset_hub::access::{Access, DefaultPap};
+use cresset_hub::publish::Publisher;
+use cresset_hub::sightings::Sightings;
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::accounts::Accounts;
+use crate::hub_info::HubInfo;
+use crate::storage::Storage;
+
+/// A protocol that the hub speaks to its own organisation and its constituents.
+pub trait Gateway: Send + Sync {
+    /// Its HTTPS routes with their description. They are mounted behind authentication and limits, and get the
+    /// [`Caller`](crate::Caller) as an extractor. The description decides who may call a route: see [`RouteScopes`](crate::RouteScopes).
+    fn routes(self: Arc<Self>) -> OpenApiRouter;
+
+    /// Its background work; ends when `stop` is cancelled. It also runs on a hub without an HTTPS listener.
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()>;
+}
+
+/// The parts of the hub that gateways may use. A gateway keeps only those that it needs.
+#[derive(Clone)]
+pub struct GatewayContext {
+    /// Identity, clock and roster.
+    pub hub: HubInfo,
+    /// Reads objects.
+    pub access: Arc<Access>,
+    /// Publishes objects.
+    pub publisher: Arc<Publisher>,
+    /// Reads and reports sightings.
+    pub sightings: Arc<Sightings>,
+    /// Who may call.
+    pub accounts: Arc<Accounts>,
+    /// Handles for a gateway's private state.
+    pub storage: Storage,
+}
+
+impl GatewayContext {
+    /// Narrows the services of a running hub.
+    pub fn new(hub: &cresset_hub::startup::Services, accounts: Arc<Accounts>, default_pap: DefaultPap) -> Self {
+        let sources = hub.publisher.detectors.sources.clone();
+        Self {
+            hub: HubInfo::new(&hub.log),
+            access: Arc::new(Access::new(
+                hub.log.clone(),
+                hub.policy.clone(),
+                hub.catalog.clone(),
+                sources,
+                default_pap,
+            )),
+            publisher: hub.publisher.clone(),
+            sightings: hub.sightings.clone(),
+            accounts,
+            storage: Storage::new(hub.log.store.clone()),
+        }
+    }
+}

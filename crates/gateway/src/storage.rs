@@ -1,0 +1,122 @@
+//! Handles for a gateway's private state in the hub's database. None of them reaches objects or logs.
+
+use std::sync::Arc;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::desk::{Desk, NewEntry};
+use cresset_provenance::queues::QueueNumber;
+use cresset_provenance::{Store, StoreError};
+use zeroize::Zeroizing;
+
+/// Makes the handles.
+#[derive(Clone)]
+pub struct Storage(Arc<Store>);
+
+/// Small values by name, under one prefix. They are not encrypted: keep no content of objects in them.
+#[derive(Clone)]
+pub struct KeyValues {
+    store: Arc<Store>,
+    prefix: String,
+}
+
+/// Numbered entries, each with an optional document that is encrypted under a key of its own.
+pub struct DocumentQueue {
+    store: Arc<Store>,
+    queue: Desk,
+}
+
+/// Gives UUIDs unique 32-bit numbers.
+pub struct IdRegistry(Arc<Store>);
+
+impl Storage {
+    /// In this database.
+    pub fn new(store: Arc<Store>) -> Self {
+        Self(store)
+    }
+
+    /// The values whose names begin with `prefix`.
+    pub fn key_values(&self, prefix: impl Into<String>) -> KeyValues {
+        KeyValues { store: self.0.clone(), prefix: prefix.into() }
+    }
+
+    /// The queue of what accounts draft and submit.
+    pub fn contributions(&self) -> DocumentQueue {
+        DocumentQueue { store: self.0.clone(), queue: Desk::Contribution }
+    }
+
+    /// The hub's numeric ids.
+    pub fn ids(&self) -> IdRegistry {
+        IdRegistry(self.0.clone())
+    }
+}
+
+impl KeyValues {
+    /// Reads a value.
+    pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.store.cursor(&format!("{}{name}", self.prefix))
+    }
+
+    /// Writes a value.
+    pub fn set(&self, name: &str, value: &[u8]) -> Result<(), StoreError> {
+        self.store.set_cursor(&format!("{}{name}", self.prefix), value)
+    }
+}
+
+impl DocumentQueue {
+    /// Appends an entry with a document.
+    pub fn push(&self, entry: Vec<u8>, document: Vec<u8>) -> Result<QueueNumber, StoreError> {
+        let new = NewEntry { entry, document: Zeroizing::new(document).into() };
+        let numbers = self.store.put_on_desk(self.queue, vec![new])?;
+        numbers.first().copied().ok_or(StoreError::Inconsistent { what: "contribution" })
+    }
+
+    /// Appends an entry without a document.
+    pub fn push_entry(&self, entry: &[u8]) -> Result<QueueNumber, StoreError> {
+        self.store.note_on_desk(self.queue, entry)
+    }
+
+    /// All entries, oldest first.
+    pub fn entries(&self) -> Result<Vec<(QueueNumber, Vec<u8>)>, StoreError> {
+        self.store.on_desk(self.queue, usize::MAX)
+    }
+
+    /// The document of an entry; `None` if it has none, or if its key is destroyed or lost.
+    pub fn document(&self, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
+        match self.store.desk_document(self.queue, number) {
+            Err(StoreError::Erased | StoreError::DataKeys { .. }) => Ok(None),
+            Err(StoreError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            document => Ok(document?.map(|mut document| std::mem::take(&mut *document))),
+        }
+    }
+
+    /// Replaces an entry and keeps its document.
+    pub fn update(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
+        self.store.change_desk_entry(self.queue, number, entry)
+    }
+
+    /// Replaces an entry and destroys its document.
+    pub fn close(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
+        self.store.close_desk_entry(self.queue, number, entry)
+    }
+
+    /// Destroys entries with their documents.
+    pub fn remove(&self, numbers: &[QueueNumber]) -> Result<(), StoreError> {
+        self.store.clear_desk(self.queue, numbers)
+    }
+}
+
+impl IdRegistry {
+    /// Gives each UUID the first free number that `candidate` proposes; returns those that did not get their first.
+    pub fn claim(
+        &self,
+        uuids: &[ObjectUuid],
+        candidate: impl Fn(&ObjectUuid, u32) -> u32,
+    ) -> Result<Vec<(ObjectUuid, u32)>, StoreError> {
+        self.0.claim_numbers(uuids, candidate)
+    }
+
+    /// The UUID that has a number.
+    pub fn owner(&self, number: u32) -> Result<Option<ObjectUuid>, StoreError> {
+        self.0.number_owner(number)
+    }
+}

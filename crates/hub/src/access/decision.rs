@@ -1,0 +1,202 @@
+//! Asks the policy engine what a principal may see.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_policy::input::{Anchoring, OriginHub};
+use cresset_policy::{
+    Client, ClientKind, DecisionInput, Engine, MarkingClass, ObjectFacts, Obligation, Situation, Surface,
+};
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::objects::ObjectRef;
+
+use super::cache::{Classification, Verdict};
+use super::handle::ObjectHandle;
+use crate::log::LocalLog;
+use crate::log::anchoring::Confirmations;
+
+/// Whether a principal sees an object.
+pub enum Visibility {
+    /// At least its container.
+    Visible(Grant),
+    /// Policy hides it.
+    Hidden,
+    /// It is erased or damaged.
+    Unreadable,
+}
+
+/// Policy's permission to see a version of an object: which units, and under which obligations.
+#[derive(Clone)]
+pub struct Grant {
+    pub(super) classification: Arc<Classification>,
+    pub(super) verdict: Verdict,
+}
+
+/// Decides for one principal and surface, under one state of the policy.
+#[derive(Clone)]
+pub(super) struct Decider<'a> {
+    pub(super) log: &'a LocalLog,
+    pub(super) engine: Arc<Engine>,
+    pub(super) client: Client,
+    pub(super) surface: Surface,
+    pub(super) ignores_pap: bool,
+    /// Each log is looked up once for a request.
+    pub(super) confirmations: Arc<parking_lot::Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
+}
+
+impl Visibility {
+    /// `None` unless it is visible.
+    pub fn grant(self) -> Option<Grant> {
+        match self {
+            Self::Visible(grant) => Some(grant),
+            Self::Hidden | Self::Unreadable => None,
+        }
+    }
+}
+
+impl Grant {
+    pub(super) fn everything(classification: Arc<Classification>) -> Self {
+        Self { verdict: vec![Some(BTreeSet::new()); classification.classes.len()], classification }
+    }
+
+    /// Whether the object's origin must not be named.
+    pub fn is_anonymous(&self) -> bool {
+        self.verdict.iter().flatten().any(|obligations| obligations.contains(&Obligation::StripAttribution))
+    }
+
+    /// Whether every unit is shown unchanged, and none needs a clearance for TLP:RED.
+    pub fn is_unrestricted(&self) -> bool {
+        self.shows_all() && self.classification.classes.iter().all(|class| class.tlp != Tlp::Red)
+    }
+
+    /// An opaque number that changes when policy shows more or less of the version.
+    pub fn digest(&self) -> u64 {
+        let digest = domain::NATIVE.digest(&[&codec::encode(&self.verdict)]);
+        digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
+    }
+
+    /// Computes a value once for all grants that show the same, as long as the object is cached.
+    pub fn memoise<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) -> Arc<T> {
+        self.classification.memo(&self.verdict).unwrap_or_else(|| {
+            let memo = Arc::new(make());
+            self.classification.add_memo(self.verdict.clone(), memo.clone());
+            memo
+        })
+    }
+
+    /// Whether an attribute is shown together with the times at which it was seen.
+    pub(crate) fn shows_times_of(&self, attribute: &ObjectUuid) -> bool {
+        let found = self.classification.attributes_from(attribute).iter().take_while(|(uuid, _)| uuid == attribute);
+        found
+            .filter_map(|(_, class)| self.classification.classes.get(*class).zip(self.verdict.get(*class)?.as_ref()))
+            .any(|(class, obligations)| keeps_times(class, obligations))
+    }
+
+    pub(super) fn is_container_red(&self) -> bool {
+        self.classification.classes.get(self.classification.container).is_some_and(|class| class.tlp == Tlp::Red)
+    }
+
+    /// Drops hidden units and applies the obligations to the rest.
+    pub(super) fn redact(&self, view: VerifiedView) -> VerifiedView {
+        if self.shows_all() {
+            return view;
+        }
+        let obligations = |unit: usize| self.verdict.get(*self.classification.by_unit.get(unit)?)?.as_ref();
+        view.only(|number, unit, attribute| {
+            obligations(number).is_some_and(|all| !all.iter().any(|duty| duty.drops(unit, attribute)))
+        })
+    }
+
+    fn shows_all(&self) -> bool {
+        self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
+    }
+}
+
+impl Decider<'_> {
+    /// `None` if the principal may not see the container, and so nothing.
+    pub(super) fn grant(&self, handle: &ObjectHandle, classification: Arc<Classification>) -> Option<Grant> {
+        let mut situation = self.situation(&handle.origin, handle.stored)?;
+        situation.object.kind = classification.kind;
+        situation.object.anchoring = self.anchoring(handle);
+        let decide = |class| self.decide_with_pap(class, classification.default_pap, &situation);
+        let verdict: Verdict = classification.classes.iter().map(decide).collect();
+        verdict.get(classification.container)?.as_ref()?;
+        let mut grant = Grant { classification, verdict };
+        // The container names the origin, so one anonymous unit makes the whole object anonymous.
+        if grant.is_anonymous() {
+            grant.verdict.iter_mut().flatten().for_each(|all| all.extend([Obligation::StripAttribution]));
+        }
+        Some(grant)
+    }
+
+    /// The obligations under which another hub's sighting is shown; `None` if it is hidden.
+    pub(super) fn sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> Option<BTreeSet<Obligation>> {
+        let class = MarkingClass::from(marking);
+        let obligations = self.decide(&class, self.surface, &self.situation(hub, stored)?)?;
+        keeps_times(&class, &obligations).then_some(obligations)
+    }
+
+    /// The anchoring level of an object's leaf, if a rule asks for it.
+    fn anchoring(&self, handle: &ObjectHandle) -> Option<Anchoring> {
+        if !self.engine.reads_anchoring() || handle.is_draft {
+            return None;
+        }
+        let ObjectRef { log, index, .. } = handle.object;
+        let look_up = || Confirmations::of(&self.log.store, &self.log.membership.snapshot(), &log).ok();
+        self.confirmations.lock().entry(log).or_insert_with(look_up).as_ref()?.level(index)
+    }
+
+    /// The facts that policy needs beside the marking: whose it is, and since when it is here.
+    fn situation(&self, origin: &HubId, stored: UnixSeconds) -> Option<Situation> {
+        let snapshot = self.log.membership.snapshot();
+        let own_country = snapshot.roster.hub(&self.log.me)?.country;
+        let origin = match *origin == self.log.me {
+            true => None,
+            false => Some(OriginHub { hub: *origin, country: snapshot.roster.hub(origin)?.country }),
+        };
+        Some(Situation {
+            object: ObjectFacts { origin, logged: Some(stored), ..ObjectFacts::default() },
+            ..Situation::new(self.log.now(), own_country)
+        })
+    }
+
+    fn decide_with_pap(
+        &self,
+        class: &MarkingClass,
+        default_pap: Option<Pap>,
+        situation: &Situation,
+    ) -> Option<BTreeSet<Obligation>> {
+        let with_pap = |pap: Pap| MarkingClass { pap, ..class.clone() };
+        let defaulted = default_pap.filter(|_| class.pap == Pap::Amber).map(with_pap);
+        let class = defaulted.as_ref().unwrap_or(class);
+        if !self.ignores_pap {
+            return self.decide(class, self.surface, situation);
+        }
+        let mut obligations = self.decide(class, Surface::Misp, situation)?;
+        obligations.extend(self.decide(&with_pap(class.pap.min(Pap::Green)), self.surface, situation)?);
+        Some(obligations)
+    }
+
+    fn decide(&self, class: &MarkingClass, surface: Surface, situation: &Situation) -> Option<BTreeSet<Obligation>> {
+        let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
+        let input = match (self.client.kind, surface) {
+            // A person only reads; a system acts on what it fetches and passes it on.
+            (ClientKind::Person, Surface::Misp) => DecisionInput::serve(class, client, situation),
+            (_, surface) => DecisionInput::export(class, client, surface, situation),
+        };
+        let decision = self.engine.decide(&input);
+        // Nobody approves single reads, so what needs a second person is hidden.
+        let is_served = decision.is_permit() && !decision.obligations.contains(&Obligation::SecondPerson);
+        is_served.then(|| decision.obligations.clone())
+    }
+}
+
+/// Whether the obligations leave the time at which something was seen: a sighting is little else.
+fn keeps_times(class: &MarkingClass, obligations: &BTreeSet<Obligation>) -> bool {
+    let is_personal = class.identifier_role > IdentifierRole::Attacker;
+    !obligations.iter().any(|one| *one == Obligation::DropTimes || (is_personal && one.forms().is_some()))
+}

@@ -1,0 +1,67 @@
+//! `[national.default_pap]`: the PAP that applies on this hub to a source's objects that state none.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::misp::{source_of, states_pap_amber};
+use cresset_protocol::object::marking::Pap;
+use cresset_protocol::object::units::Units;
+use serde::Deserialize;
+
+use crate::catalog::observables;
+
+/// Matches every source without an entry of its own.
+const ANY: &str = "*";
+
+/// PAP by source, in lower case: the UUID or name of a creating organisation, the country of a hub, or `*`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(try_from = "BTreeMap<String, String>")]
+pub struct DefaultPap(BTreeMap<String, Pap>);
+
+impl TryFrom<BTreeMap<String, String>> for DefaultPap {
+    type Error = String;
+
+    fn try_from(written: BTreeMap<String, String>) -> Result<Self, String> {
+        let entry = |(source, label): (String, String)| {
+            let is_it = |pap: &Pap| {
+                [label.clone(), format!("PAP:{label}")].iter().any(|text| text.eq_ignore_ascii_case(pap.label()))
+            };
+            let invalid = || format!("invalid PAP `{label}` for `{source}`: expected clear, green, amber or red");
+            Ok((source.trim().to_lowercase(), Pap::ALL.into_iter().find(is_it).ok_or_else(invalid)?))
+        };
+        written.into_iter().map(entry).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl DefaultPap {
+    /// The replacement for PAP:AMBER in an object from a hub of this country.
+    ///
+    /// A marking does not say whether its PAP:AMBER was stated or assumed, so an object that states it anywhere gets no default.
+    pub(super) fn of_object(&self, units: &Units, country: &str) -> Option<Pap> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let sources =
+            [source_of(units).unwrap_or_default(), observables::source(units), country.to_owned(), ANY.to_owned()];
+        let pap =
+            sources.iter().filter(|source| !source.is_empty()).find_map(|source| self.0.get(&source.to_lowercase()))?;
+        (!states_pap_amber(units)).then_some(*pap)
+    }
+
+    /// Each entry, for `cresset config check`.
+    pub fn entries(&self) -> Vec<String> {
+        self.0.iter().map(|(source, pap)| format!("{source}: {pap}")).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_read_in_any_case_and_a_wrong_one_is_named() {
+        let read: DefaultPap = toml::from_str("EE = \"green\"\n\"*\" = \"PAP:Red\"").unwrap();
+        assert_eq!(read.entries(), ["*: PAP:RED", "ee: PAP:GREEN"]);
+        let error = toml::from_str::<DefaultPap>("EE = \"blue\"").unwrap_err().to_string();
+        assert!(error.contains("invalid PAP `blue` for `EE`"), "{error}");
+    }
+}

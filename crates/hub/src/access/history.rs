@@ -1,0 +1,94 @@
+//! Earlier versions of an object, for gateways that have to retract what a client was given.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectStanding;
+
+use super::decision::Visibility;
+use super::handle::ObjectHandle;
+use super::reader::{AuthorisedView, Reader};
+use crate::catalog::ownership::versions_taken;
+
+/// Why a principal no longer sees an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unavailable {
+    /// Its owner withdrew it, or a reviewer here dropped it.
+    Permanently,
+    /// Policy hides it, and may show it again.
+    Temporarily,
+}
+
+/// The identifiers in all stored versions of an object, hidden units included. For comparing with a client's copy; never to be served.
+#[derive(Debug, Default)]
+pub struct UnitHistory {
+    /// UUIDs of units.
+    pub units: BTreeSet<ObjectUuid>,
+    /// Tags in lower case, each with the UUID of the object or unit that had it.
+    pub tags: BTreeSet<(ObjectUuid, String)>,
+    /// A version is erased or damaged, so there may have been more.
+    pub has_gaps: bool,
+}
+
+impl UnitHistory {
+    fn add(&mut self, object: &ObjectUuid, unit: &Unit) {
+        self.units.extend(unit.uuid);
+        let Some(field) = unit.attributes.first().filter(|_| unit.kind == UnitKind::Tag) else { return };
+        let mut owner = *object;
+        for step in &field.path {
+            match step {
+                PathStep::Uuid(uuid) => owner = ObjectUuid(*uuid),
+                PathStep::Tag(name) => drop(self.tags.insert((owner, name.to_lowercase()))),
+                // An element without a UUID.
+                PathStep::Ordinal(_) => return,
+                PathStep::Key(_) | PathStep::Coarser(_) => {}
+            }
+        }
+    }
+}
+
+impl Reader<'_> {
+    /// One handle for each version of an object, visible or not, oldest first.
+    pub fn versions(&self, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
+        let records = self.access.log.store.object_versions(id)?;
+        let mut handles: Vec<_> = records.iter().filter(|record| self.covers(record)).map(ObjectHandle::from).collect();
+        handles.sort_by_key(|handle| std::cmp::Reverse(handle.rank()));
+        handles.dedup_by_key(|handle| handle.object.version);
+        handles.reverse();
+        Ok(handles)
+    }
+
+    /// What the principal could see of a superseded version. For comparing with the current one: the read is not logged.
+    pub fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some((whole, classification)) = self.access.load_superseded(handle)? else { return Ok(None) };
+        Ok(self.grant(handle, classification).map(|grant| AuthorisedView::new(handle, grant, whole)))
+    }
+
+    /// Why the principal sees nothing of an object. `None` if it does, or if that is uncertain: the object may be damaged, under review
+    /// or not here yet.
+    pub fn unavailable(&self, id: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
+        let Some(newest) = self.versions(id)?.pop() else {
+            let all = self.access.log.store.object_versions(id)?;
+            let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStanding::Dropped);
+            return Ok(is_dropped.then_some(Unavailable::Permanently));
+        };
+        if newest.is_withdrawn {
+            return Ok(Some(Unavailable::Permanently));
+        }
+        Ok(matches!(self.visibility(&newest)?, Visibility::Hidden).then_some(Unavailable::Temporarily))
+    }
+
+    /// The identifiers that any version of an object has had.
+    pub fn unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
+        let mut history = UnitHistory::default();
+        for record in versions_taken(&self.access.log.store, id)? {
+            match self.access.verified(&ObjectHandle::from(&record))? {
+                Some(view) => view.units().iter().for_each(|unit| history.add(id, &unit)),
+                None => history.has_gaps = true,
+            }
+        }
+        Ok(history)
+    }
+}

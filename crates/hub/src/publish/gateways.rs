@@ -1,0 +1,130 @@
+//! What gateways ask of the publisher, besides publishing. They have no access to the store.
+
+use cresset_crypto::random_bytes;
+use cresset_interop::misp::warninglist::WarningLists;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::suite::Suite;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::queues::QueueNumber;
+
+use super::hold::{HeldPublish, HoldError};
+use super::{PublishError, Publisher, group_ids, hold, intake, read_one};
+use crate::catalog::stored_view::StoredViewError;
+use crate::catalog::{ownership, stored_view};
+
+/// A stored version that establishes who owns an object. It discloses no content.
+pub struct KnownVersion(ObjectRecord);
+
+impl KnownVersion {
+    /// The hub that published it.
+    pub fn origin(&self) -> HubId {
+        self.0.origin
+    }
+
+    /// Its version.
+    pub fn version(&self) -> ObjectVersion {
+        self.0.object.version
+    }
+
+    /// Whether this hub published it and has not withdrawn it.
+    pub fn is_live_local(&self) -> bool {
+        self.0.standing == ObjectStanding::Own
+    }
+}
+
+impl Publisher {
+    /// Why nothing can be published at the moment, whatever the document.
+    pub fn check_ready(&self) -> Result<(), String> {
+        self.first_contact
+            .check(self.log.now())
+            .and_then(|()| self.log.leaving.check())
+            .map_err(|error| error.message)?;
+        let snapshot = self.membership.snapshot();
+        if snapshot.stopped.is_some() {
+            return Err("`cresset orders` says who stopped all releases".to_owned());
+        }
+        self.policy.for_release(&snapshot).map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Whether the policy in force is the one that the roster names, and the hub is not leaving.
+    pub fn is_policy_settled(&self) -> bool {
+        self.policy.for_release(&self.membership.snapshot()).is_ok() && self.log.leaving.check().is_ok()
+    }
+
+    /// Identifiers of everything besides the document that a release decision depends on, for noticing a change.
+    pub fn release_rules(&self) -> Vec<Vec<u8>> {
+        let snapshot = self.membership.snapshot();
+        let mut rules = vec![self.checks.demands_in_words().into_bytes(), snapshot.roster.digest().0.to_vec()];
+        rules.extend(self.policy.current().bundles().iter().map(|bundle| bundle.0.to_vec()));
+        rules.extend(snapshot.groups.keys().map(|group| group.0.to_vec()));
+        rules
+    }
+
+    /// The lists of likely false positives.
+    pub fn warning_lists(&self) -> &WarningLists {
+        self.checks.lists()
+    }
+
+    /// See [`intake::normalise`].
+    pub fn normalise(&self, document: Vec<u8>) -> Result<Vec<u8>, PublishError> {
+        intake::normalise(self, document)
+    }
+
+    /// See [`group_ids::resolve`].
+    pub fn resolve_group_ids(&self, document: &mut [u8]) {
+        group_ids::resolve(self, document);
+    }
+
+    /// Parses a document of one object, and marks it as a release would now.
+    pub fn parse_one(&self, document: &[u8]) -> Result<CtiObject, PublishError> {
+        read_one(self, document)
+    }
+
+    /// The same as a view, for a reader to filter.
+    pub fn draft_view(&self, document: &[u8]) -> Result<VerifiedView, PublishError> {
+        Ok(VerifiedView::of_own(self.parse_one(document)?, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?)
+    }
+
+    /// The publishes that are on hold.
+    pub fn held(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
+        hold::list(self)
+    }
+
+    /// Cancels one of them.
+    pub fn cancel_hold(&self, number: QueueNumber) -> Result<HeldPublish, HoldError> {
+        hold::undo(self, number)
+    }
+
+    /// The stored versions of an object, of any origin, oldest first; without those that are under review or dropped.
+    pub fn known_versions(&self, id: &ObjectUuid) -> Result<Vec<KnownVersion>, StoreError> {
+        Ok(ownership::versions_taken(&self.store, id)?.into_iter().map(KnownVersion).collect())
+    }
+
+    /// Whether a version was stored without going to any other hub.
+    pub fn was_kept_local(&self, version: &KnownVersion) -> Result<bool, StoreError> {
+        ownership::was_kept_at_home(&self.catalog, &version.0)
+    }
+
+    /// Whether an operator named hubs or groups for the newest local version.
+    pub fn was_addressed(&self, id: &ObjectUuid) -> Result<bool, StoreError> {
+        ownership::was_addressed(&self.catalog, id)
+    }
+
+    /// The newest version of an object that this hub published, unless it is withdrawn, with its content if all of that can be read. The
+    /// content is unfiltered: it is the base of the next version, never to be served.
+    pub fn local_version(&self, id: &ObjectUuid) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
+        let local = self.store.object_versions(id)?.into_iter().filter(|record| record.origin == self.me);
+        // After a restore, a local object may be stored as the views that other hubs had of it, and the fullest one wins.
+        let newest = local.max_by_key(|record| (record.object.version, record.units, record.object.index));
+        let Some(record) = newest.filter(|record| record.standing == ObjectStanding::Own) else { return Ok(None) };
+        let view = match stored_view::open(&self.catalog, &record.object) {
+            Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
+            view => view.ok().flatten(),
+        };
+        Ok(Some((record.object.version, view.filter(VerifiedView::is_full))))
+    }
+}

@@ -1,0 +1,96 @@
+//! Sightings as principals read and report them.
+
+use std::collections::{HashMap, HashSet};
+
+use cresset_interop::sightings::Sighting;
+use cresset_policy::Obligation;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::{Reported, Reporter, Sightings};
+use crate::access::{ObjectHandle, Principal, Reader};
+
+/// Sightings that are examined when one is looked up by a UUID prefix.
+const SAME_PREFIX_MAX: usize = 16;
+
+/// A sighting that a principal may see.
+#[derive(Clone, Debug)]
+pub struct VisibleSighting {
+    /// The sighting and its reporter.
+    pub reported: Reported,
+    /// Whether policy lets a reporting hub be named.
+    pub is_attributable: bool,
+}
+
+impl From<Reported> for VisibleSighting {
+    fn from(reported: Reported) -> Self {
+        Self { reported, is_attributable: true }
+    }
+}
+
+impl Sightings {
+    /// The sightings of an object whose attributes the reader sees. Those of other hubs also have to pass policy themselves.
+    pub fn visible(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Vec<VisibleSighting>, StoreError> {
+        let all = super::of_event(&self.log.store, &handle.object.uuid)?;
+        if all.is_empty() {
+            return Ok(Vec::new());
+        }
+        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(Vec::new()) };
+        let mut decided = HashMap::new();
+        let visible = all.into_iter().filter(|reported| grant.shows_times_of(&reported.sighting.attribute));
+        let visible = visible.filter_map(|reported| {
+            let Reporter::Hub { hub, marking, .. } = &reported.reporter else { return Some(reported.into()) };
+            let decide = || reader.decide_sighting(hub, marking, reported.stored);
+            let obligations = decided.entry((*hub, marking.clone())).or_insert_with(decide).as_ref()?;
+            Some(VisibleSighting { is_attributable: !obligations.contains(&Obligation::StripAttribution), reported })
+        });
+        Ok(visible.collect())
+    }
+
+    /// Whether an object has any sighting, visible or not. For skipping work; never to be served.
+    pub fn exist_for(&self, object: &ObjectUuid) -> Result<bool, StoreError> {
+        Ok(!self.log.store.sightings(object)?.is_empty())
+    }
+
+    /// The sightings of an object that the principal's own organisation reported.
+    pub fn own(&self, principal: &Principal, object: &ObjectUuid) -> Result<Vec<Reported>, StoreError> {
+        let mut all = super::of_event(&self.log.store, object)?;
+        all.retain(|reported| is_own(principal, reported));
+        Ok(all)
+    }
+
+    /// Stores sightings, each with the name of its source; returns those that are new.
+    pub fn report(&self, principal: &Principal, seen: Vec<(Sighting, String)>) -> Result<Vec<Reported>, StoreError> {
+        let Principal { account, organisation, .. } = *principal;
+        let reported = seen.into_iter().map(|(sighting, source)| Reported {
+            sighting,
+            stored: self.log.now(),
+            reporter: Reporter::Account { account, organisation, source },
+        });
+        let mut reported: Vec<Reported> = reported.collect();
+        let added: HashSet<ObjectUuid> = super::add(&self.log.store, &reported)?.into_iter().collect();
+        reported.retain(|reported| added.contains(&reported.sighting.uuid));
+        Ok(reported)
+    }
+
+    /// Removes the first sighting of the principal's organisation among those from `from` on whose UUIDs `accepts`. Returns whether there
+    /// was one.
+    pub fn remove_own(
+        &self,
+        principal: &Principal,
+        from: &ObjectUuid,
+        accepts: impl Fn(&ObjectUuid) -> bool,
+    ) -> Result<bool, StoreError> {
+        let store = &self.log.store;
+        for name in store.sightings_from(from, SAME_PREFIX_MAX)?.into_iter().take_while(|name| accepts(&name.uuid)) {
+            if super::find(store, &name)?.is_some_and(|reported| is_own(principal, &reported)) {
+                return store.remove_sighting(&name).map(|()| true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn is_own(principal: &Principal, reported: &Reported) -> bool {
+    matches!(reported.reporter, Reporter::Account { organisation, .. } if organisation == principal.organisation)
+}

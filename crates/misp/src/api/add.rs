@@ -1,0 +1,92 @@
+//! `events/add`: a new event.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use cresset_gateway::Caller;
+use cresset_interop::misp::intake;
+use cresset_interop::misp::server::{Contribution, Creator, EventName, Revision, is_annotation_event};
+use cresset_policy::{ClientKind, Surface};
+
+use super::editing::{PendingVersion, random_uuid};
+use super::error::{ApiError, forbidden};
+use super::read::with_reader;
+use super::saving::{NOT_SAVED, respond, run_to_completion, save};
+use super::upload::Upload;
+use super::{ApiState, schemas};
+use crate::contributions::Status;
+use crate::organisations::organisation_of;
+use crate::reader::EventReader;
+
+/// An event up to this size releases its upload permit at once: it mostly waits for a signature, which many can share.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
+/// Adds an event: as a draft or, if it is marked as published, to be shared.
+#[utoipa::path(
+    post,
+    path = "/events/add",
+    tag = "Events",
+    request_body = Value,
+    responses((status = 200, description = "The event is kept, waits for an operator, or is out.", body = schemas::Saved))
+)]
+pub(super) async fn event(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Response, ApiError> {
+    let work = async move {
+        let Upload { writer, is_brief, body, _permit, .. } = upload;
+        let _permit = _permit.filter(|_| body.len() > SMALL_BYTES_MAX);
+        let pending = import(&api, &writer, body).await?;
+        let saved = save(&api, &writer, pending).await?;
+        respond(&api, &writer, saved, is_brief).await
+    };
+    run_to_completion(work).await
+}
+
+/// Parses and checks a new event.
+async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion, ApiError> {
+    let (now, spare) = (api.hub.now(), random_uuid());
+    let shared = api.clone();
+    let work = move |reader: &EventReader<'_>| {
+        let account = reader.account();
+        let own = organisation_of(account);
+        let creator = match account.kind {
+            ClientKind::Organisation => Creator::IfUnnamed(&own),
+            _ => Creator::Always(&own),
+        };
+        // As in MISP, each event that is added without a UUID is a new one.
+        let body = intake::normalise(body, None)?.document;
+        let event = Contribution::read(body, creator, spare, now)?;
+        let Contribution { uuid, version, title, is_published, document } = event;
+        if is_annotation_event(&uuid) {
+            return Err(ApiError::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
+        }
+        let lock = shared.contributions.try_lock(uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
+        if reader.current(EventName::Uuid(uuid))?.is_some() {
+            return Err(ApiError::event_exists(&uuid));
+        }
+        // A hidden event of another organisation does not block its UUID: an error would reveal that it exists.
+        let known = reader.own_contribution(EventName::Uuid(uuid))?;
+        let is_colleagues = match known {
+            Some(entry) => entry.contribution.state != Status::Published || shared.contributions.is_taken(&uuid)?,
+            None => false,
+        };
+        if is_colleagues {
+            return Err(forbidden(NOT_SAVED));
+        }
+        let mut clusters = Revision::default();
+        clusters.attach_clusters(&document, None, &|tag| shared.events.clusters.get(&own.uuid, tag))?;
+        let document = if clusters.is_empty() { document } else { clusters.apply(&document)? };
+        let (event, authors) = (uuid, vec![account.id]);
+        Ok(PendingVersion {
+            event,
+            version,
+            title,
+            is_published,
+            document,
+            before: None,
+            authors,
+            source_version: None,
+            _lock: lock,
+        })
+    };
+    with_reader(api.clone(), writer.clone(), Surface::Misp, work).await
+}

@@ -1,0 +1,385 @@
+//! Analyst data: notes, opinions and relationships, as clients write them and as MISP servers synchronise them.
+
+use std::collections::{BTreeMap, HashSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{OriginalUri, Path, State};
+use axum::http::StatusCode;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{Annotation, Annotator, ElementKind, EventName, Fields, NewAnnotation, Target};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::annotating::Annotating;
+use super::editing::{PendingVersion, random_uuid};
+use super::error::{ApiError, forbidden};
+use super::params::Params;
+use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
+use super::saving::{run_to_completion, success, write};
+use super::upload::Upload;
+use super::{ApiState, params, schemas};
+use crate::organisations::organisation_of;
+use crate::reader::{EventReader, Listing};
+
+/// What analyst data can be about, beside other analyst data.
+const SUBJECTS: [ElementKind; 4] =
+    [ElementKind::Event, ElementKind::Attribute, ElementKind::Object, ElementKind::Report];
+/// Nested replies in one request: each is saved separately.
+const NESTED_MAX: usize = 100;
+/// Largest list of analyst data that a server offers: some 250,000 entries.
+const OFFERED_BYTES_MAX: usize = 16 << 20;
+
+/// Times of last change by type and UUID.
+type Versions = BTreeMap<String, BTreeMap<String, String>>;
+
+/// When each published note, opinion and relationship last changed: what a server that pulls compares.
+#[utoipa::path(
+    method(get, post),
+    path = "/analyst_data/indexMinimal",
+    tag = "Analyst data",
+    request_body = schemas::Creators,
+    responses((status = 200, description = "Times by type and UUID.", body = Value))
+)]
+pub(super) async fn versions(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Versions>, ApiError> {
+    let rules = params.fields.get("orgc_name").cloned().unwrap_or_default();
+    let work = move |reader: &EventReader<'_>| {
+        let rules =
+            rules.as_array().map_or(std::slice::from_ref(&rules), Vec::as_slice).iter().filter_map(Value::as_str);
+        let (refused, wanted): (Vec<&str>, Vec<&str>) = rules.partition(|rule| rule.starts_with('!'));
+        let mut versions = Versions::new();
+        reader.each_annotation(Listing::Published, &|kind, _| kind.is_analyst_data(), &mut |one| {
+            let names =
+                ["name", "uuid"].map(|key| one.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
+            let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
+            if (wanted.is_empty() || wanted.iter().any(is_creator)) && !refused.iter().any(is_creator) {
+                versions
+                    .entry(one.own.kind.key().to_owned())
+                    .or_default()
+                    .insert(one.own.uuid.hyphenated(), one.modified());
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(versions)
+    };
+    with_reader(api, caller, Surface::Misp, work).await.map(Json)
+}
+
+/// Published analyst data of one type: all of it, or what `uuid` names.
+#[utoipa::path(
+    get,
+    path = "/analyst_data/index/{type}",
+    tag = "Analyst data",
+    params(("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note")),
+    responses((status = 200, description = "Each wrapped in its type.", body = [Value]))
+)]
+pub(super) async fn index(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Vec<Value>>, ApiError> {
+    let kind = kind_of(&params.subject)?;
+    let uuids: Option<HashSet<ObjectUuid>> = params.fields.get("uuid").map(|uuids| {
+        let uuids = uuids.as_array().map_or(std::slice::from_ref(uuids), Vec::as_slice);
+        uuids.iter().filter_map(|uuid| uuid_in(Some(uuid))).collect()
+    });
+    let work = move |reader: &EventReader<'_>| {
+        let is_wanted =
+            |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
+        let (mut lines, mut bytes) = (Vec::new(), 0);
+        reader.each_annotation(Listing::Published, &is_wanted, &mut |one| {
+            let line = json!({ kind.key(): one.into_portable() });
+            bytes += line.to_string().len();
+            lines.push(line);
+            if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
+    };
+    with_reader(api, caller, Surface::Misp, work).await.map(Json)
+}
+
+/// One note, opinion or relationship.
+#[utoipa::path(
+    get,
+    path = "/analyst_data/view/{type}/{data}",
+    tag = "Analyst data",
+    params(("type" = String, Path, description = "Its type, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "Wrapped in its type.", body = Value))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let name = EventName::parse(&params.subject).ok_or_else(none)?;
+    shown(api, caller, name).await
+}
+
+/// Which of these to push: those that are absent or hidden, and newer versions of the organisation's own.
+#[utoipa::path(
+    post,
+    path = "/analyst_data/filterAnalystDataForPush",
+    tag = "Analyst data",
+    request_body = Value,
+    responses((status = 200, description = "Times by type and UUID.", body = Value)),
+    extensions(("x-only-reads" = json!(true)))
+)]
+pub(super) async fn wanted(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Versions>, ApiError> {
+    let invalid = || {
+        ApiError::bad_request(format!(
+            "The body must have times by type and UUID, in {OFFERED_BYTES_MAX} bytes at most."
+        ))
+    };
+    let mut offered: Versions = match upload.body.trim_ascii() {
+        // How PHP writes an empty object.
+        b"[]" => Versions::new(),
+        body if body.len() > OFFERED_BYTES_MAX => return Err(invalid()),
+        body => serde_json::from_slice(body).map_err(|_| invalid())?,
+    };
+    let work = move |reader: &EventReader<'_>| {
+        let (queue, organisation) = (&reader.contributions().queue, reader.account().organisation.uuid);
+        reader.each_annotation(Listing::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
+            let is_own = || matches!(queue.find(&known.own.holder, &organisation), Ok(Some(_)));
+            let uuid = known.own.uuid.hyphenated();
+            if let Some(offers) = offered.get_mut(known.own.kind.key())
+                && offers.get(&uuid).is_some_and(|time| *time <= known.modified() || !is_own())
+            {
+                offers.remove(&uuid);
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(offered)
+    };
+    with_reader(api, upload.writer, Surface::Misp, work).await.map(Json)
+}
+
+/// Imports a note, opinion or relationship that a server pushes; it is shared as far as its subject and its distribution allow.
+#[utoipa::path(
+    post,
+    path = "/analyst_data/pushAnalystData",
+    tag = "Analyst data",
+    request_body = Value,
+    responses((status = 200, description = "It is stored.", body = schemas::Done))
+)]
+pub(super) async fn push(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let body: Fields = params::parse(&upload.body)?;
+        let wrapped =
+            ElementKind::ANALYST_DATA.into_iter().find_map(|kind| Some((kind, body.get(kind.key())?.as_object()?)));
+        let (kind, given) =
+            wrapped.ok_or_else(|| ApiError::bad_request("The body has no `Note`, `Opinion` or `Relationship`."))?;
+        let subject =
+            (subject_kind(given.get("object_type").and_then(Value::as_str))?, uuid_in(given.get("object_uuid")));
+        store_all(&api, &upload, kind, given.clone(), (subject.0, subject.1.ok_or_else(no_subject)?), true).await?;
+        Ok(success(uri.path(), "Analyst Data imported."))
+    };
+    run_to_completion(work).await
+}
+
+/// Adds a note, opinion or relationship to something that the caller sees.
+#[utoipa::path(
+    post,
+    path = "/analyst_data/add/{type}/{subject}/{subject_type}",
+    tag = "Analyst data",
+    params(
+        ("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note"),
+        ("subject" = String, Path, description = "UUID of what it is about"),
+        ("subject_type" = String, Path, description = "`Event`, `Attribute`, `Object`, `EventReport` or a type of analyst data", example = "Event")
+    ),
+    request_body = Value,
+    responses((status = 200, description = "Wrapped in its type.", body = Value))
+)]
+pub(super) async fn add(
+    State(api): State<Arc<ApiState>>,
+    Path((kind, subject, subject_type)): Path<(String, String, String)>,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let (kind, subject_type) = (kind_of(&kind)?, subject_kind(Some(&subject_type))?);
+        let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| no_subject())?;
+        let uuid = store_all(&api, &upload, kind, upload.fields(kind)?, (subject_type, subject), false).await?;
+        shown(api, upload.writer, EventName::Uuid(uuid)).await
+    };
+    run_to_completion(work).await
+}
+
+/// Changes analyst data of the caller's organisation.
+#[utoipa::path(
+    post,
+    path = "/analyst_data/edit/{type}/{data}",
+    tag = "Analyst data",
+    params(("type" = String, Path, description = "Its type, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
+    request_body = Value,
+    responses((status = 200, description = "Wrapped in its type.", body = Value))
+)]
+pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let name = EventName::parse(&upload.subject).ok_or_else(none)?;
+        let known =
+            with_reader(api.clone(), upload.writer.clone(), Surface::Misp, move |reader| find(reader, name)).await?;
+        let mut given = upload.fields(known.own.kind)?;
+        given.insert("uuid".into(), known.own.uuid.hyphenated().into());
+        let subject_type = subject_kind(known.fields.get("object_type").and_then(Value::as_str))?;
+        store_all(&api, &upload, known.own.kind, given, (subject_type, known.subject), false).await?;
+        shown(api, upload.writer, name).await
+    };
+    run_to_completion(work).await
+}
+
+/// Deletes analyst data of the caller's organisation, with the replies that are nested in it. Servers that have pulled it keep it.
+#[utoipa::path(
+    post,
+    path = "/analyst_data/delete/{type}/{data}",
+    tag = "Analyst data",
+    params(("type" = String, Path, description = "Its type, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "It is gone.", body = schemas::Done))
+)]
+pub(super) async fn delete(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let name = EventName::parse(&upload.subject).ok_or_else(none)?;
+        let remove = move |reader: &EventReader<'_>| {
+            let known = find(reader, name)?;
+            let mut annotating = own(reader, &known)?;
+            annotating.revision.remove(known.own.kind, known.own.uuid);
+            Ok((annotating.finish(false)?, known.own.kind))
+        };
+        let kind = write(&api, &upload.writer, remove).await?;
+        Ok(success(uri.path(), &format!("{} deleted.", kind.key())))
+    };
+    run_to_completion(work).await
+}
+
+/// Stores analyst data and then its nested replies; returns its UUID.
+async fn store_all(
+    api: &Arc<ApiState>,
+    upload: &Upload,
+    kind: ElementKind,
+    given: Fields,
+    subject: (ElementKind, ObjectUuid),
+    is_push: bool,
+) -> Result<ObjectUuid, ApiError> {
+    let (mut all, mut next) = (vec![(kind, given, subject)], 0);
+    while let Some((kind, given, _)) = all.get_mut(next) {
+        let parent = (*kind, uuid_in(given.get("uuid")).unwrap_or_else(random_uuid));
+        given.insert("uuid".into(), parent.1.hyphenated().into());
+        let nested = ElementKind::ANALYST_DATA.map(|kind| (kind, given.remove(kind.key())));
+        for (kind, list) in nested {
+            let replies = list.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_object);
+            // A reply with an `id` was served to the client, and is not new.
+            all.extend(
+                replies.filter(|reply| is_push || !reply.contains_key("id")).map(|reply| (kind, reply.clone(), parent)),
+            );
+        }
+        next += 1;
+        if all.len() > NESTED_MAX {
+            return Err(ApiError::bad_request(format!("One request has {NESTED_MAX} replies at most.")));
+        }
+    }
+    let first = all.first().and_then(|(_, given, _)| uuid_in(given.get("uuid"))).ok_or_else(none)?;
+    for (kind, given, subject) in all {
+        write(api, &upload.writer, move |reader| Ok((store(reader, kind, &given, subject, is_push)?, ()))).await?;
+    }
+    Ok(first)
+}
+
+fn store(
+    reader: &EventReader<'_>,
+    kind: ElementKind,
+    given: &Fields,
+    subject: (ElementKind, ObjectUuid),
+    is_push: bool,
+) -> Result<Option<PendingVersion>, ApiError> {
+    let (organisation, now) = (organisation_of(reader.account()), reader.now());
+    let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
+    let read = || NewAnnotation::analyst_data(kind, given, subject, annotator, random_uuid());
+    let uuid = uuid_in(given.get("uuid"));
+    let Some(known) = reader.annotation(&|found, own| found == kind && Some(*own) == uuid)? else {
+        let (new, about) = (read()?, target(reader, subject)?);
+        let mut annotating = Annotating::begin(reader, EventName::Uuid(about.event))?;
+        annotating.add(&about, new);
+        return annotating.finish(is_push);
+    };
+    let mut fields = match is_push {
+        true => match read()? {
+            new if new.is_newer_than(&known) => new.fields,
+            _ => return Ok(None),
+        },
+        false => known.edited(given, now),
+    };
+    let mut annotating = own(reader, &known)?;
+    let about = target(reader, (subject.0, known.subject))?;
+    // Its subject cannot change. Stored outside the subject, it keeps the subject's restrictions.
+    fields.retain(|key, _| !["object_uuid", "object_type"].contains(&key.as_str()));
+    if about.holder != known.own.holder && fields.contains_key("distribution") {
+        about.restrict(&mut fields, None);
+    }
+    annotating.revision.update(kind, known.own.uuid, fields);
+    annotating.finish(is_push)
+}
+
+/// What analyst data is about, if the caller sees it.
+fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<Target, ApiError> {
+    let target = match kind.is_analyst_data() {
+        true => reader.annotation(&|found, own| found == kind && *own == uuid)?.map(|found| found.own),
+        false => reader.locate(Listing::AsAuthor, kind, EventName::Uuid(uuid))?.and_then(|found| found.target()),
+    };
+    target.ok_or_else(no_subject)
+}
+
+fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<Annotating<'r, 'a>, ApiError> {
+    let annotating = Annotating::begin(reader, EventName::Uuid(known.own.event))?;
+    match annotating.holds(known) {
+        true => Ok(annotating),
+        false => Err(forbidden("Only the organisation that handed this analyst data in changes it.")),
+    }
+}
+
+fn find(reader: &EventReader<'_>, name: EventName) -> Result<Annotation, ApiError> {
+    reader.annotation(&|kind, uuid| kind.is_analyst_data() && name.is_of(uuid))?.ok_or_else(none)
+}
+
+async fn shown(api: Arc<ApiState>, caller: Caller, name: EventName) -> Result<Json<Value>, ApiError> {
+    let found = look_up(api, caller, move |reader| find(reader, name)).await?;
+    Ok(Json(json!({ found.own.kind.key(): found.fields })))
+}
+
+fn kind_of(name: &str) -> Result<ElementKind, ApiError> {
+    let kind = ElementKind::ANALYST_DATA.into_iter().find(|kind| kind.key() == name);
+    kind.ok_or_else(|| ApiError::bad_request("The type is `Note`, `Opinion` or `Relationship`."))
+}
+
+fn subject_kind(name: Option<&str>) -> Result<ElementKind, ApiError> {
+    let kind = SUBJECTS.into_iter().chain(ElementKind::ANALYST_DATA).find(|kind| Some(kind.key()) == name);
+    kind.ok_or_else(|| {
+        forbidden("This server takes analyst data on events, attributes, objects, reports and analyst data.")
+    })
+}
+
+fn uuid_in(value: Option<&Value>) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(value?.as_str()?).ok()
+}
+
+fn none() -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, "Invalid analyst data.")
+}
+
+fn no_subject() -> ApiError {
+    ApiError::new(
+        StatusCode::NOT_FOUND,
+        "What this is about is not here. Analyst data is shared with its event: send that first.",
+    )
+}

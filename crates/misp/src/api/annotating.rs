@@ -1,0 +1,111 @@
+//! Where notes and proposals are stored: in the event if it is the caller's organisation's, else in that organisation's annotation
+//! event about it.
+
+use cresset_interop::misp::server::{
+    Annotation, AnnotationError, ElementKind, EventName, NewAnnotation, Revision, Target, annotation_event_uuid,
+    new_annotation_event,
+};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::editing::{PendingVersion, begin_edit, lock_event};
+use super::error::ApiError;
+use crate::organisations::organisation_of;
+use crate::reader::{EventReader, Listing};
+
+/// Changes of the annotations that the caller's organisation has on one event.
+pub(super) struct Annotating<'r, 'a> {
+    reader: &'r EventReader<'a>,
+    /// The annotated event.
+    event: Target,
+    /// The event whose document is changed.
+    holder: ObjectUuid,
+    pub(super) revision: Revision,
+}
+
+impl<'r, 'a> Annotating<'r, 'a> {
+    /// Begins to annotate an event that the caller sees.
+    pub(super) fn begin(reader: &'r EventReader<'a>, event: EventName) -> Result<Self, ApiError> {
+        let own = reader.locate(Listing::Own, ElementKind::Event, event)?;
+        let is_own = own.is_some();
+        let found = if is_own { own } else { reader.locate(Listing::AsAuthor, ElementKind::Event, event)? };
+        let event = found.and_then(|found| found.target()).ok_or_else(ApiError::event_not_found)?;
+        let holder = match is_own {
+            true => event.uuid,
+            false => annotation_event_uuid(
+                &event.uuid,
+                &ObjectUuid(reader.events().hub.id().0),
+                &reader.account().organisation.uuid,
+            ),
+        };
+        Ok(Self { reader, event, holder, revision: Revision::default() })
+    }
+
+    /// The annotated event.
+    pub(super) fn event(&self) -> &Target {
+        &self.event
+    }
+
+    /// Whether the annotated event is the caller's organisation's.
+    pub(super) fn owns_event(&self) -> bool {
+        self.holder == self.event.uuid
+    }
+
+    /// Whether an annotation is in the document that is changed.
+    pub(super) fn holds(&self, annotation: &Annotation) -> bool {
+        annotation.own.holder == self.holder
+    }
+
+    /// Adds an annotation. Under its subject it inherits that one's marking; anywhere else it gets a copy of the labels.
+    pub(super) fn add(&mut self, about: &Target, mut new: NewAnnotation) {
+        if about.holder == self.holder {
+            self.revision.add((about.kind, about.uuid), new.kind, new.fields);
+        } else {
+            about.restrict(&mut new.fields, None);
+            self.revision.add((ElementKind::Event, self.holder), new.kind, new.fields);
+        }
+    }
+
+    /// The next version; `None` if nothing changes. A client's change to its own event makes a draft. What a server pushes, and annotations
+    /// of others' events, are shared at once.
+    pub(super) fn finish(self, is_push: bool) -> Result<Option<PendingVersion>, ApiError> {
+        if self.revision.is_empty() {
+            return Ok(None);
+        }
+        let (reader, name) = (self.reader.for_event(&self.holder), EventName::Uuid(self.holder));
+        if self.owns_event() {
+            let subject = begin_edit(&reader, name)?;
+            return match is_push {
+                true => subject.amend(reader.events(), self.revision),
+                false => subject.revise(reader.events(), self.revision).map(Some),
+            };
+        }
+        if reader.own_contribution(name)?.is_some() {
+            let pending = begin_edit(&reader, name)?.amend(reader.events(), self.revision)?;
+            return Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }));
+        }
+        let (lock, account, now) = (lock_event(&reader, self.holder)?, reader.account(), reader.now());
+        if reader.own_contribution(name)?.is_some() {
+            // A colleague has just created it.
+            drop(lock);
+            return self.finish(is_push);
+        }
+        let (title, empty) = new_annotation_event(&self.holder, &self.event, &organisation_of(account), now);
+        Ok(Some(PendingVersion {
+            event: self.holder,
+            version: ObjectVersion(now.0),
+            title,
+            is_published: true,
+            document: self.revision.apply(&empty)?,
+            before: None,
+            authors: vec![account.id],
+            source_version: None,
+            _lock: lock,
+        }))
+    }
+}
+
+impl From<AnnotationError> for ApiError {
+    fn from(error: AnnotationError) -> Self {
+        Self::bad_request(format!("Not saved: {error}."))
+    }
+}

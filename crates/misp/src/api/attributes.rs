@@ -1,0 +1,182 @@
+//! Single attributes, and free-text import.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{Edit, ElementKind, Fields, Indicator, ServedEvent, indicators, is_true};
+use serde_json::{Value, json};
+
+use super::elements::{Change, attributes_of};
+use super::error::ApiError;
+use super::params::Params;
+use super::read::look_up;
+use super::saving::run_to_completion;
+use super::upload::Upload;
+use super::{ApiState, elements, schemas};
+use crate::reader::EventReader;
+
+const ATTRIBUTE: ElementKind = ElementKind::Attribute;
+/// Indicators in one text.
+const INDICATORS_MAX: usize = 50_000;
+
+/// One attribute. `HEAD` tells whether there is one.
+#[utoipa::path(
+    get,
+    path = "/attributes/view/{attribute}",
+    tag = "Elements",
+    params(("attribute" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The attribute.", body = Value))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    elements::view(api, caller, ATTRIBUTE, &params.subject).await
+}
+
+/// Adds an attribute, or a list of them, to an event.
+#[utoipa::path(
+    post,
+    path = "/attributes/add/{event}",
+    tag = "Elements",
+    params(("event" = String, Path, description = "UUID or number of the event")),
+    request_body = Value,
+    responses((status = 200, description = "The new attributes.", body = Value))
+)]
+pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Json<Value>, ApiError> {
+    let body = std::mem::take(&mut upload.body);
+    let work = async move { elements::add(&api, &upload, ATTRIBUTE, move |_, _| Ok(Some(body))).await };
+    Ok(elements::added(ATTRIBUTE, run_to_completion(work).await?))
+}
+
+/// Changes an attribute.
+#[utoipa::path(
+    post,
+    path = "/attributes/edit/{attribute}",
+    tag = "Elements",
+    params(("attribute" = String, Path, description = "UUID or number")),
+    request_body = Value,
+    responses((status = 200, description = "The attribute as it is now.", body = Value))
+)]
+pub(super) async fn edit(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Json<Value>, ApiError> {
+    let (name, body) = (upload.name()?, std::mem::take(&mut upload.body));
+    let work = async move {
+        elements::edit(&api, &upload.writer, &[ATTRIBUTE], name, move |attribute| {
+            Ok(Change::Merge(attribute.change(Edit::Fields(&body))?))
+        })
+        .await
+    };
+    Ok(run_to_completion(work).await?.document())
+}
+
+/// Soft-deletes an attribute; with `hard`, removes it from an event that was never published.
+#[utoipa::path(
+    post,
+    path = "/attributes/delete/{attribute}",
+    tag = "Elements",
+    params(("attribute" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "It is deleted in the draft.", body = Value))
+)]
+pub(super) async fn delete(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    run_to_completion(async move { elements::delete(&api, &upload, &[ATTRIBUTE]).await }).await?;
+    Ok(Json(json!({ "message": "Attribute deleted." })))
+}
+
+/// Undoes the deletion of an attribute.
+#[utoipa::path(
+    post,
+    path = "/attributes/restore/{attribute}",
+    tag = "Elements",
+    params(("attribute" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The attribute as it is now.", body = Value))
+)]
+pub(super) async fn restore(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        elements::edit(&api, &upload.writer, &[ATTRIBUTE], upload.name()?, |attribute| {
+            Change::fields(attribute, &json!({ "deleted": false }))
+        })
+        .await
+    };
+    Ok(run_to_completion(work).await?.document())
+}
+
+/// Adds the indicators in a text to an event, unless it has them already. With `returnMetaAttributes` it only lists them.
+#[utoipa::path(
+    post,
+    path = "/events/freeTextImport/{event}",
+    tag = "Elements",
+    params(("event" = String, Path, description = "UUID or number")),
+    request_body = schemas::FreeText,
+    responses((status = 200, description = "The new attributes.", body = [Value]))
+)]
+pub(super) async fn import_text(
+    State(api): State<Arc<ApiState>>,
+    upload: Upload,
+) -> Result<Json<Vec<Value>>, ApiError> {
+    let (name, params) = (upload.name()?, upload.fields(ATTRIBUTE)?);
+    if is_true(params.get("returnMetaAttributes")) {
+        let list = move |reader: &EventReader<'_>| {
+            reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
+            Ok(found_in(&params)?.iter().map(described).collect())
+        };
+        return look_up(api, upload.writer, list).await.map(Json);
+    }
+    let publisher = api.publisher.clone();
+    let make = move |_: &EventReader<'_>, event: &ServedEvent| {
+        let known: HashSet<(&str, &str)> = attributes_of(event.fields())
+            .filter_map(|attribute| Some((attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)))
+            .collect();
+        let adherence = params.get("adhereToWarninglists");
+        let (drops_listed, is_soft) = (is_true(adherence), adherence.is_some_and(|how| how == "soft"));
+        let attribute = |found: Indicator| {
+            let is_listed = !publisher.warning_lists().find(found.type_name, &found.value).is_empty();
+            if known.contains(&(found.type_name, found.value.as_str())) || (is_listed && drops_listed) {
+                return None;
+            }
+            let mut fields: Fields = params
+                .iter()
+                .filter(|(key, _)| ["distribution", "sharing_group_id", "comment"].contains(&key.as_str()))
+                .map(|(key, value)| (key.clone(), value.clone()))
+                .collect();
+            let stated: [(&str, Value); 4] = [
+                ("type", found.type_name.into()),
+                ("category", found.category.into()),
+                ("to_ids", (found.to_ids && !(is_listed && is_soft)).into()),
+                ("value", found.value.into()),
+            ];
+            fields.extend(stated.map(|(key, value)| (key.to_owned(), value)));
+            Some(fields)
+        };
+        let new: Vec<Fields> = found_in(&params)?.into_iter().filter_map(attribute).collect();
+        Ok((!new.is_empty()).then(|| json!(new).to_string().into_bytes()))
+    };
+    run_to_completion(async move { elements::add(&api, &upload, ATTRIBUTE, make).await }).await.map(Json)
+}
+
+fn found_in(params: &Fields) -> Result<Vec<Indicator>, ApiError> {
+    let text =
+        params.get("value").and_then(Value::as_str).ok_or_else(|| ApiError::bad_request("Put the text in `value`."))?;
+    let found: Vec<Indicator> = indicators(text).take(INDICATORS_MAX + 1).collect();
+    match found.len() > INDICATORS_MAX {
+        true => {
+            Err(ApiError::bad_request(format!("The text has more than {INDICATORS_MAX} indicators: send it in parts.")))
+        }
+        false => Ok(found),
+    }
+}
+
+/// An indicator as MISP lists it before an import.
+fn described(found: &Indicator) -> Value {
+    let types = std::iter::once(&found.type_name).chain(found.alternatives);
+    json!({
+        "value": found.value,
+        "original_value": found.original,
+        "default_type": found.type_name,
+        "types": types.map(|name| ((*name).to_owned(), json!(name))).collect::<Fields>(),
+        "to_ids": found.to_ids,
+    })
+}

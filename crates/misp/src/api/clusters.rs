@@ -1,0 +1,235 @@
+//! Custom galaxy clusters: what MISP servers push before an event, and pull before theirs.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{OriginalUri, State};
+use axum::http::{HeaderMap, StatusCode};
+use cresset_gateway::Caller;
+use cresset_hub::access::ALL_OBJECTS;
+use cresset_interop::misp::server::{CustomCluster, ElementKind, EventName, Fields, Revision, is_true};
+use cresset_policy::{ClientKind, Surface};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::editing::begin_edit;
+use super::error::{ApiError, forbidden};
+use super::params::Params;
+use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
+use super::saving::{run_to_completion, save, success};
+use super::upload::{Upload, is_misp_server};
+use super::{ApiState, params, schemas};
+use crate::organisations::organisation_of;
+use crate::reader::{EventReader, EventView, Listing};
+
+/// Filters that compare a field of the cluster with one value or a list of them.
+const FIELD_FILTERS: [&str; 10] =
+    ["id", "uuid", "galaxy_id", "galaxy_uuid", "version", "distribution", "type", "value", "extends_uuid", "tag_name"];
+const OTHER_PARAMETERS: [&str; 8] =
+    ["eventid", "published", "custom", "default", "minimal", "returnFormat", "limit", "page"];
+
+/// Imports custom clusters. Each is shared within the organisation's events that have its tag, now or later.
+#[utoipa::path(
+    post,
+    path = "/galaxies/pushCluster",
+    tag = "Tags",
+    request_body = [Value],
+    responses((status = 200, description = "How many are new.", body = schemas::Done))
+)]
+pub(super) async fn push(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let (writer, pushed) = (&upload.writer, params::parse::<Vec<Value>>(&upload.body)?);
+        let read = |cluster| CustomCluster::pushed(cluster, &organisation_of(writer), upload.is_server);
+        let clusters: Vec<CustomCluster> = pushed
+            .iter()
+            .map(read)
+            .collect::<Result<_, _>>()
+            .map_err(|error| forbidden(format!("Could not import galaxy clusters: {error}.")))?;
+        let mut imported = 0;
+        for cluster in clusters.into_iter().map(Arc::new) {
+            if api.events.clusters.keep(writer, cluster.clone()) {
+                let updated = update_events(&api, writer, cluster.tag.clone()).await;
+                updated.inspect_err(|_| api.events.clusters.forget(writer, &cluster.tag))?;
+                imported += 1;
+            }
+        }
+        let ignored = pushed.len() - imported;
+        Ok(success(uri.path(), &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed.")))
+    };
+    run_to_completion(work).await
+}
+
+/// Puts a cluster into the organisation's events that have its tag already.
+async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<(), ApiError> {
+    let tagged = with_reader(api.clone(), writer.clone(), Surface::Misp, move |reader| {
+        let mut events = Vec::new();
+        reader.each_listed(Listing::Own, &ALL_OBJECTS, &mut |listed| {
+            let mut tags = listed.line.event_tags().chain(listed.line.attribute_tags().keys().cloned());
+            events.extend(tags.any(|(name, _)| name == tag).then_some(*listed.uuid()));
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(events)
+    });
+    for event in tagged.await? {
+        let amend = move |reader: &EventReader<'_>| {
+            begin_edit(reader, EventName::Uuid(event))?.amend(reader.events(), Revision::default())
+        };
+        if let Some(pending) = with_reader(api.clone(), writer.clone(), Surface::Misp, amend).await? {
+            save(api, writer, pending).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Custom clusters of the events that the caller sees; with `minimal` what a server compares before it pushes or pulls.
+#[utoipa::path(
+    method(get, post),
+    path = "/galaxy_clusters/restSearch",
+    tag = "Tags",
+    request_body = schemas::ClusterFilters,
+    responses((status = 200, description = "The newest version of each.", body = Value))
+)]
+pub(super) async fn search(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    headers: HeaderMap,
+    Params { fields: params, .. }: Params,
+) -> Result<Json<Value>, ApiError> {
+    let is_known = |key: &&String| FIELD_FILTERS.contains(&key.as_str()) || OTHER_PARAMETERS.contains(&key.as_str());
+    if let Some(key) = params.keys().find(|key| !is_known(key)) {
+        return Err(ApiError::bad_request(format!("This server cannot search clusters by `{key}`.")));
+    }
+    if params.get("returnFormat").is_some_and(|format| format != "json") {
+        return Err(ApiError::bad_request("Clusters come in the format json."));
+    }
+    let (page, is_minimal) = (super::read::page(&params)?, is_true(params.get("minimal")));
+    let is_off = |key: &str| params.get(key).is_some_and(|flag| !is_true(Some(flag)));
+    // Every cluster here is custom and published.
+    let wants_others = is_off("custom") || is_off("published") || is_true(params.get("default"));
+    let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(&headers);
+    let filters: Vec<(&str, Vec<String>)> =
+        FIELD_FILTERS.into_iter().filter_map(|key| Some((key, texts(params.get(key)?)))).collect();
+    let events: Option<Vec<EventName>> =
+        params.get("eventid").map(|ids| texts(ids).iter().filter_map(|id| EventName::parse(id)).collect());
+    let work = move |reader: &EventReader<'_>| {
+        let matches = |fields: &Fields| {
+            let has = |key: &str, values: &[String]| {
+                texts(fields.get(key).unwrap_or(&Value::Null)).iter().any(|own| values.contains(own))
+            };
+            !wants_others && filters.iter().all(|(key, values)| has(key, values))
+        };
+        let line = |(cluster, mut fields): (CustomCluster, Fields)| {
+            if is_minimal {
+                fields.retain(|key, _| ["uuid", "version"].contains(&key.as_str()));
+            }
+            // A cluster that is here only inside events has their marking. The server's next event needs the cluster itself, so ask for it.
+            if is_before_push
+                && reader.events().clusters.get(&reader.account().organisation.uuid, &cluster.tag).is_none()
+            {
+                fields.insert("version".into(), "0".into());
+            }
+            json!({ "GalaxyCluster": fields })
+        };
+        let all = gather(reader, events.as_deref(), &|_| true)?.into_values();
+        let found = all.map(|cluster| (cluster.to_fields(), cluster)).filter(|(fields, _)| matches(fields));
+        Ok(found
+            .skip(page.skipped())
+            .take(page.taken())
+            .map(|(fields, cluster)| line((cluster, fields)))
+            .collect::<Vec<_>>())
+    };
+    Ok(Json(json!({ "response": with_reader(api, caller, Surface::Misp, work).await? })))
+}
+
+/// One custom cluster, with its galaxy, elements and relations.
+#[utoipa::path(
+    get,
+    path = "/galaxy_clusters/view/{cluster}",
+    tag = "Tags",
+    params(("cluster" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The cluster.", body = Value))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    headers: HeaderMap,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let is_server = is_misp_server(&headers) || caller.kind == ClientKind::Organisation;
+    let mut fields = look_up(api, caller, move |reader| Ok(find(reader, &params.subject)?.to_fields())).await?;
+    if is_server {
+        // MISP stores this number unchanged when it updates a cluster, and the cluster loses its galaxy there.
+        fields.remove("galaxy_id");
+    }
+    Ok(Json(json!({ "GalaxyCluster": fields })))
+}
+
+fn find(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster, ApiError> {
+    let none = || ApiError::new(StatusCode::NOT_FOUND, "Invalid galaxy cluster");
+    let name = EventName::parse(name).ok_or_else(none)?;
+    gather(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(none)
+}
+
+/// The clusters of some published events, or of all and those that the caller has pushed.
+fn gather(
+    reader: &EventReader<'_>,
+    events: Option<&[EventName]>,
+    is_wanted: &dyn Fn(&ObjectUuid) -> bool,
+) -> Result<BTreeMap<ObjectUuid, CustomCluster>, ApiError> {
+    let (mut clusters, mut bytes) = (BTreeMap::<ObjectUuid, CustomCluster>::new(), 0);
+    // Of two visible copies of one version, the one with the wider distribution wins.
+    let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());
+    let mut add = |cluster: CustomCluster| {
+        match clusters.entry(cluster.uuid) {
+            Entry::Vacant(place) => bytes += place.insert(cluster).bytes,
+            Entry::Occupied(mut known) if rank(known.get()) < rank(&cluster) => drop(known.insert(cluster)),
+            Entry::Occupied(_) => {}
+        }
+        if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    let mut add_all = |event: Option<EventView>| {
+        event
+            .iter()
+            .flat_map(EventView::readable)
+            .flat_map(|portion| portion.custom_clusters(is_wanted))
+            .try_for_each(&mut add)
+    };
+    match events {
+        Some(events) => {
+            for name in events {
+                if add_all(reader.event(*name)?).is_break() {
+                    break;
+                }
+            }
+        }
+        None => reader.index(&mut |handle, line| {
+            let has_some = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
+            Ok(add_all(if has_some { reader.content(handle)? } else { None }))
+        })?,
+    }
+    if bytes > RESPONSE_BYTES_MAX {
+        return Err(ApiError::too_long());
+    }
+    for pushed in reader.events().clusters.of(reader.account()).into_iter().filter(|_| events.is_none()) {
+        if is_wanted(&pushed.uuid) && clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version) {
+            clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
+        }
+    }
+    Ok(clusters)
+}
+
+/// One value or a list of them, in lower case.
+fn texts(value: &Value) -> Vec<String> {
+    match value {
+        Value::Array(values) => values.iter().flat_map(texts).collect(),
+        Value::String(text) => vec![text.to_lowercase()],
+        other => vec![other.to_string()],
+    }
+}

@@ -1,0 +1,231 @@
+//! Editing, publishing, unpublishing and deleting a whole event.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{OriginalUri, State};
+use axum::response::Response;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{EventName, Revision};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::editing::{PendingVersion, begin_edit, own_event};
+use super::error::{ApiError, forbidden};
+use super::read::with_reader;
+use super::saving::{Saved, respond, run_to_completion, save};
+use super::upload::Upload;
+use super::{ApiState, schemas};
+use crate::contributions::{Contribution, Status};
+use crate::reader::EventReader;
+
+const STAYS_OUT: &str = "What is out stays out: this takes nothing back from others.";
+
+/// Changes an event, or makes the next version of a published one. Elements are matched by UUID and the newer wins; omitted ones stay.
+#[utoipa::path(
+    post,
+    path = "/events/edit/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    request_body = Value,
+    responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
+)]
+pub(super) async fn event(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Response, ApiError> {
+    let work = async move {
+        let body = std::mem::take(&mut upload.body);
+        let pending = change(&api, &upload.writer, upload.name()?, upload.is_push, body).await?;
+        let saved = save(&api, &upload.writer, pending).await?;
+        respond(&api, &upload.writer, saved, upload.is_brief).await
+    };
+    run_to_completion(work).await
+}
+
+/// The same at the event's URL.
+#[utoipa::path(
+    method(post, put),
+    path = "/events/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    request_body = Value,
+    responses((status = 200, description = "The changed event is kept, waits for an operator, or is out.", body = schemas::Saved))
+)]
+pub(super) async fn event_in_place(api: State<Arc<ApiState>>, upload: Upload) -> Result<Response, ApiError> {
+    event(api, upload).await
+}
+
+async fn change(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    name: EventName,
+    is_push: bool,
+    change: Vec<u8>,
+) -> Result<PendingVersion, ApiError> {
+    let work = move |reader: &EventReader<'_>| {
+        begin_edit(reader, name)?.merge(reader.events(), &change, is_push, Revision::default())
+    };
+    with_reader(api.clone(), caller.clone(), Surface::Misp, work).await
+}
+
+/// Publishes a draft, or submits it to an operator.
+#[utoipa::path(
+    post,
+    path = "/events/publish/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "What became of it.", body = schemas::Done))
+)]
+pub(super) async fn publish(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let pending = match at(&api, &upload.writer, upload.name()?).await? {
+            Next::Nothing(event) => {
+                return Ok(success(uri.path(), api.events.ids.number_of(&event), "Event published already"));
+            }
+            Next::Share(pending) => *pending,
+        };
+        let Saved { event, state, release, .. } = save(&api, &upload.writer, pending).await?;
+        let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
+        let text = match state {
+            Status::Submitted => "Event submitted: an operator of this hub publishes or refuses it",
+            Status::OnHold => "Event published: it goes out when its hold ends",
+            _ => warning.unwrap_or("Event published without alerts"),
+        };
+        let Json(mut response) = success(uri.path(), api.events.ids.number_of(&event), text);
+        if let (Some(release), Some(fields)) = (release, response.as_object_mut()) {
+            fields.insert("Release".to_owned(), release);
+        }
+        Ok(Json(response))
+    };
+    run_to_completion(work).await
+}
+
+/// The same. This server sends no e-mail alerts.
+#[utoipa::path(
+    post,
+    path = "/events/alert/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "What became of it.", body = schemas::Done))
+)]
+pub(super) async fn alert(
+    api: State<Arc<ApiState>>,
+    uri: OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    publish(api, uri, upload).await
+}
+
+/// What a request to publish has to do.
+enum Next {
+    Share(Box<PendingVersion>),
+    /// There is no unpublished change.
+    Nothing(ObjectUuid),
+}
+
+async fn at(api: &Arc<ApiState>, caller: &Caller, name: EventName) -> Result<Next, ApiError> {
+    let work = move |reader: &EventReader<'_>| {
+        let subject = begin_edit(reader, name)?;
+        Ok(match subject.entry.contribution.state {
+            Status::Published | Status::OnHold => Next::Nothing(subject.entry.contribution.event),
+            _ => Next::Share(Box::new(subject.into_published())),
+        })
+    };
+    with_reader(api.clone(), caller.clone(), Surface::Misp, work).await
+}
+
+/// Makes an event a draft. A published version stays published.
+#[utoipa::path(
+    post,
+    path = "/events/unpublish/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "There is a draft.", body = schemas::Done))
+)]
+pub(super) async fn unpublish(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let pending = change(&api, &upload.writer, upload.name()?, false, b"{}".to_vec()).await?;
+        let saved = save(&api, &upload.writer, pending).await?;
+        Ok(success(
+            uri.path(),
+            api.events.ids.number_of(&saved.event),
+            &format!("Event unpublished: it is a draft now. {STAYS_OUT}"),
+        ))
+    };
+    run_to_completion(work).await
+}
+
+/// Deletes a draft. A published version stays published.
+#[utoipa::path(
+    post,
+    path = "/events/delete/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The draft is gone.", body = schemas::Done))
+)]
+pub(super) async fn delete(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let (name, shared) = (upload.name()?, api.clone());
+        let delete = move |reader: &EventReader<'_>| {
+            let subject = own_event(reader, name)?;
+            let (contributions, event) = (&shared.contributions, subject.entry.contribution.event);
+            if subject.entry.contribution.state == Status::OnHold {
+                contributions.cancel_hold(&subject.entry.contribution)?;
+            }
+            // It may just have been released.
+            let entry = reader.own_contribution(EventName::Uuid(event))?;
+            let entry = entry.ok_or_else(ApiError::event_not_found)?;
+            if entry.contribution.state == Status::Published {
+                return Err(forbidden(format!("Event not deleted: it was published. {STAYS_OUT}")));
+            }
+            let Some(out) = contributions.published_by(&entry)? else {
+                contributions.queue.remove(&entry)?;
+                return Ok((event, "Event deleted.".to_owned()));
+            };
+            let authors = entry
+                .contribution
+                .published_authors
+                .clone()
+                .filter(|_| entry.contribution.published == Some(out.version));
+            let before = Contribution { version: out.version, authors, source_version: None, ..entry.contribution };
+            contributions.queue.close(before)?;
+            Ok((event, format!("Draft of the next version deleted. {STAYS_OUT}")))
+        };
+        let (event, text) = with_reader(api.clone(), upload.writer.clone(), Surface::Misp, delete).await?;
+        Ok(success(uri.path(), api.events.ids.number_of(&event), &text))
+    };
+    run_to_completion(work).await
+}
+
+/// The same at the event's URL.
+#[utoipa::path(
+    delete,
+    path = "/events/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The draft is gone.", body = schemas::Done))
+)]
+pub(super) async fn delete_in_place(
+    api: State<Arc<ApiState>>,
+    uri: OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    delete(api, uri, upload).await
+}
+
+/// MISP's success response, with the event's id.
+fn success(path: &str, id: u64, text: &str) -> Json<Value> {
+    let id = id.to_string();
+    Json(json!({ "saved": true, "success": true, "name": text, "message": text, "url": path, "id": id }))
+}

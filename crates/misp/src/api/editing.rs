@@ -1,0 +1,202 @@
+//! Editing an event: who may, and what the next version consists of.
+//!
+//! An event belongs to the organisation that submitted it. Others get "not found", unless they can see it anyway.
+
+use cresset_hub::access::AccountId;
+use cresset_interop::misp::intake;
+use cresset_interop::misp::server::{
+    EventName, MergeError, Merged, Revision, Sender, ServedEvent, Stamp, merge, stated_version,
+};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+
+use super::error::{ApiError, forbidden};
+use crate::contributions::{Contribution, Entry, EventLock, Status};
+use crate::reader::{EventReader, Events, OVERTAKEN};
+
+/// The error for editing a visible event of another organisation.
+pub(super) const NOT_THEIRS: &str =
+    "Only the organisation that handed this event in changes it. Others propose changes, or add notes.";
+
+/// An event that is locked for the caller to change.
+pub(super) struct EventEdit {
+    pub(super) entry: Entry,
+    /// Its whole document, unfiltered.
+    document: Vec<u8>,
+    /// What the caller sees of it.
+    pub(super) shown: ServedEvent,
+    /// The timestamp of the change.
+    pub(super) now: UnixSeconds,
+    /// The newest version that is published or on hold.
+    after: Option<ObjectVersion>,
+    /// Who changes it, and whether they see all of it.
+    editor: (AccountId, bool),
+    /// Its authors before the change.
+    authors: Vec<AccountId>,
+    lock: EventLock,
+}
+
+/// A document that is ready to replace the previous one.
+pub(super) struct PendingVersion {
+    pub(super) event: ObjectUuid,
+    pub(super) version: ObjectVersion,
+    pub(super) title: String,
+    /// Whether it is to be shared.
+    pub(super) is_published: bool,
+    pub(super) document: Vec<u8>,
+    /// The organisation's entry before the change.
+    pub(super) before: Option<Contribution>,
+    /// See [`Contribution::authors`].
+    pub(super) authors: Vec<AccountId>,
+    /// See [`Contribution::source_version`].
+    pub(super) source_version: Option<ObjectVersion>,
+    /// Held until it is saved.
+    pub(super) _lock: EventLock,
+}
+
+/// Locks and loads an event of the caller's organisation.
+pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit, ApiError> {
+    let subject = own_event(reader, name)?;
+    match reader.is_overtaken(&subject.entry)? {
+        true => Err(forbidden(OVERTAKEN)),
+        false => Ok(subject),
+    }
+}
+
+/// The same, even if it is overtaken: such a draft can only be deleted.
+pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit, ApiError> {
+    let contributions = reader.contributions();
+    let Some(known) = reader.own_contribution(name)? else {
+        return Err(if reader.event(name)?.is_some() { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
+    };
+    let lock = lock_event(reader, known.contribution.event)?;
+    let entry =
+        reader.own_contribution(EventName::Uuid(known.contribution.event))?.ok_or_else(ApiError::event_not_found)?;
+    let out = contributions.published_by(&entry)?;
+    let after = out.as_ref().map(|out| out.version);
+    let (after, document, shown) = match entry.contribution.state {
+        Status::Published => {
+            let native = out.ok_or_else(ApiError::event_not_found)?.native;
+            let incomplete = || forbidden("This hub has only a part of this event: change it at its source.");
+            (after, native.ok_or_else(incomplete)?, reader.own_published(&entry)?)
+        }
+        _ => {
+            let document = contributions.queue.document(&entry)?.ok_or_else(ApiError::event_not_found)?;
+            let after = if entry.contribution.state == Status::OnHold {
+                after.max(Some(entry.contribution.version))
+            } else {
+                after
+            };
+            (after, document, reader.draft(&entry)?)
+        }
+    };
+    let shown = shown.and_then(|event| event.whole()).ok_or_else(ApiError::event_not_found)?;
+    let editor = (reader.account().id, reader.saw_all(&entry)?);
+    // A version that an operator published later has no authors.
+    let is_theirs = entry.contribution.state != Status::Published || entry.contribution.published == after;
+    let authors = if is_theirs { entry.contribution.authors().to_vec() } else { Vec::new() };
+    Ok(EventEdit { entry, document, shown, now: reader.now(), after, editor, authors, lock })
+}
+
+/// Fails while somebody else changes the event.
+pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<EventLock, ApiError> {
+    let lock = reader.contributions().try_lock(event);
+    lock.ok_or_else(|| forbidden("Somebody is changing this event at the moment: try again."))
+}
+
+impl EventEdit {
+    /// Whether any version of it has left its organisation, or is about to.
+    pub(super) fn is_out(&self) -> bool {
+        self.after.is_some()
+    }
+
+    /// Merges a change and then applies a revision. A server that pushes has the whole event; a client has only what it was shown.
+    pub(super) fn merge(
+        self,
+        events: &Events,
+        change: &[u8],
+        is_push: bool,
+        mut revision: Revision,
+    ) -> Result<PendingVersion, ApiError> {
+        let change = &intake::normalise_change(change.to_vec())?;
+        let stamp = Stamp { now: self.now, after: self.after, spare: random_uuid() };
+        let sender = if is_push { Sender::Server(&self.shown) } else { Sender::Client(&self.shown) };
+        let source_version = self.entry.contribution.source_version.filter(|_| is_push);
+        // A server's next version is newer than the one that it sent last, but not always newer than those that its notes have made here.
+        let as_sent = source_version.map(|version| {
+            let mut revision = Revision::default();
+            revision.set_version(version);
+            revision.apply(&self.document)
+        });
+        let merged = merge(as_sent.transpose()?.as_ref().unwrap_or(&self.document), change, sender, stamp);
+        let merged = merged.map_err(|error| match error {
+            MergeError::NotNewer => forbidden(error.to_string()),
+            MergeError::Unreadable(error) => error.into(),
+            other => ApiError::bad_request(other.to_string()),
+        })?;
+        let merged = Merged { document: intake::normalise(merged.document, None)?.document, ..merged };
+        match is_push {
+            true => revision.keep_analyst_data(&self.document)?,
+            false => revision.add_new_analyst_data(change)?,
+        }
+        self.attach_clusters(events, &merged.document, &mut revision)?;
+        let source_version = source_version.and_then(|_| stated_version(change)).filter(|sent| *sent < merged.version);
+        self.finish(events, merged, &revision, source_version)
+    }
+
+    /// Makes a draft with a revision in it.
+    pub(super) fn revise(self, events: &Events, revision: Revision) -> Result<PendingVersion, ApiError> {
+        self.merge(events, b"{}", false, revision)
+    }
+
+    /// Adds what belongs to the event but arrives separately. A draft stays a draft; otherwise this is the next version, and is shared.
+    /// `None` if nothing changes.
+    pub(super) fn amend(self, events: &Events, mut revision: Revision) -> Result<Option<PendingVersion>, ApiError> {
+        self.attach_clusters(events, &self.document, &mut revision)?;
+        if revision.is_empty() {
+            return Ok(None);
+        }
+        let Contribution { version, source_version, ref title, ref state, .. } = self.entry.contribution;
+        let source_version = source_version.unwrap_or(version);
+        let version = self.after.map_or(version, |after| version.max(ObjectVersion(after.0.saturating_add(1))));
+        revision.set_version(version);
+        let is_published = !matches!(state, Status::Draft | Status::Refused(_));
+        let unchanged = Merged { version, title: title.clone(), is_published, document: self.document.clone() };
+        self.finish(events, unchanged, &revision, Some(source_version)).map(Some)
+    }
+
+    /// The event as it is, to be shared.
+    pub(super) fn into_published(self) -> PendingVersion {
+        let Contribution { event, version, title, source_version, .. } = self.entry.contribution.clone();
+        let (authors, before) = (self.authors, Some(self.entry.contribution));
+        let (document, _lock) = (self.document, self.lock);
+        PendingVersion { event, version, title, is_published: true, document, before, authors, source_version, _lock }
+    }
+
+    fn attach_clusters(&self, events: &Events, document: &[u8], revision: &mut Revision) -> Result<(), ApiError> {
+        let pushed = |tag: &str| events.clusters.get(&self.entry.contribution.organisation, tag);
+        Ok(revision.attach_clusters(document, Some(&self.document), &pushed)?)
+    }
+
+    fn finish(
+        self,
+        events: &Events,
+        merged: Merged,
+        revision: &Revision,
+        source_version: Option<ObjectVersion>,
+    ) -> Result<PendingVersion, ApiError> {
+        let Self {
+            entry: Entry { contribution: before, .. }, document: old, shown, editor, authors, lock: _lock, ..
+        } = self;
+        drop(shown);
+        let Merged { version, title, is_published, document } = merged;
+        let document = if revision.is_empty() { document } else { revision.apply(&document)? };
+        let authors = events.contributions.authors_after(&authors, editor, &old, &document);
+        let (event, before) = (before.event, Some(before));
+        Ok(PendingVersion { event, version, title, is_published, document, before, authors, source_version, _lock })
+    }
+}
+
+/// A random UUID for something new.
+pub(super) fn random_uuid() -> ObjectUuid {
+    ObjectUuid(uuid::Uuid::new_v4().into_bytes())
+}

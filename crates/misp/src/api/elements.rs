@@ -1,0 +1,187 @@
+//! Shared by the routes for single elements: each change makes or updates a draft of the element's event.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::http::StatusCode;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{
+    Addition, Edit, Element, ElementKind, EventName, Fields, Revision, ServedEvent, is_true,
+};
+use cresset_policy::Surface;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use serde_json::{Value, json};
+
+use super::ApiState;
+use super::editing::{NOT_THEIRS, begin_edit, random_uuid};
+use super::error::{ApiError, forbidden};
+use super::read::{look_up, with_reader};
+use super::saving::{save, show};
+use super::upload::Upload;
+use crate::reader::{EventReader, Listing};
+
+/// What is done to an element.
+pub(super) enum Change {
+    /// A change of its event, as `events/edit` takes it.
+    Merge(Vec<u8>),
+    /// The same for a change that stays in the organisation: a draft keeps its timestamp.
+    Local(Vec<u8>),
+    /// A soft delete, which propagates. With `is_hard` the element is removed if the event was never published.
+    Delete { is_hard: bool },
+}
+
+impl Change {
+    /// The element gets these fields.
+    pub(super) fn fields(element: &Element<'_>, fields: &Value) -> Result<Self, ApiError> {
+        Ok(Self::Merge(element.change(Edit::Fields(fields.to_string().as_bytes()))?))
+    }
+}
+
+/// An element after a change.
+pub(super) struct Changed {
+    /// Its event as the caller sees it now.
+    pub(super) event: Option<ServedEvent>,
+    pub(super) kind: ElementKind,
+    pub(super) uuid: ObjectUuid,
+}
+
+impl Changed {
+    /// The element, wrapped in its kind.
+    pub(super) fn document(&self) -> Json<Value> {
+        Json(json!({ self.kind.key(): shown(self.event.as_ref(), self.kind, &self.uuid) }))
+    }
+}
+
+/// One element that the caller sees, wrapped in its kind.
+pub(super) async fn view(
+    api: Arc<ApiState>,
+    caller: Caller,
+    kind: ElementKind,
+    name: &str,
+) -> Result<Json<Value>, ApiError> {
+    let name = EventName::parse(name).ok_or_else(|| none(kind))?;
+    let work = move |reader: &EventReader<'_>| {
+        let found = reader.locate(Listing::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;
+        let mut fields = found.element().ok_or_else(|| none(kind))?.fields.clone();
+        fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
+        Ok(fields)
+    };
+    Ok(Json(json!({ kind.key(): look_up(api, caller, work).await? })))
+}
+
+/// Adds the elements that `make` returns as JSON to an event; returns them as the caller then sees them.
+pub(super) async fn add(
+    api: &Arc<ApiState>,
+    upload: &Upload,
+    kind: ElementKind,
+    make: impl FnOnce(&EventReader<'_>, &ServedEvent) -> Result<Option<Vec<u8>>, ApiError> + Send + 'static,
+) -> Result<Vec<Value>, ApiError> {
+    let name = upload.name()?;
+    let work = move |reader: &EventReader<'_>| {
+        let subject = begin_edit(reader, name)?;
+        let Some(new) = make(reader, &subject.shown)? else { return Ok(None) };
+        let Addition { uuids, change } = Addition::of_kind(&new, kind, random_uuid(), subject.now)?;
+        Ok(Some((subject.merge(reader.events(), &change, false, Revision::default())?, uuids)))
+    };
+    let Some((pending, uuids)) = with_reader(api.clone(), upload.writer.clone(), Surface::Misp, work).await? else {
+        return Ok(Vec::new());
+    };
+    let event = show(api, &upload.writer, &save(api, &upload.writer, pending).await?).await?;
+    let all = event.iter().flat_map(|event| event.elements(&|found, _| found == kind));
+    let all: HashMap<ObjectUuid, &Fields> = all.filter_map(|one| Some((one.uuid()?, one.fields))).collect();
+    Ok(uuids.iter().map(|uuid| all.get(uuid).map_or_else(|| unseen(uuid), |fields| json!(fields))).collect())
+}
+
+/// MISP's response to an addition: one element, or a list.
+pub(super) fn added(kind: ElementKind, mut elements: Vec<Value>) -> Json<Value> {
+    Json(json!({ kind.key(): if elements.len() == 1 { elements.remove(0) } else { Value::Array(elements) } }))
+}
+
+/// Changes one element of one of these kinds, in whichever event of the caller's organisation it is.
+pub(super) async fn edit(
+    api: &Arc<ApiState>,
+    writer: &Caller,
+    kinds: &'static [ElementKind],
+    name: EventName,
+    make: impl FnOnce(&Element<'_>) -> Result<Change, ApiError> + Send + 'static,
+) -> Result<Changed, ApiError> {
+    let work = move |reader: &EventReader<'_>| {
+        let locate =
+            |listing| kinds.iter().find_map(|kind| reader.locate(listing, *kind, name).transpose()).transpose();
+        let Some((event, kind, uuid)) =
+            locate(Listing::Own)?.map(|found| (*found.event.uuid(), found.kind, found.uuid))
+        else {
+            return Err(if locate(Listing::Published)?.is_some() {
+                forbidden(NOT_THEIRS)
+            } else {
+                ApiError::event_not_found()
+            });
+        };
+        let mut subject = begin_edit(reader, EventName::Uuid(event))?;
+        let element = subject.shown.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
+        let mut revision = Revision::default();
+        let change = match make(&element)? {
+            Change::Merge(change) => change,
+            Change::Local(change) => {
+                if !subject.is_out() {
+                    subject.now = UnixSeconds(subject.entry.contribution.version.0);
+                }
+                change
+            }
+            Change::Delete { is_hard: true } if !subject.is_out() => {
+                revision.remove(kind, uuid);
+                b"{}".to_vec()
+            }
+            Change::Delete { .. } => {
+                let attributes = deleted_attributes(element.fields, &|_| true);
+                let deleted = match attributes.is_empty() || kind != ElementKind::Object {
+                    true => json!({ "deleted": true }),
+                    false => json!({ "deleted": true, "Attribute": attributes }),
+                };
+                element.change(Edit::Fields(deleted.to_string().as_bytes()))?
+            }
+        };
+        Ok((subject.merge(reader.events(), &change, false, revision)?, kind, uuid))
+    };
+    let (pending, kind, uuid) = with_reader(api.clone(), writer.clone(), Surface::Misp, work).await?;
+    let saved = save(api, writer, pending).await?;
+    Ok(Changed { event: show(api, writer, &saved).await?, kind, uuid })
+}
+
+/// Deletes the element that the path names.
+pub(super) async fn delete(
+    api: &Arc<ApiState>,
+    upload: &Upload,
+    kinds: &'static [ElementKind],
+) -> Result<Changed, ApiError> {
+    let is_hard = upload.asks_for_hard_delete();
+    edit(api, &upload.writer, kinds, upload.name()?, move |_| Ok(Change::Delete { is_hard })).await
+}
+
+/// The changes that delete those of an object's attributes whose UUIDs `is_gone` accepts.
+pub(super) fn deleted_attributes(object: &Fields, is_gone: &dyn Fn(&str) -> bool) -> Vec<Value> {
+    let uuids = attributes_of(object).filter_map(|attribute| attribute.get("uuid")?.as_str());
+    uuids.filter(|uuid| is_gone(uuid)).map(|uuid| json!({ "uuid": uuid, "deleted": true })).collect()
+}
+
+/// The attributes of an object or event that are not deleted.
+pub(super) fn attributes_of(parent: &Fields) -> impl Iterator<Item = &Fields> {
+    let all = parent.get("Attribute").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object);
+    all.filter(|attribute| !is_true(attribute.get("deleted")))
+}
+
+/// An element of an event that was just changed.
+pub(super) fn shown(event: Option<&ServedEvent>, kind: ElementKind, uuid: &ObjectUuid) -> Value {
+    let element = event.and_then(|event| event.find(kind, EventName::Uuid(*uuid)));
+    element.map_or_else(|| unseen(uuid), |element| json!(element.fields))
+}
+
+/// A caller may have labelled its addition to a colleague's event more strictly than it may read.
+fn unseen(uuid: &ObjectUuid) -> Value {
+    json!({ "uuid": uuid.hyphenated() })
+}
+
+fn none(kind: ElementKind) -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, format!("Invalid {}", kind.key()))
+}

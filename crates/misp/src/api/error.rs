@@ -1,0 +1,114 @@
+//! Errors of the MISP routes, with the statuses and messages that MISP's clients expect.
+
+use std::error::Error as _;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::HttpError;
+use cresset_hub::error::ServiceError;
+use cresset_interop::ParseError;
+use cresset_interop::misp::intake::IntakeError;
+use cresset_interop::misp::server::CriteriaError;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use crate::contributions::ContributionError;
+use crate::local_tags::LocalTagsError;
+
+/// Why a request fails.
+#[derive(Clone, Debug)]
+pub(crate) struct ApiError(HttpError);
+
+impl ApiError {
+    pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self(HttpError::new(status, message))
+    }
+
+    pub(super) fn bad_request(message: impl Into<String>) -> Self {
+        Self(HttpError::bad_request(message))
+    }
+
+    /// Also for an event that is hidden from the caller.
+    pub(super) fn event_not_found() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "Invalid event")
+    }
+
+    /// MISP answers this with 404 and a `Location`.
+    pub(super) fn event_exists(uuid: &ObjectUuid) -> Self {
+        let location = format!("/events/view/{}", uuid.hyphenated());
+        Self(HttpError::new(StatusCode::NOT_FOUND, "Event already exists.").with_location(location))
+    }
+
+    pub(super) fn read_only_account() -> Self {
+        forbidden("This account reads. The hub's operator can let it contribute or publish.")
+    }
+
+    pub(super) fn too_long() -> Self {
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "The answer is too long. Ask for pages with `limit` and `page`.")
+    }
+
+    /// For work that ended without a result.
+    pub(super) fn interrupted() -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "The answer could not be finished.")
+    }
+
+    pub(super) fn is_not_found(&self) -> bool {
+        self.0.is_not_found()
+    }
+}
+
+pub(super) fn forbidden(message: impl Into<String>) -> ApiError {
+    ApiError(HttpError::forbidden(message))
+}
+
+impl From<ParseError> for ApiError {
+    fn from(error: ParseError) -> Self {
+        let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+        Self::bad_request(format!("The event cannot be read: {error}{cause}."))
+    }
+}
+
+impl From<IntakeError> for ApiError {
+    fn from(error: IntakeError) -> Self {
+        Self::bad_request(format!("The event cannot be read: {error}; {}.", error.hint))
+    }
+}
+
+impl From<CriteriaError> for ApiError {
+    fn from(error: CriteriaError) -> Self {
+        Self::bad_request(error.to_string())
+    }
+}
+
+impl From<ContributionError> for ApiError {
+    fn from(error: ContributionError) -> Self {
+        ServiceError::from(error).into()
+    }
+}
+
+impl From<LocalTagsError> for ApiError {
+    fn from(error: LocalTagsError) -> Self {
+        match error {
+            LocalTagsError::File(error) => Self(HttpError::internal(&error)),
+            error => Self::bad_request(error.to_string()),
+        }
+    }
+}
+
+impl From<StoreError> for ApiError {
+    fn from(error: StoreError) -> Self {
+        Self(error.into())
+    }
+}
+
+impl From<ServiceError> for ApiError {
+    fn from(error: ServiceError) -> Self {
+        Self(error.into())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        self.0.into_response()
+    }
+}

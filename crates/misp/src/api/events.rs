@@ -1,0 +1,244 @@
+//! The event index, and single events.
+
+use std::io;
+use std::io::Write;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::{Caller, RESULT_COUNT};
+use cresset_interop::misp::server::{
+    Criteria, DocumentWriter, EventName, Fields, IndexEntry, ServedEvent, SightingsByAttribute, is_true,
+};
+use cresset_policy::Surface;
+use cresset_protocol::domain;
+use cresset_protocol::ids::UnixSeconds;
+use data_encoding::HEXLOWER;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::error::ApiError;
+use super::params::Params;
+use super::read::{RESPONSE_BYTES_MAX, pad_not_found, with_reader};
+use super::streaming::stream;
+use super::{ApiState, schemas};
+use crate::reader::{Drafts, EventReader, EventView, Listing};
+
+/// Length of an entity tag: that of MISP's, a SHA-1.
+const ETAG_BYTES: usize = 20;
+
+/// The events that the caller may see; with `minimal` what a server that pulls compares.
+#[utoipa::path(
+    method(get, post),
+    path = "/events/index",
+    tag = "Events",
+    request_body = schemas::Filters,
+    responses(
+        (status = 200, description = "One line for each event.", body = [schemas::EventLine]),
+        (status = 304, description = "The list is the one whose `ETag` the caller showed in `If-None-Match`.")
+    )
+)]
+pub(super) async fn index(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    headers: HeaderMap,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let criteria = Criteria::read_index(&params.fields, api.hub.now().0)?;
+    if !params.positional.is_empty() {
+        return Err(ApiError::bad_request("The index takes parameters as `name:value`."));
+    }
+    let is_minimal = is_true(params.fields.get("minimal"));
+    // Servers that pull get no drafts.
+    let with_drafts = !is_minimal && !is_true(params.fields.get("published"));
+    let is_pull = is_minimal && is_true(params.fields.get("published"));
+    let response = with_reader(api, caller, Surface::Misp, move |reader| {
+        let (mut count, mut text) = (0, "[".to_owned());
+        let mut append = |entry: &IndexEntry, sighted: Option<UnixSeconds>| {
+            if criteria.page.holds(count) {
+                let mut line = if is_minimal { entry.minimal() } else { entry.full() };
+                // A server that pulls asks for sightings when this advances.
+                let sighted = sighted.map(|at| ("sighting_timestamp".to_owned(), at.to_string().into()));
+                line.as_object_mut().into_iter().for_each(|fields| fields.extend(sighted.clone()));
+                text.push_str(if text.len() > 1 { "," } else { "" });
+                text.push_str(&line.to_string());
+            }
+            count += 1;
+            if text.len() > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        let mut ordered = Vec::new();
+        let mut add = |entry: Arc<IndexEntry>, sighted: Option<UnixSeconds>| match &criteria.order {
+            Some(order) => {
+                ordered.push((order.key(entry.fields(), entry.fields()), entry, sighted));
+                ControlFlow::Continue(())
+            }
+            None => append(&entry, sighted),
+        };
+        let drafts = if with_drafts { reader.drafts()? } else { Drafts::default() };
+        // Drafts are matched by their index lines only.
+        let is_requested = |draft: &&IndexEntry| !criteria.asks_for_content() && criteria.may_hold(draft);
+        let is_full =
+            drafts.lines.values().filter(is_requested).any(|draft| add(Arc::new(draft.clone()), None).is_break());
+        reader.index(&mut |handle, entry| {
+            let is_requested = !is_full
+                && !drafts.lines.contains_key(&handle.object.uuid)
+                && criteria.may_hold(&entry)
+                && (!criteria.asks_for_content()
+                    || reader.content(handle)?.is_some_and(|event| is_found(&event, &criteria)));
+            if !is_requested {
+                return Ok(ControlFlow::Continue(()));
+            }
+            let sighted = reader.last_sighting(handle)?;
+            Ok(match drafts.overtaken.get(&handle.object.uuid) {
+                Some(standing) => add(Arc::new(entry.in_place_of_own(standing.clone())), sighted),
+                None => add(entry, sighted),
+            })
+        })?;
+        if is_pull {
+            // A server empties its copy only of an event that is listed, whatever its pull rules ask for.
+            reader.retired(&mut |event, was_fetched| {
+                let entry = IndexEntry::from(&event);
+                let is_requested = was_fetched || (!criteria.asks_for_content() && criteria.may_hold(&entry));
+                Ok(if is_requested { add(Arc::new(entry), None) } else { ControlFlow::Continue(()) })
+            })?;
+        }
+        ordered.sort_by(|(one, ..), (other, ..)| one.cmp(other));
+        // It stops at the limit that is checked below.
+        let _ = ordered.iter().try_for_each(|(_, entry, sighted)| append(entry, *sighted));
+        if text.len() > RESPONSE_BYTES_MAX {
+            return Err(ApiError::too_long());
+        }
+        text.push(']');
+        Ok((count, text))
+    });
+    let (count, body) = response.await?;
+    // Computed from the body, so that hidden events cannot change it.
+    let digest = domain::NATIVE.digest(&[b"index", body.as_bytes()]);
+    let etag = format!("\"{}\"", HEXLOWER.encode(digest.get(..ETAG_BYTES).unwrap_or_default()));
+    let kind = (CONTENT_TYPE, "application/json; charset=UTF-8".to_owned());
+    if headers.get_all(IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok()).any(|known| known.contains(&etag))
+    {
+        return Ok((StatusCode::NOT_MODIFIED, [(ETAG, etag), kind]).into_response());
+    }
+    Ok(([(ETAG, etag), kind, (RESULT_COUNT, count.to_string())], body).into_response())
+}
+
+/// One event, as far as the caller may see it. `HEAD` tells whether there is one.
+#[utoipa::path(
+    method(get, post),
+    path = "/events/view/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    request_body = schemas::Shown,
+    responses((status = 200, description = "The event.", body = schemas::EventDocument))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let name = EventName::parse(&params.subject).ok_or_else(ApiError::event_not_found)?;
+    let started = Instant::now();
+    // Sent by servers that pull, which get no drafts.
+    let is_pull = is_true(params.fields.get("excludeLocalTags"));
+    let with_sightings = match params.fields.get("includeSightings") {
+        None => !is_pull && !is_true(params.fields.get("noSightings")),
+        params => is_true(params),
+    };
+    let with_deleted = match params.fields.get("deleted") {
+        Some(Value::Array(states)) => states.iter().any(|state| is_true(Some(state))),
+        state => is_true(state),
+    };
+    let is_metadata = is_true(params.fields.get("metadata"));
+    if is_pull && with_deleted && !with_sightings && !is_metadata {
+        return super::pull::event(api, caller, Surface::Misp, name).await;
+    }
+    let find = move |reader: &EventReader<'_>| {
+        let event = if is_pull { reader.event(name)? } else { reader.current(name)? };
+        let Some(mut event) = event else { return Ok(None) };
+        let seen = if with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
+        // Servers pull annotations separately. A large event is written in portions, which cannot hold them.
+        if !is_pull && matches!(event, EventView::Small(_)) {
+            let others = reader.annotations_of_others(Listing::AsAuthor, &event)?;
+            if let EventView::Small(event) = &mut event {
+                event.add_annotations(others);
+            }
+        }
+        let mut sightings: SightingsByAttribute = seen.into_iter().collect();
+        let change = move |portion: &mut ServedEvent| {
+            if is_pull {
+                portion.leave_out_own_notes();
+            }
+            portion.add_sightings(&mut sightings);
+            if !with_deleted {
+                portion.retain(|element| !is_true(element.get("deleted")));
+                portion.drop_other_deleted_elements();
+            }
+            if is_metadata {
+                portion.retain_metadata();
+            }
+        };
+        Ok(Some((event, change)))
+    };
+    pad_not_found(started, document(api, caller, Fields::new(), find).await).await
+}
+
+/// The same at the event's URL.
+#[utoipa::path(
+    get,
+    path = "/events/{event}",
+    tag = "Events",
+    params(("event" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The event.", body = schemas::EventDocument))
+)]
+pub(super) async fn view_in_place(
+    api: State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Response, ApiError> {
+    view(api, caller, params).await
+}
+
+/// Responds with one event, streamed if it is large. `find` returns the event and a change to apply to each portion; `beside` has the
+/// fields next to `Event`.
+pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
+    api: Arc<ApiState>,
+    caller: Caller,
+    beside: Fields,
+    find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>, ApiError> + Send + 'static,
+) -> Result<Response, ApiError> {
+    let response = stream(api, caller, Surface::Misp, move |reader, out| {
+        let (event, change) = find(reader)?.ok_or_else(ApiError::event_not_found)?;
+        write(&event, change, &beside, out)
+    });
+    response.await
+}
+
+/// Writes an event, applying `change` to each portion.
+pub(super) fn write(
+    event: &EventView,
+    mut change: impl FnMut(&mut ServedEvent),
+    beside: &Fields,
+    out: &mut dyn Write,
+) -> Result<(), ApiError> {
+    let mut document = DocumentWriter::new(out).map_err(write_failed)?;
+    for portion in event.portions() {
+        let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();
+        change(&mut portion);
+        document.add(portion).map_err(write_failed)?;
+    }
+    document.finish(beside).map_err(write_failed)
+}
+
+/// The client has disconnected, and will not see the error.
+pub(super) fn write_failed(_: io::Error) -> ApiError {
+    ApiError::interrupted()
+}
+
+/// Whether an event matches the criteria.
+pub(super) fn is_found(event: &EventView, criteria: &Criteria) -> bool {
+    event.readable().any(|portion| criteria.accept_event(&portion))
+}

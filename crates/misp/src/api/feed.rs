@@ -1,0 +1,103 @@
+//! The hub as a MISP feed: a manifest and one file for each event.
+//!
+//! The feed needs an API key in its headers. There is no `hashes.csv`, because short values are easily recovered from hashes.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{EventName, Fields, is_unexported, portable_uuid};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Map, Value, json};
+
+use super::error::ApiError;
+use super::read::{RESPONSE_BYTES_MAX, with_reader};
+use super::{ApiState, pull, schemas};
+
+/// The feed's manifest: its events by UUID.
+#[utoipa::path(
+    get,
+    path = "/feed/manifest.json",
+    tag = "Feed",
+    responses((status = 200, description = "One line for each event, by its UUID.", body = Value))
+)]
+pub(super) async fn manifest(State(api): State<Arc<ApiState>>, caller: Caller) -> Result<Json<Value>, ApiError> {
+    let lines = with_reader(api, caller, Surface::Feed, |reader| {
+        let (mut lines, mut length) = (Map::new(), 0);
+        let mut add = |uuid: &ObjectUuid, event: &Fields| {
+            let line = line(event);
+            length += line.to_string().len();
+            lines.insert(portable_uuid(uuid).hyphenated(), line);
+            Ok(if length > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        };
+        reader.index(&mut |handle, entry| add(&handle.object.uuid, entry.fields()))?;
+        reader.retired(&mut |event, _| add(event.uuid(), event.fields()))?;
+        if length > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
+    });
+    Ok(Json(Value::Object(lines.await?)))
+}
+
+/// One event of the feed: `UUID.json`.
+#[utoipa::path(
+    get,
+    path = "/feed/{event}",
+    tag = "Feed",
+    params(("event" = String, Path, description = "UUID with `.json` behind it")),
+    responses((status = 200, description = "The event; of what was deleted or withheld since an earlier version, only a tombstone.", body = schemas::EventDocument))
+)]
+pub(super) async fn event(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    Path(file): Path<String>,
+) -> Result<Response, ApiError> {
+    // Numeric ids are for the API only.
+    let name = file.strip_suffix(".json").and_then(EventName::parse).filter(|name| matches!(name, EventName::Uuid(_)));
+    let name = name.ok_or_else(ApiError::event_not_found)?;
+    pull::event(api, caller, Surface::Feed, name).await
+}
+
+/// A manifest has JSON numbers where the rest of MISP has strings.
+fn line(event: &Fields) -> Value {
+    let field = |key: &str| event.get(key).cloned().unwrap_or_default();
+    let number = |key: &str| {
+        event.get(key).and_then(Value::as_str).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default()
+    };
+    let creator = event.get("Orgc").map(|creator| json!({ "name": creator.get("name"), "uuid": creator.get("uuid") }));
+    let tag = |tag: &Value| json!({ "name": tag.get("name"), "colour": tag.get("colour"), "local": false, "relationship_type": "" });
+    let tags = event.get("Tag").and_then(Value::as_array).into_iter().flatten();
+    let tags = tags.filter(|tag| !is_unexported(tag)).map(tag).collect::<Vec<_>>();
+    json!({
+        "Orgc": creator,
+        "Tag": tags,
+        "info": field("info"),
+        "date": field("date"),
+        "analysis": number("analysis"),
+        "threat_level_id": number("threat_level_id"),
+        "timestamp": number("timestamp"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The line that a real MISP read from a feed when it was recorded.
+    #[test]
+    fn a_line_has_the_shape_that_misp_reads() {
+        let event = json!({
+            "uuid": "8e0aab17-1c0a-4d1a-8e67-caeb49d72286", "info": "feed event 0", "date": "2026-11-21", "analysis": "2",
+            "threat_level_id": "3", "timestamp": "1795300000", "Orgc": { "id": "5", "name": "FEEDORG", "uuid": "5b1f2c6e-0000-4000-8000-00000000feed" },
+            "Tag": [{ "id": "8", "name": "tlp:clear", "colour": "#ffffff" }, { "id": "9", "name": "case:4711", "local": true }],
+        });
+        let expected = json!({
+            "Orgc": { "name": "FEEDORG", "uuid": "5b1f2c6e-0000-4000-8000-00000000feed" },
+            "Tag": [{ "colour": "#ffffff", "local": false, "name": "tlp:clear", "relationship_type": "" }],
+            "info": "feed event 0", "date": "2026-11-21", "analysis": 2, "threat_level_id": 3, "timestamp": 1_795_300_000,
+        });
+        assert_eq!(line(event.as_object().unwrap()), expected);
+    }
+}

@@ -1,0 +1,75 @@
+//! Galaxies of the visible events. This server has no others.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{EventName, Galaxies};
+use cresset_policy::Surface;
+use serde_json::Value;
+
+use super::error::ApiError;
+use super::params::Params;
+use super::read::{RESPONSE_BYTES_MAX, with_reader};
+use super::{ApiState, schemas};
+
+/// Galaxies that something visible belongs to.
+#[utoipa::path(
+    method(get, post),
+    path = "/galaxies/index",
+    tag = "Tags",
+    request_body = schemas::GalaxyText,
+    responses((status = 200, description = "The galaxies, without their clusters.", body = [schemas::GalaxyLine]))
+)]
+pub(super) async fn index(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Vec<Value>>, ApiError> {
+    let sought = params.fields.get("value").and_then(Value::as_str).unwrap_or_default().to_lowercase();
+    let is_sought = |line: &Value| {
+        let text = |key| line.get("Galaxy")?.get(key)?.as_str();
+        let mut texts = ["name", "namespace", "type", "description", "uuid"].into_iter().filter_map(text);
+        sought.is_empty() || texts.any(|text| text.to_lowercase().contains(&sought))
+    };
+    let galaxies = gather(api, caller, Galaxies::default()).await?;
+    Ok(Json(galaxies.into_documents().filter(is_sought).collect()))
+}
+
+/// One galaxy, with the clusters that something visible belongs to.
+#[utoipa::path(
+    get,
+    path = "/galaxies/view/{galaxy}",
+    tag = "Tags",
+    params(("galaxy" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The galaxy.", body = schemas::GalaxyLine))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, ApiError> {
+    let none = || ApiError::new(StatusCode::NOT_FOUND, "Invalid galaxy.");
+    let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name)).ok_or_else(none)?;
+    let mut found = gather(api, caller, Galaxies::only(name)).await?.into_documents();
+    found.next().map(Json).ok_or_else(none)
+}
+
+async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies, ApiError> {
+    let gathered = with_reader(api, caller, Surface::Misp, move |reader| {
+        reader.index(&mut |handle, entry| {
+            if entry.has_galaxies()
+                && let Some(event) = reader.content(handle)?
+            {
+                event.readable().for_each(|portion| galaxies.add(&portion));
+            }
+            let ends = galaxies.len() > RESPONSE_BYTES_MAX;
+            Ok(if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        if galaxies.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(galaxies) }
+    });
+    gathered.await
+}

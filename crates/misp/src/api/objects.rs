@@ -1,0 +1,167 @@
+//! Single objects, and the references between them.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{OriginalUri, State};
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{Element, ElementKind, EventName, Fields, ServedEvent, is_true};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::editing::random_uuid;
+use super::elements::{Change, attributes_of, deleted_attributes};
+use super::error::{ApiError, forbidden};
+use super::params::Params;
+use super::saving::{run_to_completion, success};
+use super::upload::Upload;
+use super::{ApiState, elements, schemas};
+use crate::reader::EventReader;
+
+const OBJECT: ElementKind = ElementKind::Object;
+const REFERENCE: ElementKind = ElementKind::Reference;
+
+/// One object with its attributes. `HEAD` tells whether there is one.
+#[utoipa::path(
+    get,
+    path = "/objects/view/{object}",
+    tag = "Elements",
+    params(("object" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The object.", body = Value))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    elements::view(api, caller, OBJECT, &params.subject).await.map(without_deleted)
+}
+
+/// Adds an object with its attributes to an event. With `breakOnDuplicate` it is refused if the event has one with the same values.
+#[utoipa::path(
+    post,
+    path = "/objects/add/{event}",
+    tag = "Elements",
+    params(("event" = String, Path, description = "UUID or number of the event")),
+    request_body = Value,
+    responses((status = 200, description = "The new object.", body = Value))
+)]
+pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Json<Value>, ApiError> {
+    let is_in_path = upload.has_parameter("breakOnDuplicate:1");
+    let unique = upload.fields(OBJECT).ok().filter(|new| is_in_path || is_true(new.get("breakOnDuplicate")));
+    let body = std::mem::take(&mut upload.body);
+    let make = move |_: &EventReader<'_>, event: &ServedEvent| {
+        let new = unique.as_ref().map(content);
+        let mut living = event.objects().filter(|object| !is_true(object.get("deleted")));
+        match new.and_then(|new| living.find(|object| content(object) == new)?.get("uuid")?.as_str()) {
+            Some(uuid) => Err(forbidden(format!(
+                "Duplicate object found (UUID {uuid}). Since breakOnDuplicate is set the object will not be added."
+            ))),
+            None => Ok(Some(body)),
+        }
+    };
+    let added = run_to_completion(async move { elements::add(&api, &upload, OBJECT, make).await }).await?;
+    Ok(elements::added(OBJECT, added))
+}
+
+/// Changes an object. If it comes with attributes, those that are left out are deleted, as in MISP.
+#[utoipa::path(
+    post,
+    path = "/objects/edit/{object}",
+    tag = "Elements",
+    params(("object" = String, Path, description = "UUID or number")),
+    request_body = Value,
+    responses((status = 200, description = "The object as it is now.", body = Value))
+)]
+pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    let (name, mut given) = (upload.name()?, upload.fields(OBJECT)?);
+    let make = move |object: &Element<'_>| {
+        // The object's timestamp has to advance with its attributes', or servers that pull skip them.
+        given.remove("timestamp");
+        if let Some(Value::Array(sent)) = given.get_mut("Attribute").filter(|sent| **sent != json!([])) {
+            let uuids: HashSet<String> =
+                sent.iter().filter_map(|one| Some(one.get("uuid")?.as_str()?.to_lowercase())).collect();
+            sent.extend(deleted_attributes(object.fields, &|uuid| !uuids.contains(uuid)));
+        }
+        Change::fields(object, &given.into())
+    };
+    let changed =
+        run_to_completion(async move { elements::edit(&api, &upload.writer, &[OBJECT], name, make).await }).await?;
+    Ok(without_deleted(changed.document()))
+}
+
+/// Soft-deletes an object and its attributes; with `hard`, removes it from an event that was never published.
+#[utoipa::path(
+    post,
+    path = "/objects/delete/{object}",
+    tag = "Elements",
+    params(("object" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
+)]
+pub(super) async fn delete(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    run_to_completion(async move { elements::delete(&api, &upload, &[OBJECT]).await }).await?;
+    Ok(success(uri.path(), "Object deleted"))
+}
+
+/// Adds a reference from an object to another element.
+#[utoipa::path(
+    post,
+    path = "/objectReferences/add",
+    tag = "Elements",
+    request_body = schemas::NewReference,
+    responses((status = 200, description = "The new reference.", body = Value))
+)]
+pub(super) async fn add_reference(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    let mut given = upload.fields(REFERENCE)?;
+    let uuid_at = |key: &str| ObjectUuid::parse_hyphenated(given.get(key)?.as_str()?).ok();
+    let (Some(object), Some(_)) = (uuid_at("object_uuid"), uuid_at("referenced_uuid")) else {
+        return Err(ApiError::bad_request("A reference needs `object_uuid` and `referenced_uuid`."));
+    };
+    let uuid = uuid_at("uuid").unwrap_or_else(random_uuid);
+    given.insert("uuid".into(), uuid.hyphenated().into());
+    let make = move |object: &Element<'_>| Change::fields(object, &json!({ REFERENCE.key(): [given] }));
+    let work = async move { elements::edit(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), make).await };
+    let changed = run_to_completion(work).await?;
+    Ok(Json(json!({ REFERENCE.key(): elements::shown(changed.event.as_ref(), REFERENCE, &uuid) })))
+}
+
+/// Soft-deletes a reference; with `hard`, removes it from an event that was never published.
+#[utoipa::path(
+    post,
+    path = "/objectReferences/delete/{reference}",
+    tag = "Elements",
+    params(("reference" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
+)]
+pub(super) async fn delete_reference(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    run_to_completion(async move { elements::delete(&api, &upload, &[REFERENCE]).await }).await?;
+    Ok(success(uri.path(), "ObjectReference deleted"))
+}
+
+/// What two objects have in common if they are duplicates.
+fn content(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
+    let text = |value: Option<&Value>| {
+        value.map_or_else(String::new, |value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    };
+    let values =
+        attributes_of(object).map(|attribute| ["object_relation", "type", "value"].map(|key| text(attribute.get(key))));
+    (object.get("name"), values.collect())
+}
+
+fn without_deleted(Json(mut document): Json<Value>) -> Json<Value> {
+    for list in ["/Object/Attribute", "/Object/ObjectReference"] {
+        if let Some(Value::Array(members)) = document.pointer_mut(list) {
+            members.retain(|member| !is_true(member.get("deleted")));
+        }
+    }
+    Json(document)
+}

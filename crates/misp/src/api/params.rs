@@ -1,0 +1,215 @@
+//! Request parameters. MISP's clients put the same ones into the path, the query string or a JSON body.
+
+use std::io::Write;
+use std::time::Duration;
+
+use axum::RequestPartsExt;
+use axum::body::Body;
+use axum::extract::{FromRequest, MatchedPath, Query, RawPathParams, Request};
+use axum::http::StatusCode;
+use cresset_gateway::body::BoundedBuffer;
+use cresset_gateway::limits::MinThroughput;
+use cresset_interop::json::marks;
+use cresset_interop::misp::server::Fields;
+use futures::StreamExt;
+use percent_encoding::percent_decode_str;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+
+use super::error::ApiError;
+
+/// Largest search: thousands of values.
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// JSON values of a search. In memory each takes up to a hundred times its text.
+const VALUES_MAX: usize = 100_000;
+/// A slower sender is cut off.
+const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs(10), bytes_per_s: 512 << 10 };
+
+/// The subject of a route, if it has one, and all parameters.
+pub(super) struct Params {
+    /// The path parameter, for example a UUID.
+    pub(super) subject: String,
+    /// By name.
+    pub(super) fields: Fields,
+    /// Segments of the path's tail that have no name.
+    pub(super) positional: Vec<String>,
+}
+
+impl<S: Send + Sync> FromRequest<S> for Params {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let (mut parts, body) = request.into_parts();
+        let mut params = Self { subject: String::new(), fields: Fields::new(), positional: Vec::new() };
+        let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable("path"))?;
+        for (name, value) in &path {
+            match name {
+                "named" => {
+                    let route = parts.extensions.get::<MatchedPath>().ok_or_else(|| unreadable("path"))?.as_str();
+                    let before = route.matches('/').count();
+                    let raw = parts.uri.path().splitn(before + 1, '/').nth(before).unwrap_or_default();
+                    params.add_tail(raw, value);
+                }
+                _ => params.subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
+            }
+        }
+        let query: Query<Vec<(String, String)>> = parts.extract().await.map_err(|_| unreadable("query string"))?;
+        query.0.into_iter().for_each(|(name, value)| params.add(&name, value));
+        let body = body_fields(&read_body(body, BODY_BYTES_MAX).await?)?;
+        params.fields.extend(body);
+        Ok(params)
+    }
+}
+
+impl Params {
+    /// CakePHP's `value/name:value`. Segments are split before they are decoded, so that a tag may contain `%2F`.
+    fn add_tail(&mut self, raw: &str, decoded: &str) {
+        // Clients that are generated from the OpenAPI description encode the tail as a whole.
+        let is_encoded_whole = !raw.contains([':', '/']) && decoded.contains(':');
+        let decode = |text: &str| match is_encoded_whole {
+            true => text.to_owned(),
+            false => percent_decode_str(text).decode_utf8_lossy().into_owned(),
+        };
+        let tail = if is_encoded_whole { decoded } else { raw }.trim_end_matches('/');
+        for segment in tail.strip_suffix(".json").unwrap_or(tail).split('/') {
+            // MISP's URLs write a colon in a value as a semicolon.
+            let value = |text: &str| decode(text).replace(';', ":");
+            match segment.split_once(':') {
+                Some((name, text)) => self.add(&decode(name), value(text)),
+                None => self.positional.push(value(segment)),
+            }
+        }
+    }
+
+    /// A name that is repeated, or written `name[]` or `name[0]`, gets a list.
+    fn add(&mut self, name: &str, value: String) {
+        let list = name.strip_suffix(']').and_then(|name| name.rsplit_once('['));
+        let list = list.filter(|(_, index)| index.bytes().all(|byte| byte.is_ascii_digit())).map(|(name, _)| name);
+        let name = list.unwrap_or(name);
+        match self.fields.get_mut(name) {
+            Some(Value::Array(values)) => values.push(value.into()),
+            Some(known) if *known == value => {}
+            Some(known) => *known = json!([known.take(), value]),
+            None => {
+                drop(self.fields.insert(name.to_owned(), if list.is_some() { json!([value]) } else { value.into() }))
+            }
+        }
+    }
+}
+
+/// Reads a body within limits of size and time.
+pub(super) async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
+    read_body_at(MIN_THROUGHPUT, body, bytes_max).await
+}
+
+async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
+    let too_large = || {
+        let message = format!("The body cannot be unpacked, or has more than {bytes_max} bytes.");
+        ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+    };
+    let too_slow = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "The body comes too slowly.");
+    let (began, mut pieces, mut text) = (Instant::now(), body.into_data_stream(), BoundedBuffer::with_limit(bytes_max));
+    loop {
+        let Some(piece) =
+            timeout_at(began + throughput.time_for(text.written()), pieces.next()).await.map_err(too_slow)?
+        else {
+            return Ok(text.finish());
+        };
+        let piece = piece.map_err(|_| too_large())?;
+        text.write_all(&piece).map_err(|_| too_large())?;
+    }
+}
+
+/// Parses JSON, unless it has so many values that its tree would exhaust memory.
+pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError> {
+    if values(text) > VALUES_MAX {
+        let message = format!("The body has more than {VALUES_MAX} JSON values: ask in several requests.");
+        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+    }
+    serde_json::from_slice(text).map_err(|_| unreadable("body"))
+}
+
+/// An upper bound on the values in a JSON text: each but the first follows one of these characters outside a string.
+fn values(json: &[u8]) -> usize {
+    1 + marks(json).filter(|mark| matches!(mark, b',' | b'[' | b'{')).count()
+}
+
+fn body_fields(body: &[u8]) -> Result<Fields, ApiError> {
+    if body.trim_ascii().is_empty() {
+        return Ok(Fields::new());
+    }
+    match parse(body)? {
+        // Older clients wrap the parameters.
+        Value::Object(mut fields) => match fields.remove("request") {
+            Some(Value::Object(request)) => Ok(request),
+            Some(_) => Err(unreadable("body")),
+            None => Ok(fields),
+        },
+        // PHP writes an empty object like this.
+        Value::Array(list) if list.is_empty() => Ok(Fields::new()),
+        _ => Err(unreadable("body")),
+    }
+}
+
+fn unreadable(part: &str) -> ApiError {
+    ApiError::bad_request(format!("The {part} of the request cannot be read."))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::any;
+    use axum::{Json, Router};
+    use tokio::time::timeout;
+    use tower::ServiceExt;
+
+    use super::*;
+
+    async fn ask(target: &str, body: &str) -> Value {
+        let hear = || any(async |params: Params| Json(json!([params.subject, params.fields])));
+        let router: Router = Router::new().route("/view/{event}", hear()).route("/view/{event}/{*named}", hear());
+        let request = Request::post(target).body(Body::from(body.to_owned())).unwrap();
+        let response = router.oneshot(request).await.unwrap();
+        assert_eq!(response.status(), StatusCode::OK, "{target} {body}");
+        serde_json::from_slice(&read_body(response.into_body(), BODY_BYTES_MAX).await.unwrap()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn parameters_are_found_wherever_clients_put_them() {
+        let fields = json!({"deleted": ["0", "1"], "excludeGalaxy": "1", "limit": "5"});
+        assert_eq!(ask("/view/7.json/deleted[]:0/deleted[]:1/excludeGalaxy:1?limit=5", "").await, json!(["7", fields]));
+        assert_eq!(ask("/view/7", r#"{"deleted": 1}"#).await, json!(["7", {"deleted": 1}]));
+        assert_eq!(ask("/view/7", r#"{"request": {"value": "x"}}"#).await, json!(["7", {"value": "x"}]));
+        let fields = json!({"tags": "a:b=\"c/d\"", "org": "tlp:x", "type": ["a", "b"]});
+        assert_eq!(ask("/view/7/tags:a:b=%22c%2Fd%22/org:tlp;x.json?type=a&type=b", "").await, json!(["7", fields]));
+        assert_eq!(ask("/view/7/limit%3A5%2Fpage%3A2", "").await, json!(["7", {"limit": "5", "page": "2"}]));
+        assert_eq!(ask("/view/7", "[]").await, json!(["7", {}]));
+    }
+
+    #[test]
+    fn a_body_must_be_a_json_object() {
+        for body in ["{", "[1]", "7", r#"{"request": 7}"#] {
+            assert!(body_fields(body.as_bytes()).is_err(), "{body}");
+        }
+    }
+
+    #[test]
+    fn too_many_json_values_are_rejected() {
+        let list = |item: &str, count| format!("[{}]", vec![item; count].join(","));
+        for item in ["[0]", "{}", "0", r#"{"a":[]}"#] {
+            assert!(parse::<Value>(list(item, VALUES_MAX).as_bytes()).is_err(), "{item}");
+        }
+        // Characters inside strings do not count.
+        let text = r#""[[{{,,\",,"#.to_owned() + &",".repeat(VALUES_MAX) + "\"";
+        assert_eq!(values(list(&text, 3).as_bytes()), 4);
+        assert!(parse::<Vec<String>>(list(&text, 3).as_bytes()).is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_stalled_body_times_out() {
+        let begun = futures::stream::iter([Ok::<_, std::io::Error>("{")]);
+        let body = Body::from_stream(begun.chain(futures::stream::pending()));
+        let throughput = MinThroughput { grace: Duration::from_millis(50), ..MIN_THROUGHPUT };
+        assert!(timeout(MIN_THROUGHPUT.grace, read_body_at(throughput, body, 9)).await.unwrap().is_err());
+    }
+}

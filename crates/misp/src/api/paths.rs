@@ -1,0 +1,42 @@
+//! Mounts one handler at the several paths that MISP has for it.
+
+use std::sync::Arc;
+
+use utoipa::PartialSchema;
+use utoipa::openapi::Required;
+use utoipa::openapi::path::{ParameterBuilder, ParameterIn, PathItem};
+use utoipa_axum::router::UtoipaMethodRouter;
+
+use super::ApiState;
+
+/// What [`utoipa_axum::routes`] makes of a handler.
+type Route = UtoipaMethodRouter<Arc<ApiState>>;
+
+/// Also takes parameters in the path, `/name:value/name:value`, as MISP's clients write them.
+pub(super) fn named((schemas, mut paths, router): Route) -> Route {
+    let tail = ParameterBuilder::new()
+        .name("named")
+        .parameter_in(ParameterIn::Path)
+        .required(Required::True)
+        .description(Some("Fields of the body or the query string as `name:value`, with `/` between them."))
+        .schema(Some(String::schema()))
+        .example(Some("limit:10".into()))
+        .build();
+    let with_tail = |(path, item): (&String, &PathItem)| {
+        let mut item = item.clone();
+        item.parameters.get_or_insert_default().push(tail.clone().into());
+        (format!("{path}/{{*named}}"), item)
+    };
+    let tailed: Vec<(String, PathItem)> = paths.paths.iter().map(with_tail).collect();
+    paths.paths.extend(tailed);
+    (schemas, paths, router)
+}
+
+/// Also mounts a route at an alias.
+pub(super) fn also_at(path: &str, (schemas, mut paths, router): Route) -> Route {
+    // A path sorts before itself with a tail.
+    if let Some(item) = paths.paths.values().next().cloned() {
+        paths.paths.insert(path.to_owned(), item);
+    }
+    (schemas, paths, router)
+}

@@ -1,0 +1,356 @@
+//! Proposals to add, change or delete an attribute. Any account that sees an event and may write can make one; the event's owner accepts or
+//! discards it.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{OriginalUri, RawPathParams, State};
+use axum::http::StatusCode;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{
+    Addition, Annotation, Annotator, Edit, ElementKind, EventName, Fields, NewAnnotation, Target, is_true,
+};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::annotating::Annotating;
+use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
+use super::error::{ApiError, forbidden};
+use super::params::Params;
+use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
+use super::saving::{run_to_completion, success, write};
+use super::upload::Upload;
+use super::{ApiState, params, schemas};
+use crate::organisations::organisation_of;
+use crate::reader::{EventReader, Listing};
+
+const PROPOSAL: ElementKind = ElementKind::Proposal;
+
+/// Proposals on the events that the caller sees, or on the one whose UUID or number follows in the path.
+#[utoipa::path(get, path = "/shadow_attributes/index", tag = "Proposals", responses((status = 200, description = "Each wrapped in `ShadowAttribute`.", body = [Value])))]
+pub(super) async fn index(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    path: RawPathParams,
+    params: Params,
+) -> Result<Json<Vec<Value>>, ApiError> {
+    let tail = path.iter().flat_map(|(_, tail)| tail.split('/')).find(|part| !part.contains(':') && !part.is_empty());
+    let event = tail
+        .map(|name| EventName::parse(name.trim_end_matches(".json")).ok_or_else(ApiError::event_not_found))
+        .transpose()?;
+    let page = super::read::page(&params.fields)?;
+    let since = params.fields.get("timestamp").map(|time| number(Some(time)));
+    let states: Option<Vec<bool>> = params.fields.get("deleted").map(|states| {
+        states
+            .as_array()
+            .map_or(std::slice::from_ref(states), Vec::as_slice)
+            .iter()
+            .map(|state| is_true(Some(state)))
+            .collect()
+    });
+    // Servers that pull ask for those since a time, and take what is published.
+    let listing = if since.is_some() { Listing::Published } else { Listing::AsAuthor };
+    let work = move |reader: &EventReader<'_>| {
+        let (mut lines, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let mut add = |one: Annotation| {
+            let is_requested = since.is_none_or(|since| number(one.fields.get("timestamp")) >= since)
+                && states.as_ref().is_none_or(|states| states.contains(&one.is_deleted()));
+            if is_requested && page.holds(count) {
+                let line = json!({ PROPOSAL.key(): if since.is_some() { one.into_portable() } else { one.fields } });
+                bytes += line.to_string().len();
+                lines.push(line);
+            }
+            count += usize::from(is_requested);
+            if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        match event {
+            Some(name) => {
+                let all = reader
+                    .annotations(Listing::AsAuthor, &reader.current(name)?.ok_or_else(ApiError::event_not_found)?)?;
+                let _ = all.into_iter().filter(|one| one.own.kind == PROPOSAL).try_for_each(add);
+            }
+            None => reader.each_annotation(listing, &|kind, _| kind == PROPOSAL, &mut add)?,
+        }
+        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
+    };
+    look_up(api, caller, work).await.map(Json)
+}
+
+/// The same under the name that PyMISP uses.
+#[utoipa::path(get, path = "/shadowAttributes/index", tag = "Proposals", responses((status = 200, description = "Each wrapped in `ShadowAttribute`.", body = [Value])))]
+pub(super) async fn index_of_clients(
+    api: State<Arc<ApiState>>,
+    caller: Caller,
+    path: RawPathParams,
+    params: Params,
+) -> Result<Json<Vec<Value>>, ApiError> {
+    index(api, caller, path, params).await
+}
+
+/// One proposal.
+#[utoipa::path(
+    get,
+    path = "/shadowAttributes/view/{proposal}",
+    tag = "Proposals",
+    params(("proposal" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let found = look_up(api, caller, move |reader| find(reader, &params.subject)).await?;
+    Ok(Json(json!({ PROPOSAL.key(): found.fields })))
+}
+
+/// Imports the proposals that a server has on an event.
+#[utoipa::path(
+    post,
+    path = "/events/pushProposals/{event}",
+    tag = "Proposals",
+    params(("event" = String, Path, description = "UUID or number")),
+    request_body = [Value],
+    responses((status = 200, description = "How many are new or changed.", body = Value))
+)]
+pub(super) async fn push(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let (name, pushed) = (upload.name()?, params::parse::<Vec<Fields>>(&upload.body)?);
+        let (stored, failed) = write(&api, &upload.writer, move |reader| import(reader, name, &pushed)).await?;
+        let message = match (stored, failed) {
+            (0, 0) => "Nothing to update.".to_owned(),
+            (_, 0) => format!("{stored} Proposal(s) added."),
+            _ => format!(
+                "{failed} of the proposals could not be saved: they are incomplete, or their attribute is not here."
+            ),
+        };
+        Ok(Json(json!({ "success": failed == 0, "message": message, "counter": stored })))
+    };
+    run_to_completion(work).await
+}
+
+/// Also returns how many were stored, and how many failed.
+fn import(
+    reader: &EventReader<'_>,
+    name: EventName,
+    pushed: &[Fields],
+) -> Result<(Option<PendingVersion>, (usize, usize)), ApiError> {
+    let mut annotating = Annotating::begin(reader, name)?;
+    let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
+    let known = reader.annotations(Listing::AsAuthor, &event)?;
+    let known: HashMap<ObjectUuid, &Annotation> = known.iter().map(|one| (one.own.uuid, one)).collect();
+    let changed = |given: &Fields| {
+        let uuid = ObjectUuid::parse_hyphenated(given.get("uuid")?.as_str()?).ok();
+        uuid.filter(|_| number(given.get("old_id")) != 0)
+    };
+    let mut attributes: HashMap<ObjectUuid, Option<(Target, Fields)>> =
+        pushed.iter().filter_map(changed).map(|uuid| (uuid, None)).collect();
+    for portion in event.readable() {
+        for element in portion.elements(&|kind, uuid| kind == ElementKind::Attribute && attributes.contains_key(uuid)) {
+            let target = portion.target(&element);
+            attributes.insert(target.uuid, Some((target, element.fields.clone())));
+        }
+    }
+    let (organisation, whole_event) = (organisation_of(reader.account()), annotating.event().clone());
+    let annotator = Annotator { organisation: &organisation, is_server: true, now: reader.now() };
+    let (mut stored, mut failed) = (0, 0);
+    for given in pushed {
+        // MISP also pushes proposals on attributes that it has withheld. They repeat the value, so they are not stored.
+        let about = match changed(given) {
+            Some(uuid) => attributes.get(&uuid).and_then(Option::as_ref).map(|(target, fields)| (target, Some(fields))),
+            None => Some((&whole_event, None)),
+        };
+        let new = about.and_then(|(target, attribute)| {
+            Some((target, NewAnnotation::proposal(given, attribute, annotator, random_uuid()).ok()?))
+        });
+        let Some((target, new)) = new else {
+            failed += 1;
+            continue;
+        };
+        match known.get(&new.uuid) {
+            Some(known) if !new.is_newer_than(known) => continue,
+            Some(known) if annotating.holds(known) => annotating.revision.update(PROPOSAL, new.uuid, new.fields),
+            // Only the event's owner closes what another organisation proposed.
+            Some(_) if !annotating.owns_event() => continue,
+            _ => annotating.add(target, new),
+        }
+        stored += 1;
+    }
+    Ok((annotating.finish(true)?, (stored, failed)))
+}
+
+/// Proposes a new attribute.
+#[utoipa::path(
+    post,
+    path = "/shadowAttributes/add/{event}",
+    tag = "Proposals",
+    params(("event" = String, Path, description = "UUID or number of the event")),
+    request_body = Value,
+    responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
+)]
+pub(super) async fn add(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    let given = upload.fields(PROPOSAL)?;
+    Ok(Json(json!({ PROPOSAL.key(): run_to_completion(propose(api, upload, ElementKind::Event, given)).await? })))
+}
+
+/// Proposes to change an attribute.
+#[utoipa::path(
+    post,
+    path = "/shadowAttributes/edit/{attribute}",
+    tag = "Proposals",
+    params(("attribute" = String, Path, description = "UUID or number of the attribute")),
+    request_body = Value,
+    responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
+)]
+pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    let given = upload.fields(PROPOSAL)?;
+    Ok(Json(json!({ PROPOSAL.key(): run_to_completion(propose(api, upload, ElementKind::Attribute, given)).await? })))
+}
+
+/// Proposes to delete an attribute.
+#[utoipa::path(
+    post,
+    path = "/shadowAttributes/delete/{attribute}",
+    tag = "Proposals",
+    params(("attribute" = String, Path, description = "UUID or number of the attribute")),
+    responses((status = 200, description = "It is proposed.", body = schemas::Done))
+)]
+pub(super) async fn delete(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let given = Fields::from_iter([("proposal_to_delete".to_owned(), true.into())]);
+    run_to_completion(propose(api, upload, ElementKind::Attribute, given)).await?;
+    Ok(success(uri.path(), "The proposal to delete the attribute has been saved"))
+}
+
+/// Stores a proposal about the event or attribute that the path names; returns it as it is served.
+async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: Fields) -> Result<Fields, ApiError> {
+    let name = upload.name()?;
+    let store = move |reader: &EventReader<'_>| {
+        let found = reader.locate(Listing::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
+        let element = found.element().ok_or_else(ApiError::event_not_found)?;
+        let (about, organisation) = (found.event.target(&element), organisation_of(reader.account()));
+        let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.now() };
+        let attribute = (kind == ElementKind::Attribute).then_some(element.fields);
+        let new = NewAnnotation::proposal(&given, attribute, annotator, random_uuid())?;
+        let (mut annotating, uuid, fields) =
+            (Annotating::begin(reader, EventName::Uuid(about.event))?, new.uuid, new.fields.clone());
+        // Repeating a discarded proposal reopens it.
+        annotating.revision.update(PROPOSAL, uuid, pick_state(&fields));
+        annotating.add(&about, new);
+        Ok((annotating.finish(false)?, (uuid, fields)))
+    };
+    let (uuid, sent) = write(&api, &upload.writer, store).await?;
+    let show = move |reader: &EventReader<'_>| Ok(reader.annotation(&|kind, own| kind == PROPOSAL && *own == uuid)?);
+    Ok(with_reader(api, upload.writer, Surface::Misp, show).await?.map_or(sent, |shown| shown.fields))
+}
+
+fn pick_state(proposal: &Fields) -> Fields {
+    let state = proposal.iter().filter(|(key, _)| ["timestamp", "deleted"].contains(&key.as_str()));
+    state.map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// Applies a proposal to a draft of its event, and closes it.
+#[utoipa::path(
+    post,
+    path = "/shadowAttributes/accept/{proposal}",
+    tag = "Proposals",
+    params(("proposal" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "It is in the draft.", body = schemas::Done))
+)]
+pub(super) async fn accept(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    run_to_completion(close(api, upload, true)).await?;
+    Ok(success(uri.path(), "Proposed change accepted."))
+}
+
+/// Closes a proposal without applying it; for its author and the event's owner.
+#[utoipa::path(
+    post,
+    path = "/shadowAttributes/discard/{proposal}",
+    tag = "Proposals",
+    params(("proposal" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "It is closed.", body = schemas::Done))
+)]
+pub(super) async fn discard(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    run_to_completion(close(api, upload, false)).await?;
+    Ok(success(uri.path(), "Proposal discarded."))
+}
+
+async fn close(api: Arc<ApiState>, upload: Upload, is_accepted: bool) -> Result<(), ApiError> {
+    let name = upload.subject.clone();
+    let work = move |reader: &EventReader<'_>| {
+        let (known, now) = (find(reader, &name)?, reader.now());
+        let mut annotating = Annotating::begin(reader, EventName::Uuid(known.own.event))?;
+        if !annotating.owns_event() && (is_accepted || !annotating.holds(&known)) {
+            return Err(forbidden(NOT_THEIRS));
+        }
+        let closed = known.closed(now);
+        match annotating.holds(&known) {
+            true => annotating.revision.update(PROPOSAL, closed.uuid, pick_state(&closed.fields)),
+            false => annotating.add(&known.own, closed),
+        }
+        if !is_accepted {
+            return Ok((annotating.finish(false)?, ()));
+        }
+        let subject = begin_edit(reader, EventName::Uuid(known.own.event))?;
+        let element = subject.shown.element(EventName::Uuid(known.subject)).ok_or_else(none)?;
+        let mut proposed = known.proposed();
+        known.own.restrict(&mut proposed, Some(&subject.shown.target(&element)));
+        let change = match element.kind() {
+            ElementKind::Event => {
+                proposed.extend(known.fields.get("uuid").map(|uuid| ("uuid".to_owned(), uuid.clone())));
+                if proposed
+                    .get("uuid")
+                    .and_then(Value::as_str)
+                    .and_then(EventName::parse)
+                    .is_some_and(|name| subject.shown.element(name).is_some())
+                {
+                    return Err(forbidden("The event has an element with the UUID of this proposal."));
+                }
+                Addition::of_kind(json!(proposed).to_string().as_bytes(), ElementKind::Attribute, random_uuid(), now)?
+                    .change
+            }
+            _ => element.change(Edit::Fields(json!(proposed).to_string().as_bytes()))?,
+        };
+        Ok((Some(subject.merge(reader.events(), &change, false, annotating.revision)?), ()))
+    };
+    write(&api, &upload.writer, work).await
+}
+
+/// An open proposal by its number, or by its UUID, which a proposal to change an attribute shares with that attribute.
+fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation, ApiError> {
+    let (name, mut found) = (EventName::parse(name).ok_or_else(none)?, None);
+    let may_be =
+        |kind, identity: &ObjectUuid| kind == PROPOSAL && (matches!(name, EventName::Uuid(_)) || name.is_of(identity));
+    reader.each_annotation(Listing::AsAuthor, &may_be, &mut |one| {
+        let uuid = one.fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
+        if one.is_deleted() || !(name.is_of(&one.own.uuid) || uuid == Some(name)) {
+            return ControlFlow::Continue(());
+        }
+        found = Some(one);
+        ControlFlow::Break(())
+    })?;
+    found.ok_or_else(none)
+}
+
+/// A number that MISP writes as a string or as a number; 0 for anything else.
+fn number(value: Option<&Value>) -> u64 {
+    value.and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok())).unwrap_or(0)
+}
+
+fn none() -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, "Invalid proposal.")
+}

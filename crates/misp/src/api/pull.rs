@@ -1,0 +1,43 @@
+//! Events for MISP servers that pull or read the feed: with tombstones for what earlier versions had, and with UUIDs that MISP accepts.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::response::Response;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::EventName;
+use cresset_policy::Surface;
+use tokio::time::Instant;
+
+use super::ApiState;
+use super::error::ApiError;
+use super::read::pad_not_found;
+use super::streaming::stream;
+
+/// Responds with one event.
+pub(super) async fn event(
+    api: Arc<ApiState>,
+    caller: Caller,
+    surface: Surface,
+    name: EventName,
+) -> Result<Response, ApiError> {
+    let started = Instant::now();
+    let response = stream(api, caller, surface, move |reader, out| {
+        let pulled = reader.pulled(name)?.ok_or_else(ApiError::event_not_found)?;
+        // A pull, unlike a feed, skips an event that has no live content.
+        let mut lacks_last_word = surface == Surface::Misp && pulled.is_over();
+        let portions = pulled.portions().map(|portion| {
+            let mut portion = portion.ok_or(io::ErrorKind::InvalidData)?;
+            if std::mem::take(&mut lacks_last_word) {
+                portion.add_last_word();
+            }
+            portion.lower_analyst_data();
+            Ok(portion)
+        });
+        pulled.history.write(portions, out).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => ApiError::event_not_found(),
+            _ => ApiError::interrupted(),
+        })
+    });
+    pad_not_found(started, response.await).await
+}

@@ -1,0 +1,121 @@
+//! What a MISP server asks before it pushes.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::portable_uuid;
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::ApiState;
+use super::error::ApiError;
+use super::read::with_reader;
+use super::saving::run_to_completion;
+use super::upload::Upload;
+use crate::reader::EventReader;
+
+/// An event that a server could push.
+#[derive(Debug, Deserialize)]
+struct Offer {
+    #[serde(rename = "Event")]
+    event: Offered,
+}
+
+#[derive(Debug, Deserialize)]
+struct Offered {
+    uuid: String,
+    #[serde(default, deserialize_with = "seconds")]
+    timestamp: u64,
+}
+
+/// Servers write a number or a string. Anything else counts as 0, and is not parsed into a tree.
+fn seconds<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::Error> {
+    let written = <&RawValue>::deserialize(value)?;
+    Ok(written.get().trim_matches('"').parse().unwrap_or(0))
+}
+
+/// Which of these events to push: those that are absent or hidden, and newer versions of the organisation's own.
+#[utoipa::path(
+    post,
+    path = "/events/filterEventIdsForPush",
+    tag = "Events",
+    request_body = Value,
+    responses((status = 200, description = "UUIDs of the events that are wanted.", body = [String])),
+    extensions(("x-only-reads" = json!(true)))
+)]
+pub(super) async fn wanted(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Vec<String>>, ApiError> {
+    let work = async move {
+        let Upload { writer, body, _permit, .. } = upload;
+        let offers: Vec<Offer> = serde_json::from_slice(&body)
+            .map_err(|_| ApiError::bad_request("The body is no list of events with `uuid` and `timestamp`."))?;
+        let choose = move |reader: &EventReader<'_>| {
+            // One scan for all offers, so that the latency does not reveal which are hidden.
+            let mut visible = HashMap::new();
+            reader.index(&mut |handle, _| {
+                // A server that has pulled the event offers it under the mapped UUID.
+                let uuids = [handle.object.uuid, portable_uuid(&handle.object.uuid)];
+                visible.extend(uuids.map(|uuid| (uuid, handle.object.version.0)));
+                Ok(ControlFlow::Continue(()))
+            })?;
+            let own = reader.own_versions()?;
+            Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
+        };
+        let wanted: Vec<Offered> = with_reader(api, writer, Surface::Misp, choose).await?;
+        Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
+    };
+    run_to_completion(work).await
+}
+
+/// Tells a server that it may push event reports: it leaves them out unless this has a `description`.
+#[utoipa::path(
+    get,
+    path = "/eventReports/add",
+    tag = "Events",
+    responses((status = 200, description = "A description of the call.", body = Value))
+)]
+pub(super) async fn takes_reports(_: Caller) -> Json<Value> {
+    Json(json!({
+        "name": "/eventReports/add API description",
+        "description": "Event reports are accepted in the `EventReport` list of an event.",
+        "mandatory_fields": ["name"],
+        "optional_fields": ["content", "distribution", "sharing_group_id", "uuid"],
+        "url": "/eventReports/add",
+    }))
+}
+
+/// Another organisation's visible event would be rejected; a hidden one is treated as absent.
+fn is_wanted(event: &Offered, own: &HashMap<ObjectUuid, u64>, visible: &HashMap<ObjectUuid, u64>) -> bool {
+    let Ok(uuid) = ObjectUuid::parse_hyphenated(&event.uuid) else { return false };
+    own.get(&uuid).map_or_else(|| !visible.contains_key(&uuid), |known| event.timestamp > *known)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_pushes_what_is_new_or_newer_and_its_own() {
+        let [own, foreign, hidden] = [1, 2, 3].map(|n| ObjectUuid([n; 16]));
+        let (versions, visible) = (HashMap::from([(own, 10)]), HashMap::from([(own, 10), (foreign, 10)]));
+        let check = |uuid: String, time: &str, expected: bool| {
+            let event = format!(r#"{{"uuid":"{uuid}","timestamp":{time}}}"#);
+            let event: Offered = serde_json::from_str(&event).unwrap();
+            assert_eq!(is_wanted(&event, &versions, &visible), expected, "{event:?}");
+        };
+        check(own.hyphenated(), r#""11""#, true);
+        check(own.hyphenated(), "11", true);
+        check(own.hyphenated(), "10", false);
+        check(own.hyphenated(), "null", false);
+        check(own.hyphenated(), "[[11],[11]]", false);
+        check(foreign.hyphenated(), "99", false);
+        check(hidden.hyphenated(), "1", true);
+        check("../x".into(), "1", false);
+    }
+}

@@ -1,0 +1,50 @@
+//! How handlers read.
+
+use std::sync::Arc;
+
+use cresset_gateway::Caller;
+use cresset_gateway::limits::pad_latency;
+use cresset_interop::misp::server::{Criteria, Fields, Page, Scope};
+use cresset_policy::Surface;
+use tokio::time::Instant;
+
+use super::ApiState;
+use super::error::ApiError;
+use crate::reader::EventReader;
+
+/// Largest response, large events not counted; clients ask for pages beyond it.
+pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+/// Reads on a blocking thread, as this caller and for this surface.
+pub(super) async fn with_reader<T: Send + 'static>(
+    api: Arc<ApiState>,
+    caller: Caller,
+    surface: Surface,
+    work: impl FnOnce(&EventReader<'_>) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    api.events.read(caller, surface, work).await.ok_or_else(ApiError::interrupted)?
+}
+
+/// The same for a lookup. Not-found latency is padded, so that hidden and absent look alike.
+pub(super) async fn look_up<T: Send + 'static>(
+    api: Arc<ApiState>,
+    caller: Caller,
+    work: impl FnOnce(&EventReader<'_>) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let started = Instant::now();
+    pad_not_found(started, with_reader(api, caller, Surface::Misp, work).await).await
+}
+
+/// Delays a not-found result by [`pad_latency`].
+pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T, ApiError>) -> Result<T, ApiError> {
+    if result.as_ref().is_err_and(ApiError::is_not_found) {
+        pad_latency(started).await;
+    }
+    result
+}
+
+/// The page of a list that `limit` and `page` ask for.
+pub(super) fn page(params: &Fields) -> Result<Page, ApiError> {
+    let paging = params.iter().filter(|(key, _)| ["limit", "page"].contains(&key.as_str()));
+    Ok(Criteria::read(&paging.map(|(key, value)| (key.clone(), value.clone())).collect(), Scope::Events, 0)?.page)
+}

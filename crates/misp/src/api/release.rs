@@ -1,0 +1,66 @@
+//! The `Release` section of a response: who gets an event, for its author.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
+use cresset_hub::review::quality::report::Quality;
+use serde_json::{Value, json};
+
+use super::error::{ApiError, forbidden};
+
+/// Who gets the event, and how many of its elements are held back for which reason; with a `warning` if it stays at this hub.
+pub(super) fn release(report: &PublishAnswer) -> Result<Value, ApiError> {
+    let refused = |reason: &str| forbidden(format!("Event not published: {reason}."));
+    let Some(object) = report.objects.first() else { return Err(refused("it is empty")) };
+    if let Some(reason) = &object.refused {
+        return Err(refused(reason.lines().next().unwrap_or_default()));
+    }
+    let recipients = object.hubs.iter().filter(|hub| !hub.released.is_empty());
+    let recipients: BTreeSet<&str> = recipients.map(|hub| hub.country.as_str()).collect();
+    if object.release.is_none() && recipients.is_empty() && report.hold.is_none() {
+        return Err(refused(&reasons(object)));
+    }
+    let mut held = BTreeMap::<&str, BTreeSet<usize>>::new();
+    for held_unit in object.hubs.iter().flat_map(|hub| hub.held.iter()) {
+        held.entry(&held_unit.words).or_default().insert(held_unit.unit.position);
+    }
+    let held: BTreeMap<&str, usize> = held.into_iter().map(|(text, units)| (text, units.len())).collect();
+    let goes_out = report.hold.as_ref().map(|hold| hold.due);
+    let mut release = json!({ "to": recipients, "held": held, "goes_out": goes_out });
+    if let Some(fields) = release.as_object_mut().filter(|_| !object.quality.is_empty()) {
+        fields.insert("advice".to_owned(), advice(&object.quality).into());
+    }
+    if let Some(fields) = release.as_object_mut().filter(|_| recipients.is_empty()) {
+        fields.insert("warning".to_owned(), warning(object).into());
+    }
+    Ok(release)
+}
+
+/// The warning for an event that no other hub gets.
+fn warning(object: &PublishedObject) -> String {
+    let earlier = object.earlier.iter().map(|earlier| {
+        let outcome = if earlier.notified { "were told that it is superseded" } else { "still serve it" };
+        format!(" {} got version {} under {} and {outcome}.", earlier.hubs.join(", "), earlier.version, earlier.tlp)
+    });
+    format!("Published at this hub only: {}.{}", reasons(object), earlier.collect::<String>())
+}
+
+/// Quality findings, one sentence each.
+fn advice(quality: &Quality) -> Vec<String> {
+    let listed = quality
+        .listed
+        .iter()
+        .map(|listed| format!("Likely a false positive: {} is on `{}` ({}).", listed.label, listed.list, listed.entry));
+    let lacks = quality.lacks.iter().map(|lack| format!("It lacks {}: {}.", lack.what, lack.advice));
+    listed.chain(lacks).collect()
+}
+
+/// Why no hub gets the event itself.
+fn reasons(object: &PublishedObject) -> String {
+    let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
+    let text: BTreeSet<&str> = of_event.map(|held| held.words.as_str()).collect();
+    if text.is_empty() {
+        return "there is no other hub".to_owned();
+    }
+    text.into_iter().collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,129 @@
+//! Single event reports.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{OriginalUri, State};
+use cresset_gateway::Caller;
+use cresset_hub::access::ALL_OBJECTS;
+use cresset_interop::misp::server::{Element, ElementKind, EventName, is_true};
+use serde_json::{Value, json};
+
+use super::elements::Change;
+use super::error::ApiError;
+use super::params::Params;
+use super::read::{RESPONSE_BYTES_MAX, look_up};
+use super::saving::{run_to_completion, success};
+use super::upload::Upload;
+use super::{ApiState, elements, schemas};
+use crate::reader::{EventReader, EventView, Listing};
+
+const REPORT: ElementKind = ElementKind::Report;
+
+/// The reports of the events that the caller sees, or of the one that `event_id` names.
+#[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "Each wrapped in `EventReport`.", body = [Value])))]
+pub(super) async fn index(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Vec<Value>>, ApiError> {
+    let event = params
+        .fields
+        .get("event_id")
+        .map(|name| name.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found));
+    let event = event.transpose()?;
+    let work = move |reader: &EventReader<'_>| {
+        let (mut lines, mut bytes) = (Vec::new(), 0);
+        let mut add = |event: Option<EventView>| {
+            for portion in event.iter().flat_map(EventView::readable) {
+                let reports = portion.elements(&|kind, _| kind == REPORT);
+                for report in reports.iter().filter(|report| !is_true(report.fields.get("deleted"))) {
+                    let line = json!({ REPORT.key(): report.fields });
+                    bytes += line.to_string().len();
+                    lines.push(line);
+                }
+            }
+            if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        match event {
+            Some(name) => {
+                let _ = add(Some(reader.current(name)?.ok_or_else(ApiError::event_not_found)?));
+            }
+            None => reader.each_listed(Listing::WithDrafts, &ALL_OBJECTS, &mut |listed| {
+                Ok(add(if listed.line.has_element(&|kind, _| kind == REPORT) { listed.open()? } else { None }))
+            })?,
+        }
+        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
+    };
+    look_up(api, caller, work).await.map(Json)
+}
+
+/// One report.
+#[utoipa::path(
+    get,
+    path = "/eventReports/view/{report}",
+    tag = "Elements",
+    params(("report" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The report.", body = Value))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    elements::view(api, caller, REPORT, &params.subject).await
+}
+
+/// Adds a report to an event.
+#[utoipa::path(
+    post,
+    path = "/eventReports/add/{event}",
+    tag = "Elements",
+    params(("event" = String, Path, description = "UUID or number of the event")),
+    request_body = Value,
+    responses((status = 200, description = "The new report.", body = Value))
+)]
+pub(super) async fn add(State(api): State<Arc<ApiState>>, mut upload: Upload) -> Result<Json<Value>, ApiError> {
+    let body = std::mem::take(&mut upload.body);
+    let work = async move { elements::add(&api, &upload, REPORT, move |_, _| Ok(Some(body))).await };
+    Ok(elements::added(REPORT, run_to_completion(work).await?))
+}
+
+/// Changes a report.
+#[utoipa::path(
+    post,
+    path = "/eventReports/edit/{report}",
+    tag = "Elements",
+    params(("report" = String, Path, description = "UUID or number")),
+    request_body = Value,
+    responses((status = 200, description = "The report as it is now.", body = Value))
+)]
+pub(super) async fn edit(State(api): State<Arc<ApiState>>, upload: Upload) -> Result<Json<Value>, ApiError> {
+    let (name, mut given) = (upload.name()?, upload.fields(REPORT)?);
+    // Clients send back the time that they were shown.
+    given.remove("timestamp");
+    let make = move |report: &Element<'_>| Change::fields(report, &given.into());
+    Ok(run_to_completion(async move { elements::edit(&api, &upload.writer, &[REPORT], name, make).await })
+        .await?
+        .document())
+}
+
+/// Soft-deletes a report; with `hard`, removes it from an event that was never published.
+#[utoipa::path(
+    post,
+    path = "/eventReports/delete/{report}",
+    tag = "Elements",
+    params(("report" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "It is deleted in the draft.", body = schemas::Done))
+)]
+pub(super) async fn delete(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    upload: Upload,
+) -> Result<Json<Value>, ApiError> {
+    let changed = run_to_completion(async move { elements::delete(&api, &upload, &[REPORT]).await }).await?;
+    let remains = changed.event.is_some_and(|event| event.find(REPORT, EventName::Uuid(changed.uuid)).is_some());
+    let how = if remains { "soft" } else { "hard" };
+    Ok(success(uri.path(), &format!("Event Report {} {how} deleted", changed.uuid.hyphenated())))
+}

@@ -1,0 +1,225 @@
+//! Saving a changed event: as a draft, for an operator's review, or by publishing it.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::Caller;
+use cresset_hub::access::Action;
+use cresset_hub::error::ServiceError;
+use cresset_interop::misp::server::{EventName, Fields, ServedEvent};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::ApiState;
+use super::editing::PendingVersion;
+use super::error::{ApiError, forbidden};
+use super::events::document;
+use super::read::{pad_not_found, with_reader};
+use super::release::release;
+use crate::contributions::{Contribution, Entry, Status};
+use crate::reader::EventReader;
+
+/// The deliberately vague error for an event that somebody else is adding, or that a colleague hides from the caller.
+pub(super) const NOT_SAVED: &str = "Event could not be saved.";
+
+/// The result of saving a document.
+pub(super) struct Saved {
+    pub(super) event: ObjectUuid,
+    pub(super) title: String,
+    /// Its status.
+    pub(super) state: Status,
+    /// Who gets it, if it was published.
+    pub(super) release: Option<Value>,
+}
+
+/// Finishes a write even if the client disconnects, and pads not-found latency.
+pub(super) async fn run_to_completion<T: Send + 'static>(
+    work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+) -> Result<T, ApiError> {
+    let started = Instant::now();
+    pad_not_found(started, tokio::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
+}
+
+/// Saves the version that `make` returns, if any, and passes on its other result.
+pub(super) async fn write<T: Send + 'static>(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    make: impl FnOnce(&EventReader<'_>) -> Result<(Option<PendingVersion>, T), ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let (pending, outcome) = with_reader(api.clone(), caller.clone(), Surface::Misp, make).await?;
+    if let Some(pending) = pending {
+        save(api, caller, pending).await?;
+    }
+    Ok(outcome)
+}
+
+/// Saves a document as a draft, submits it for review, or publishes it, as the client asks and the account may.
+///
+/// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
+/// operator decides.
+pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<Saved, ApiError> {
+    let may_publish = pending.is_published && caller.publishes && !is_of_others(api, caller, pending.event).await?;
+    let is_amended = pending.source_version.is_some();
+    let is_waiting = pending.before.as_ref().is_some_and(|before| matches!(before.state, Status::Submitted));
+    // A note or cluster must neither release what waits for an operator, nor replace the recipients that an operator chose.
+    match may_publish && !(is_amended && (is_waiting || was_addressed(api, pending.event).await?)) {
+        true => publish_now(api, caller, pending).await,
+        false => keep(api.clone(), caller.clone(), pending).await,
+    }
+}
+
+async fn was_addressed(api: &Arc<ApiState>, event: ObjectUuid) -> Result<bool, ApiError> {
+    let publisher = api.publisher.clone();
+    let looked = tokio::task::spawn_blocking(move || publisher.was_addressed(&event)).await;
+    Ok(looked.map_err(|_| ApiError::interrupted())??)
+}
+
+async fn is_of_others(api: &Arc<ApiState>, caller: &Caller, event: ObjectUuid) -> Result<bool, ApiError> {
+    let (contributions, organisation) = (api.contributions.clone(), caller.organisation.uuid);
+    let look = move || contributions.is_of_others(&event, &organisation);
+    let looked = tokio::task::spawn_blocking(look).await.map_err(|_| ApiError::interrupted())?;
+    Ok(looked?)
+}
+
+async fn keep(api: Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<Saved, ApiError> {
+    let state = if pending.is_published { Status::Submitted } else { Status::Draft };
+    let work = move || {
+        // Reject now what could never be published.
+        api.publisher.parse_one(&pending.document).map_err(ServiceError::from)?;
+        cancel_hold(&api, &pending)?;
+        let contribution = contribution(&api, &caller, &pending, state.clone());
+        api.contributions.queue.save(contribution, pending.document)?;
+        tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "an event is saved");
+        Ok(Saved { event: pending.event, title: pending.title, state, release: None })
+    };
+    tokio::task::spawn_blocking(work).await.map_err(|_| ApiError::interrupted())?
+}
+
+async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingVersion) -> Result<Saved, ApiError> {
+    // Shared, not moved: if the event is put on hold, its organisation still has to see it.
+    let document = Arc::new(std::mem::take(&mut pending.document));
+    let (shared, claimed) = (api.clone(), contribution(api, caller, &pending, Status::Published));
+    let claim = move || {
+        cancel_hold(&shared, &pending)?;
+        let before = shared.contributions.queue.claim(&claimed)?;
+        Ok::<_, ApiError>((pending, claimed, before))
+    };
+    let (pending, claimed, before) =
+        tokio::task::spawn_blocking(claim).await.map_err(|_| ApiError::interrupted())??;
+    let published = api.publisher.publish_handed_in(document.clone()).await;
+    let published = published.map_err(ApiError::from).and_then(|report| Ok((release(&report)?, report)));
+    let (release, report) = match published {
+        Ok(published) => published,
+        Err(error) => return Err(disclaim(api, claimed, before, error).await),
+    };
+    let state = if report.hold.is_some() { Status::OnHold } else { Status::Published };
+    tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "an event of an account is published");
+    let contribution = contribution(api, caller, &pending, state.clone());
+    let (contributions, event) = (api.contributions.clone(), pending.event);
+    let is_on_hold = state == Status::OnHold;
+    let remember = move || contributions.record_release(contribution, is_on_hold, document);
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(remember).await {
+        // It is published already, so the request must not fail.
+        tracing::error!(event = %event.hyphenated(), %error, "nobody will be able to change a published event");
+    }
+    let noted = with_reader(api.clone(), caller.clone(), Surface::Misp, move |reader| {
+        Ok(reader.record(Action::Published, &event)?)
+    });
+    if noted.await.is_err() {
+        tracing::error!("the access log lacks an entry");
+    }
+    Ok(Saved { event, title: pending.title, state, release: Some(release) })
+}
+
+/// A held version that its author has corrected must not be released.
+fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<(), ApiError> {
+    match pending.before.as_ref().filter(|before| before.state == Status::OnHold) {
+        Some(on_hold) => Ok(api.contributions.cancel_hold(on_hold)?),
+        None => Ok(()),
+    }
+}
+
+/// Reverts the claim after a failed publish; returns the error for the caller.
+async fn disclaim(api: &Arc<ApiState>, claimed: Contribution, before: Option<Entry>, error: ApiError) -> ApiError {
+    let contributions = api.contributions.clone();
+    let disclaim = move || {
+        contributions.queue.disclaim(&claimed, before)?;
+        contributions.is_of_others(&claimed.event, &claimed.organisation)
+    };
+    match tokio::task::spawn_blocking(disclaim).await {
+        Ok(Ok(false)) => error,
+        // Another hub has just published it, and the error might name the owner of a hidden event.
+        Ok(Ok(true)) => forbidden(NOT_SAVED),
+        Ok(Err(error)) => error.into(),
+        Err(_) => ApiError::interrupted(),
+    }
+}
+
+fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state: Status) -> Contribution {
+    Contribution {
+        event: pending.event,
+        version: pending.version,
+        title: pending.title.clone(),
+        organisation: caller.organisation.uuid,
+        account: caller.id,
+        bytes: 0,
+        since: api.hub.now(),
+        state,
+        published: pending.before.as_ref().and_then(|before| before.published),
+        authors: Some(pending.authors.clone()),
+        source_version: pending.source_version,
+        published_authors: pending.before.as_ref().and_then(|before| before.published_authors.clone()),
+    }
+}
+
+/// What the caller sees of an event that was saved.
+pub(super) async fn show(api: &Arc<ApiState>, caller: &Caller, saved: &Saved) -> Result<Option<ServedEvent>, ApiError> {
+    let name = EventName::Uuid(saved.event);
+    let current = move |reader: &EventReader<'_>| {
+        let event = reader.current(name)?;
+        Ok(event.and_then(|event| event.whole()))
+    };
+    with_reader(api.clone(), caller.clone(), Surface::Misp, current).await
+}
+
+/// The response to saving a whole event: the event as the caller now sees it, and who gets it.
+pub(super) async fn respond(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    saved: Saved,
+    is_brief: bool,
+) -> Result<Response, ApiError> {
+    let name = EventName::Uuid(saved.event);
+    let find = move |reader: &EventReader<'_>| {
+        let change = move |portion: &mut ServedEvent| {
+            if is_brief {
+                portion.retain_outline();
+            }
+        };
+        Ok(reader.current(name)?.map(|event| (event, change)))
+    };
+    let release: Fields = saved.release.map(|release| ("Release".to_owned(), release)).into_iter().collect();
+    match document(api.clone(), caller.clone(), release.clone(), find).await {
+        Err(error) if error.is_not_found() => {
+            // It is not in the log yet.
+            let event = json!({
+                "id": api.events.ids.number_of(&saved.event).to_string(),
+                "uuid": saved.event.hyphenated(),
+                "info": saved.title,
+                "published": false,
+            });
+            let mut response = Fields::from_iter([("Event".to_owned(), event)]);
+            response.extend(release);
+            Ok(Json(response).into_response())
+        }
+        shown => shown,
+    }
+}
+
+/// MISP's success response.
+pub(super) fn success(path: &str, message: &str) -> Json<Value> {
+    Json(json!({ "saved": true, "success": true, "name": message, "message": message, "url": path }))
+}

@@ -1,0 +1,278 @@
+//! `restSearch`: events, attributes and objects, in MISP's own JSON and in the forms that other tools read.
+
+mod detail;
+pub(super) mod download;
+mod form;
+mod matches;
+mod results;
+mod url;
+
+use std::borrow::Cow;
+use std::io::Write;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use cresset_gateway::Caller;
+use cresset_hub::access::ALL_OBJECTS;
+use cresset_interop::misp::server::{Criteria, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
+use cresset_interop::misp::warninglist::WarningLists;
+use cresset_interop::stix::{BundleWriter, EventConverter, Shared};
+use serde_json::Value;
+
+use self::form::{Form, Format};
+use self::results::{Position, Results};
+use super::error::ApiError;
+use super::events::{write, write_failed};
+use super::params::Params;
+use super::streaming::{ResponseWriter, stream};
+use super::{ApiState, schemas};
+use crate::contributions::ContributionError;
+use crate::organisations::host;
+use crate::reader::{EventReader, EventView, Listing};
+
+/// Searches events.
+#[utoipa::path(
+    method(get, post),
+    path = "/events/restSearch",
+    tag = "Search",
+    request_body = schemas::Filters,
+    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+)]
+pub(super) async fn events(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+    search(api, caller, url::parameters(params, url::positions(Scope::Events))?, Scope::Events).await
+}
+
+/// Searches attributes across events.
+#[utoipa::path(
+    method(get, post),
+    path = "/attributes/restSearch",
+    tag = "Search",
+    request_body = schemas::Filters,
+    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+)]
+pub(super) async fn attributes(
+    api: State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Response, ApiError> {
+    search(api, caller, url::parameters(params, url::positions(Scope::Attributes))?, Scope::Attributes).await
+}
+
+/// Searches objects across events.
+#[utoipa::path(
+    method(get, post),
+    path = "/objects/restSearch",
+    tag = "Search",
+    request_body = schemas::Filters,
+    responses((status = 200, description = "In the form that `returnFormat` names.", content((schemas::Searched = "application/json"), (String = "text/csv"), (String = "text/plain"))))
+)]
+pub(super) async fn objects(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+    search(api, caller, url::parameters(params, url::positions(Scope::Objects))?, Scope::Objects).await
+}
+
+async fn search(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Fields,
+    scope: Scope,
+) -> Result<Response, ApiError> {
+    let criteria = Criteria::read(&params, scope, api.hub.now().0)?;
+    let form = Form::of(&params, scope)?;
+    let criteria = if form.format.is_for_detection() { criteria.for_detection() } else { criteria };
+    if form.format == Format::Suricata && !criteria.admits_indicators() {
+        let message =
+            "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
+        return Err(ApiError::bad_request(message));
+    }
+    let publisher = api.publisher.clone();
+    let response = stream(api, caller, form.surface(), move |reader, out| {
+        let search = Search { reader, criteria: &criteria, form: &form, lists: publisher.warning_lists() };
+        let page = search.run()?;
+        let is_emptied_by_pap = form.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
+        out.headers = form.headers(page.count, page.skipped, is_emptied_by_pap);
+        search.write(page, out)?;
+        out.write_all(form.ending(is_emptied_by_pap).as_bytes()).map_err(write_failed)
+    });
+    response.await
+}
+
+/// A running search.
+struct Search<'r, 'a> {
+    reader: &'r EventReader<'a>,
+    criteria: &'r Criteria,
+    form: &'r Form,
+    lists: &'r WarningLists,
+}
+
+impl Search<'_, '_> {
+    fn run(&self) -> Result<Results, ApiError> {
+        let Self { reader, criteria, form, .. } = *self;
+        let mut page = Results::new(criteria, form.format);
+        let mut visit = |event: Option<EventView>| -> Result<ControlFlow<()>, ContributionError> {
+            let has_room = event.map_or(Ok(true), |event| self.look_into(&event, &mut page))?;
+            Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        };
+        // Events are sorted by their index lines, before any is opened.
+        let (order, mut ordered) = (criteria.order.as_ref().filter(|order| order.is_by_event()), Vec::new());
+        reader.each_listed(self.listing(), &ALL_OBJECTS, &mut |listed| {
+            let line = &listed.line;
+            match (criteria.may_hold(line), order) {
+                (false, _) => {}
+                (true, Some(order)) => ordered.push((order.key(line.fields(), line.fields()), *listed.uuid())),
+                (true, None) => return visit(listed.open()?),
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        ordered.sort_unstable();
+        for (_, uuid) in ordered {
+            if visit(reader.listed(self.listing(), uuid)?)?.is_break() {
+                break;
+            }
+        }
+        if page.is_too_long() {
+            return Err(ApiError::too_long());
+        }
+        page.finish_sorting();
+        Ok(page)
+    }
+
+    /// Analysts find their organisation's drafts, as in MISP. Exports to other tools have published events only.
+    fn listing(&self) -> Listing {
+        let is_for_people = matches!(self.form.format, Format::Json | Format::Csv);
+        if is_for_people && !self.criteria.asks_for_published() { Listing::WithDrafts } else { Listing::Published }
+    }
+
+    /// Whether the search would have a result if PAP allowed it.
+    fn is_limited_by_pap(&self) -> Result<bool, ApiError> {
+        let mut criteria = self.criteria.clone();
+        (criteria.page, criteria.order) = (Page { limit: Some(1), before: 0 }, None);
+        let probe = Search { reader: &self.reader.without_pap(), criteria: &criteria, ..*self };
+        Ok(!probe.run()?.is_empty())
+    }
+
+    /// Adds an event's matches to the results; returns whether the page has room for more.
+    fn look_into(&self, event: &EventView, page: &mut Results) -> Result<bool, ContributionError> {
+        let Self { criteria, form, .. } = *self;
+        if form.scope == Scope::Events {
+            if !event.readable().any(|portion| criteria.accept_event(&self.without_listed(portion))) {
+                return Ok(true);
+            }
+            if matches!(form.format, Format::Json | Format::Stix) {
+                return self.add_event(event, page);
+            }
+        }
+        let mut sightings = self.sightings(event)?;
+        for portion in event.readable() {
+            let mut portion = self.without_listed(portion);
+            if form.with_sightings {
+                portion.to_mut().add_sightings(&mut sightings);
+            }
+            if !page.add(matches::find(&portion, criteria, form, self.lists)) || page.is_too_long() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds a whole event; a large one is rendered only when it is written.
+    fn add_event(&self, event: &EventView, page: &mut Results) -> Result<bool, ContributionError> {
+        match (page.next_position(), event) {
+            (Position::Before, _) => Ok(true),
+            (Position::After, _) => Ok(false),
+            (Position::On, EventView::Large(_)) => {
+                page.large.push((std::mem::take(&mut page.text), *event.uuid()));
+                Ok(true)
+            }
+            // Writing to memory cannot fail.
+            (Position::On, EventView::Small(_)) => {
+                Ok(self.write_event(event, self.sightings(event)?, &mut page.shared, &mut page.text).is_ok())
+            }
+        }
+    }
+
+    fn write_event(
+        &self,
+        event: &EventView,
+        mut sightings: SightingsByAttribute,
+        shared: &mut Shared,
+        out: &mut dyn Write,
+    ) -> Result<(), ApiError> {
+        let change = |portion: &mut ServedEvent| {
+            portion.add_sightings(&mut sightings);
+            if self.form.without_listed {
+                self.leave_out_listed(portion);
+            }
+            self.criteria.narrow(portion);
+            if self.criteria.metadata {
+                portion.retain_metadata();
+            }
+            self.form.detail.event(portion, self.lists);
+        };
+        match self.form.format {
+            Format::Stix => write_stix(event, change, shared, out),
+            _ => write(event, change, &Fields::new(), out),
+        }
+    }
+
+    fn write(&self, mut page: Results, out: &mut ResponseWriter) -> Result<(), ApiError> {
+        if self.form.format != Format::Stix {
+            return self.write_results(&mut page, out);
+        }
+        let mut bundle = BundleWriter::new(out);
+        self.write_results(&mut page, &mut bundle)?;
+        bundle.finish(page.shared, &host(&self.reader.events().hub)).map_err(write_failed)
+    }
+
+    fn write_results(&self, page: &mut Results, out: &mut dyn Write) -> Result<(), ApiError> {
+        out.write_all(self.form.beginning().as_bytes()).map_err(write_failed)?;
+        for (before, uuid) in &page.large {
+            out.write_all(before).map_err(write_failed)?;
+            // With a slow client this runs much later, so the current version and policy apply. If the event is gone, the response fails
+            // and a retry omits it.
+            let event = self.reader.refreshed().listed(self.listing(), *uuid)?.ok_or_else(ApiError::interrupted)?;
+            self.write_event(&event, self.sightings(&event)?, &mut page.shared, out)?;
+        }
+        out.write_all(&page.text).map_err(write_failed)
+    }
+
+    fn sightings(&self, event: &EventView) -> Result<SightingsByAttribute, ContributionError> {
+        let seen = if self.form.with_sightings { self.reader.current_sightings(event)? } else { Vec::new() };
+        Ok(seen.into_iter().collect())
+    }
+
+    fn without_listed<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Cow<'e, ServedEvent> {
+        if self.form.without_listed {
+            self.leave_out_listed(portion.to_mut());
+        }
+        portion
+    }
+
+    fn leave_out_listed(&self, portion: &mut ServedEvent) {
+        portion.retain(|element| detail::warnings(element, self.lists).is_empty());
+    }
+}
+
+/// Writes the STIX objects of an event, applying `change` to each portion.
+fn write_stix(
+    event: &EventView,
+    mut change: impl FnMut(&mut ServedEvent),
+    shared: &mut Shared,
+    out: &mut dyn Write,
+) -> Result<(), ApiError> {
+    let mut separator = "";
+    let mut write =
+        |object: &Value| write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(write_failed);
+    let (mut converter, mut last) = (EventConverter::default(), None);
+    for portion in event.portions() {
+        let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();
+        change(&mut portion);
+        converter.add(&portion).iter().try_for_each(&mut write)?;
+        portion.retain_metadata();
+        last = Some(portion);
+    }
+    let report = converter.finish(&last.ok_or_else(ApiError::event_not_found)?);
+    report.shared.into_iter().for_each(|object| shared.add(object));
+    report.results.iter().flatten().try_for_each(write)
+}

@@ -1,0 +1,181 @@
+//! What JSON results include and leave out, by MISP's `include..`, `exclude..` and `no..` parameters.
+
+use cresset_interop::misp::server::{Fields, ServedEvent, is_local, is_true, number_of_name};
+use cresset_interop::misp::warninglist::WarningLists;
+use serde_json::{Value, json};
+
+/// The parameters of [`Detail`].
+pub(super) const PARAMETERS: [&str; 13] = [
+    "excludeGalaxy",
+    "excludeLocalTags",
+    "includeAttachments",
+    "includeAttributeUuid",
+    "includeContext",
+    "includeEventTags",
+    "includeEventUuid",
+    "includeGalaxy",
+    "includeProposals",
+    "includeWarninglistHits",
+    "noEventReports",
+    "noShadowAttributes",
+    "withAttachments",
+];
+
+/// Fields of the event that each attribute has, and those that `includeContext` adds.
+const EVENT_FIELDS: [&str; 7] = ["org_id", "distribution", "publish_timestamp", "id", "info", "orgc_id", "uuid"];
+const CONTEXT_FIELDS: [&str; 9] = [
+    "date",
+    "threat_level_id",
+    "published",
+    "analysis",
+    "timestamp",
+    "sharing_group_id",
+    "extends_uuid",
+    "Tag",
+    "Orgc",
+];
+
+/// The detail that a search asks for.
+pub(super) struct Detail {
+    with_context: bool,
+    with_event_tags: bool,
+    with_event_uuid: bool,
+    with_galaxies: bool,
+    with_proposals: bool,
+    with_warnings: bool,
+    without_attachments: bool,
+    without_local_tags: bool,
+    /// Lists that are emptied at every level.
+    emptied: Vec<&'static str>,
+}
+
+impl Detail {
+    pub(super) fn of(params: &Fields) -> Self {
+        let is_on = |name: &str| is_true(params.get(name));
+        let attachments = ["withAttachments", "includeAttachments"];
+        let lists =
+            [("excludeGalaxy", "Galaxy"), ("noEventReports", "EventReport"), ("noShadowAttributes", "ShadowAttribute")];
+        Self {
+            with_context: is_on("includeContext"),
+            with_event_tags: is_on("includeEventTags"),
+            with_event_uuid: is_on("includeEventUuid") || is_on("includeAttributeUuid"),
+            with_galaxies: is_on("includeGalaxy"),
+            with_proposals: is_on("includeProposals"),
+            with_warnings: is_on("includeWarninglistHits"),
+            // A search that does not mention attachments gets them.
+            without_attachments: attachments.iter().any(|name| params.contains_key(*name))
+                && !attachments.into_iter().any(is_on),
+            without_local_tags: is_on("excludeLocalTags"),
+            emptied: lists.into_iter().filter(|(name, _)| is_on(name)).map(|(_, list)| list).collect(),
+        }
+    }
+
+    /// Applies it to a whole event.
+    pub(super) fn event(&self, event: &mut ServedEvent, lists: &WarningLists) {
+        self.element(event.fields_mut(), lists);
+    }
+
+    /// An object as a result.
+    pub(super) fn object(&self, event: &Fields, mut object: Fields, lists: &WarningLists) -> Value {
+        self.add_event(&mut object, event);
+        self.element(&mut object, lists);
+        json!({ "Object": object })
+    }
+
+    /// An attribute as a result.
+    pub(super) fn attribute(
+        &self,
+        event: &Fields,
+        object: Option<&Fields>,
+        attribute: &Fields,
+        lists: &WarningLists,
+    ) -> Value {
+        let mut attribute = attribute.clone();
+        attribute.retain(|key, _| match key.as_str() {
+            "Galaxy" => self.with_galaxies,
+            "ShadowAttribute" => self.with_proposals,
+            // Correlations on the publisher's server.
+            "RelatedAttribute" => false,
+            _ => true,
+        });
+        if self.with_galaxies {
+            append(&mut attribute, "Galaxy", members(event, "Galaxy").cloned());
+        }
+        if let Some(object) = object {
+            attribute.insert("Object".into(), pick(object, &["id", "distribution", "sharing_group_id"]).into());
+        }
+        self.add_event(&mut attribute, event);
+        self.element(&mut attribute, lists);
+        attribute.into()
+    }
+
+    fn add_event(&self, result: &mut Fields, event: &Fields) {
+        let mut around = pick(event, &EVENT_FIELDS);
+        if self.with_context {
+            around.extend(pick(event, &CONTEXT_FIELDS));
+        }
+        result.insert("Event".into(), around.into());
+        if self.with_event_uuid {
+            result.insert("event_uuid".into(), event.get("uuid").cloned().unwrap_or_default());
+        }
+        if self.with_event_tags {
+            let inherited = members(event, "Tag").filter_map(Value::as_object).map(|tag| {
+                let mut tag = tag.clone();
+                tag.insert("inherited".into(), 1.into());
+                Value::Object(tag)
+            });
+            append(result, "Tag", inherited);
+        }
+    }
+
+    fn element(&self, element: &mut Fields, lists: &WarningLists) {
+        if self.without_attachments {
+            element.remove("data");
+        }
+        if self.with_warnings {
+            let warnings = warnings(element, lists);
+            append(element, "warnings", warnings.into_iter());
+        }
+        for (key, value) in element.iter_mut() {
+            match (key.as_str(), value) {
+                (list, Value::Array(members)) if self.emptied.contains(&list) => members.clear(),
+                ("Tag", Value::Array(tags)) if self.without_local_tags => tags.retain(|tag| !is_local(tag)),
+                ("Attribute" | "Object", Value::Array(members)) => {
+                    members.iter_mut().filter_map(Value::as_object_mut).for_each(|member| self.element(member, lists));
+                }
+                ("Event", Value::Object(event)) => self.element(event, lists),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// The warning lists that an attribute is on, in MISP's form.
+pub(super) fn warnings(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
+    let text = |key: &str| attribute.get(key).and_then(Value::as_str);
+    let Some((type_name, value)) = text("type").zip(text("value")) else { return Vec::new() };
+    let warnings = lists.find(type_name, value).into_iter().map(|hit| {
+        json!({
+            "match": hit.entry, "value": value, "warninglist_id": number_of_name(&hit.list.name).to_string(),
+            "warninglist_name": hit.list.name, "warninglist_category": hit.list.category,
+        })
+    });
+    warnings.collect()
+}
+
+fn pick(element: &Fields, keys: &[&str]) -> Fields {
+    keys.iter().filter_map(|key| Some(((*key).to_owned(), element.get(*key)?.clone()))).collect()
+}
+
+fn members<'f>(element: &'f Fields, list: &str) -> impl Iterator<Item = &'f Value> + use<'f> {
+    element.get(list).and_then(Value::as_array).into_iter().flatten()
+}
+
+fn append(element: &mut Fields, list: &str, members: impl Iterator<Item = Value>) {
+    for member in members {
+        match element.get_mut(list) {
+            Some(Value::Array(known)) => known.push(member),
+            _ => drop(element.insert(list.to_owned(), json!([member]))),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! MISP's download URLs, which firewalls and sensors fetch. Each is a search with its parameters in a fixed order.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{Fields, Scope};
+
+use super::search;
+use super::url::parameters;
+use crate::api::ApiState;
+use crate::api::error::ApiError;
+use crate::api::params::Params;
+
+fn in_format(params: Params, positions: &str, format: &str) -> Result<Fields, ApiError> {
+    let mut fields = parameters(params, positions)?;
+    if *fields.entry("returnFormat").or_insert_with(|| format.into()) != format {
+        return Err(ApiError::bad_request("A download URL has one format. Use `restSearch` for another."));
+    }
+    Ok(fields)
+}
+
+/// A block list: `/attributes/text/download/TYPE/TAGS/EVENT/ALLOW_NON_IDS/FROM/TO/LAST/ENFORCE_WARNINGLIST`.
+#[utoipa::path(
+    method(get, post),
+    path = "/attributes/text/download",
+    tag = "Search",
+    responses((status = 200, description = "One value on each line.", content((String = "text/plain"))))
+)]
+pub(crate) async fn text(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+    let mut fields =
+        in_format(params, "type tags eventid allowNonIDS from to last enforceWarninglist allowNotPublished", "text")?;
+    fields.retain(|name, value| name != "type" || *value != "all");
+    search(api, caller, fields, Scope::Attributes).await
+}
+
+/// Attributes for detection as CSV: `/events/csv/download/EVENT/IGNORE/TAGS/CATEGORY/TYPE/INCLUDE_CONTEXT/FROM/TO/LAST/HEADERLESS`.
+#[utoipa::path(
+    method(get, post),
+    path = "/events/csv/download",
+    tag = "Search",
+    responses((status = 200, description = "One attribute in each row.", content((String = "text/csv"))))
+)]
+pub(crate) async fn csv(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+    let positions =
+        "eventid ignore tags category type includeContext from to last headerless enforceWarninglist value timestamp";
+    let mut fields = in_format(params, positions, "csv")?;
+    for filter in ["to_ids", "published"] {
+        fields.entry(filter).or_insert_with(|| 1.into());
+    }
+    search(api, caller, fields, Scope::Events).await
+}
+
+/// Rules: `/events/nids/suricata/download/EVENT/HEADERLESS/TAGS/FROM/TO/LAST/TYPE/ENFORCE_WARNINGLIST`.
+#[utoipa::path(
+    method(get, post),
+    path = "/events/nids/suricata/download",
+    tag = "Search",
+    responses((status = 200, description = "One rule on each line.", content((String = "text/plain"))))
+)]
+pub(crate) async fn rules(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+    let positions = "eventid headerless tags from to last type enforceWarninglist includeAllTags eventid";
+    search(api, caller, in_format(params, positions, "suricata")?, Scope::Events).await
+}
+
+/// Events as STIX 2.1: `/events/stix2/download/EVENT/WITH_ATTACHMENTS/TAGS/FROM/TO/LAST`.
+#[utoipa::path(
+    method(get, post),
+    path = "/events/stix2/download",
+    tag = "Search",
+    responses((status = 200, description = "A bundle.", body = serde_json::Value))
+)]
+pub(crate) async fn stix(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+    let fields = in_format(params, "eventid withAttachments tags from to last", "stix2")?;
+    search(api, caller, fields, Scope::Events).await
+}

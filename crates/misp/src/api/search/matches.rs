@@ -1,0 +1,104 @@
+//! The attributes or objects that a search finds in one portion of an event, in the format that it asks for.
+
+use cresset_interop::misp::server::{Criteria, Fields, Scope, ServedEvent, SortKey, suricata_rules};
+use cresset_interop::misp::warninglist::WarningLists;
+use cresset_interop::observable::plain_value;
+use cresset_interop::stix::{Converted, convert_attributes, convert_objects};
+use serde_json::Value;
+
+use super::form::{Form, Format};
+
+/// What a search finds in one portion.
+pub(super) struct Found<'e> {
+    /// Each with its sort key, and its text unless the format has none for it. Lazy, because each may repeat a long title.
+    pub(super) results: Box<dyn Iterator<Item = (SortKey, Option<String>)> + 'e>,
+    /// STIX objects that results of other events may refer to as well.
+    pub(super) shared: Vec<Value>,
+}
+
+/// An attribute with its enclosing object, or an object twice.
+type Match<'e> = (Option<&'e Fields>, &'e Fields);
+
+/// Searches a portion of an event.
+pub(super) fn find<'e>(
+    event: &'e ServedEvent,
+    criteria: &'e Criteria,
+    form: &'e Form,
+    lists: &'e WarningLists,
+) -> Found<'e> {
+    let accepts = |object: Option<&Fields>, attribute: &Fields| match form.scope {
+        Scope::Events => !criteria.metadata && criteria.keeps(attribute) && criteria.accept_type(attribute),
+        Scope::Attributes | Scope::Objects => criteria.accept_attribute(event, object, attribute),
+    };
+    let of_objects = form.scope == Scope::Objects && matches!(form.format, Format::Json | Format::Stix);
+    let found: Vec<Match<'e>> = if of_objects {
+        let is_found = |object: &&Fields| attributes_of(object).any(|attribute| accepts(Some(object), attribute));
+        event.objects().filter(is_found).map(|object| (Some(object), object)).collect()
+    } else {
+        event.attributes().filter(|(object, attribute)| accepts(*object, attribute)).collect()
+    };
+    let fields = event.fields();
+    let key = |(object, element): &Match<'_>| {
+        let element = object.filter(|_| form.scope == Scope::Objects).unwrap_or(element);
+        criteria.order.as_ref().map(|order| order.key(fields, element)).unwrap_or_default()
+    };
+    let keys: Vec<SortKey> = found.iter().map(key).collect();
+    let each = |text: Box<dyn Fn(Match<'e>) -> Option<String> + 'e>, found: Vec<Match<'e>>| -> Texts<'e> {
+        (Box::new(found.into_iter().map(text)), Vec::new())
+    };
+    let (texts, shared) = match form.format {
+        Format::Stix if of_objects => {
+            let objects: Vec<Fields> = found.iter().map(|(_, object)| narrowed(object, criteria)).collect();
+            stix(convert_objects(event, objects.iter()))
+        }
+        Format::Stix => stix(convert_attributes(event, found.iter().map(|(_, attribute)| *attribute))),
+        Format::Json if of_objects => each(
+            Box::new(move |(_, object)| {
+                Some(form.detail.object(fields, narrowed(object, criteria), lists).to_string())
+            }),
+            found,
+        ),
+        Format::Json => each(
+            Box::new(move |(object, attribute)| {
+                Some(form.detail.attribute(fields, object, attribute, lists).to_string())
+            }),
+            found,
+        ),
+        Format::Csv => {
+            each(Box::new(move |(object, attribute)| Some(form.table.row(fields, object, attribute))), found)
+        }
+        Format::Text => each(Box::new(|(_, attribute)| value_line(attribute)), found),
+        Format::Suricata => each(Box::new(move |(_, attribute)| suricata_rules(fields, attribute)), found),
+    };
+    Found { results: Box::new(keys.into_iter().zip(texts)), shared }
+}
+
+/// The text of each result, and what they share.
+type Texts<'e> = (Box<dyn Iterator<Item = Option<String>> + 'e>, Vec<Value>);
+
+fn stix(Converted { results, shared }: Converted) -> Texts<'static> {
+    let text = |objects: Vec<Value>| Some(objects.iter().map(Value::to_string).collect::<Vec<_>>().join(","));
+    (Box::new(results.into_iter().map(text)), shared)
+}
+
+fn attributes_of(object: &Fields) -> impl Iterator<Item = &Fields> {
+    object.get("Attribute").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object)
+}
+
+/// An object with the attributes that stay in it.
+fn narrowed(object: &Fields, criteria: &Criteria) -> Fields {
+    let mut object = object.clone();
+    if criteria.metadata {
+        object.remove("Attribute");
+    }
+    if let Some(Value::Array(attributes)) = object.get_mut("Attribute") {
+        attributes.retain(|attribute| attribute.as_object().is_some_and(|attribute| criteria.keeps(attribute)));
+    }
+    object
+}
+
+/// A line of a block list. A value with a line break would become two, so it is skipped.
+fn value_line(attribute: &Fields) -> Option<String> {
+    let value = plain_value(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)?;
+    (!value.contains(['\n', '\r'])).then(|| format!("{value}\n"))
+}

@@ -1,0 +1,143 @@
+//! The page of results that a search asks for.
+
+use std::collections::{BTreeMap, HashSet};
+use std::hash::BuildHasher;
+
+use cresset_interop::misp::server::{Criteria, Page, SortKey};
+use cresset_interop::stix::Shared;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::form::Format;
+use super::matches::Found;
+use crate::api::read::RESPONSE_BYTES_MAX;
+
+/// Memory that a result takes beside its text while it waits to be sorted.
+const SORTED_OVERHEAD_BYTES: usize = 256;
+
+/// The results of the page that was asked for.
+pub(super) struct Results {
+    page: Page,
+    format: Format,
+    passed_over: usize,
+    pub(super) count: usize,
+    /// Matches that the format has no text for, such as an invalid address in a block list.
+    pub(super) skipped: usize,
+    /// Large events, each with the text before it.
+    pub(super) large: Vec<(Vec<u8>, ObjectUuid)>,
+    /// The text after the last of them.
+    pub(super) text: Vec<u8>,
+    /// What the results of a STIX bundle refer to together.
+    pub(super) shared: Shared,
+    /// Hashes of the lines of a block list, which has each value once.
+    lines: HashSet<u64>,
+    /// Present if results do not arrive in their order.
+    sorted: Option<Sorted>,
+}
+
+/// The first results of an order so far, up to the end of the page.
+#[derive(Default)]
+struct Sorted {
+    /// By key and arrival.
+    results: BTreeMap<(SortKey, usize), String>,
+    arrived: usize,
+    bytes: usize,
+}
+
+/// Where a result is, relative to the page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Position {
+    Before,
+    On,
+    After,
+}
+
+impl Results {
+    pub(super) fn new(criteria: &Criteria, format: Format) -> Self {
+        Self {
+            page: criteria.page,
+            format,
+            passed_over: 0,
+            count: 0,
+            skipped: 0,
+            large: Vec::new(),
+            text: Vec::new(),
+            shared: Shared::default(),
+            lines: HashSet::new(),
+            sorted: criteria.order.as_ref().filter(|order| !order.is_by_event()).map(|_| Sorted::default()),
+        }
+    }
+
+    /// Counts the next result; one that is on the page has to be added.
+    pub(super) fn next_position(&mut self) -> Position {
+        if self.passed_over < self.page.skipped() {
+            self.passed_over += 1;
+            return Position::Before;
+        }
+        if self.count >= self.page.taken() {
+            return Position::After;
+        }
+        if self.count > 0 && matches!(self.format, Format::Json | Format::Stix) {
+            self.text.push(b',');
+        }
+        self.count += 1;
+        Position::On
+    }
+
+    /// Adds the results that belong on the page; returns whether there is room for more.
+    pub(super) fn add(&mut self, mut found: Found<'_>) -> bool {
+        let taken = |results: &Self| results.count + results.sorted.as_ref().map_or(0, |sorted| sorted.arrived);
+        let before = taken(self);
+        let has_room = found.results.all(|(key, text)| match text {
+            Some(text) => self.add_one(key, text),
+            None => {
+                self.skipped += 1;
+                true
+            }
+        });
+        if taken(self) > before {
+            found.shared.into_iter().for_each(|object| self.shared.add(object));
+        }
+        has_room
+    }
+
+    fn add_one(&mut self, key: SortKey, text: String) -> bool {
+        if self.format == Format::Text && !self.lines.insert(self.lines.hasher().hash_one(&text)) {
+            return true;
+        }
+        let Some(sorted) = &mut self.sorted else { return self.append(&text) };
+        sorted.bytes += text.len() + SORTED_OVERHEAD_BYTES;
+        sorted.arrived += 1;
+        sorted.results.insert((key, sorted.arrived), text);
+        if sorted.results.len() > self.page.skipped().saturating_add(self.page.taken()) {
+            sorted.bytes -= sorted.results.pop_last().map_or(0, |(_, text)| text.len() + SORTED_OVERHEAD_BYTES);
+        }
+        sorted.bytes <= RESPONSE_BYTES_MAX
+    }
+
+    fn append(&mut self, text: &str) -> bool {
+        let position = self.next_position();
+        if position == Position::On {
+            self.text.extend_from_slice(text.as_bytes());
+        }
+        position != Position::After && self.text.len() <= RESPONSE_BYTES_MAX
+    }
+
+    /// Puts the sorted results on the page.
+    pub(super) fn finish_sorting(&mut self) {
+        for text in self.sorted.take().into_iter().flat_map(|sorted| sorted.results.into_values()) {
+            self.append(&text);
+        }
+    }
+
+    /// Whether there is no result, on any page.
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0 && self.passed_over == 0
+    }
+
+    /// Whether more is in memory than a response may have.
+    pub(super) fn is_too_long(&self) -> bool {
+        let large: usize = self.large.iter().map(|(before, _)| before.len()).sum();
+        let sorted = self.sorted.as_ref().map_or(0, |sorted| sorted.bytes);
+        large + sorted + self.text.len() + self.shared.len() > RESPONSE_BYTES_MAX
+    }
+}

@@ -1,0 +1,54 @@
+//! Parameters that a URL gives by their position, as in `/events/restSearch/csv`, and MISP's older names for some.
+
+use cresset_interop::misp::server::{Fields, Scope, is_true};
+use serde_json::json;
+
+use crate::api::error::ApiError;
+use crate::api::params::Params;
+
+/// MISP's order of the parameters behind `restSearch`.
+pub(super) fn positions(scope: Scope) -> &'static str {
+    match scope {
+        Scope::Events => {
+            "returnFormat value type category org tags searchall from to last eventid withAttachments metadata uuid \
+             publish_timestamp timestamp event_timestamp event_tags published enforceWarninglist sgReferenceOnly limit page"
+        }
+        Scope::Attributes => {
+            "returnFormat value value1 value2 type category org tags from to last eventid withAttachments uuid publish_timestamp \
+             published timestamp enforceWarninglist to_ids deleted includeEventUuid event_timestamp threat_level_id includeEventTags"
+        }
+        Scope::Objects => {
+            "returnFormat value type category org tags first_seen last_seen from to last eventid withAttachments uuid \
+             publish_timestamp published timestamp enforceWarninglist to_ids deleted includeEventUuid event_timestamp"
+        }
+    }
+}
+
+/// All parameters of a request by name; `positions` names those that have no name, with spaces between them.
+pub(super) fn parameters(params: Params, positions: &str) -> Result<Fields, ApiError> {
+    let (mut fields, mut names) = (params.fields, positions.split_whitespace());
+    for value in params.positional {
+        let too_many =
+            || ApiError::bad_request("The URL has too many parameters without a name. Write them as `name:value`.");
+        let name = names.next().ok_or_else(too_many)?;
+        // Placeholders for omitted parameters.
+        if !["", "0", "null", "false"].contains(&value.to_ascii_lowercase().as_str()) {
+            fields.insert(name.to_owned(), value.into());
+        }
+    }
+    for (alias, name) in
+        [("eventId", "eventid"), ("id", "eventid"), ("withAttachment", "withAttachments"), ("continue", "headerless")]
+    {
+        if let Some(value) = fields.remove(alias) {
+            fields.insert(name.to_owned(), value);
+        }
+    }
+    let widening: [(&str, &[&str]); 3] =
+        [("ignore", &["to_ids", "published"]), ("allowNonIDS", &["to_ids"]), ("allowNotPublished", &["published"])];
+    for (flag, filters) in widening {
+        if is_true(fields.remove(flag).as_ref()) {
+            fields.extend(filters.iter().map(|filter| ((*filter).to_owned(), json!([0, 1]))));
+        }
+    }
+    Ok(fields)
+}

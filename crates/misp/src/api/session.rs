@@ -1,0 +1,185 @@
+//! What clients ask first: the server's version, their own account, and a connection test.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderName};
+use axum::http::{HeaderMap, StatusCode};
+use cresset_gateway::Caller;
+use cresset_gateway::accounts::Account;
+use cresset_interop::misp::server::{EventName, Organisation, number_of};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::error::ApiError;
+use super::params::Params;
+use super::{ApiState, schemas};
+use crate::organisations::{host, organisation_of};
+
+/// The MISP version that this API mimics: servers of another minor version do not push.
+const MISP_VERSION: &str = "2.5.1";
+
+/// Which version of MISP this server speaks, and what the caller may do.
+#[utoipa::path(get, path = "/servers/getVersion", tag = "Server", responses((status = 200, description = "The version.", body = schemas::Version)))]
+pub(super) async fn version(State(api): State<Arc<ApiState>>, account: Caller) -> Json<Value> {
+    Json(json!({
+        "version": MISP_VERSION,
+        "pymisp_recommended_version": MISP_VERSION,
+        // Whether servers may push here.
+        "perm_sync": account.may_write(),
+        "perm_sighting": true,
+        "perm_galaxy_editor": account.may_write(),
+        // Servers pull analyst data only where they find this set.
+        "perm_analyst_data": true,
+        "uuid": host(&api.hub).uuid.hyphenated(),
+        "request_encoding": ["gzip"],
+        "filter_sightings": true,
+    }))
+}
+
+/// The recommended version of PyMISP.
+#[utoipa::path(get, path = "/servers/getPyMISPVersion.json", tag = "Server", responses((status = 200, description = "The version.", body = schemas::Version)))]
+pub(super) async fn client_version() -> Json<Value> {
+    Json(json!({ "version": MISP_VERSION }))
+}
+
+/// No list of attribute types: every type is accepted.
+#[utoipa::path(get, path = "/attributes/describeTypes.json", tag = "Server", responses((status = 200, description = "No list: every type is taken.", body = Value)))]
+pub(super) async fn types() -> Json<Value> {
+    // PyMISP uses its own list if there is no `result`. An error would be logged at each of its starts.
+    Json(json!({}))
+}
+
+/// Echoes a text, for a server's connection test.
+#[utoipa::path(post, path = "/servers/postTest", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::Echo, responses((status = 200, description = "What arrived.", body = schemas::Echoed)))]
+pub(super) async fn echo(headers: HeaderMap, params: Params) -> Json<Value> {
+    let header =
+        |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
+    let text = params.fields.get("testString").cloned().unwrap_or_default();
+    let headers = json!({ "Content-type": header(CONTENT_TYPE), "Accept": header(ACCEPT), "Authorization": "OK" });
+    Json(json!({ "body": { "testString": text }, "headers": headers }))
+}
+
+/// The caller's own account.
+#[utoipa::path(
+    get,
+    path = "/users/view/{user}",
+    tag = "Accounts",
+    params(("user" = String, Path, description = "`me`, or its own number", example = "me")),
+    responses((status = 200, description = "The caller.", body = schemas::Account))
+)]
+pub(super) async fn user(account: Caller, Path(user): Path<String>) -> Result<Json<Value>, ApiError> {
+    let id = user_number(&account);
+    let params = user.strip_suffix(".json").unwrap_or(&user);
+    if params != "me" && params != id {
+        return Err(ApiError::new(StatusCode::NOT_FOUND, "Invalid user"));
+    }
+    Ok(Json(user_line(&account)))
+}
+
+/// Lists the caller's own account only. Administrators manage others at `/accounts`.
+#[utoipa::path(get, path = "/admin/users/index", tag = "Accounts", responses((status = 200, description = "The caller.", body = [schemas::Account])))]
+pub(super) async fn users(account: Caller) -> Json<Vec<Value>> {
+    Json(vec![user_line(&account)])
+}
+
+/// The caller's role.
+#[utoipa::path(get, path = "/roles/index", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleLine])))]
+pub(super) async fn roles(account: Caller) -> Json<Value> {
+    Json(json!([{ "Role": role(&account) }]))
+}
+
+fn user_line(account: &Account) -> Value {
+    let organisation = organisation_of(account);
+    json!({
+        "User": {
+            "id": user_number(account),
+            "org_id": number_of(&organisation.uuid).to_string(),
+            "email": account.name,
+            "authkey": "*****",
+            "role_id": "1",
+            "disabled": false,
+            "autoalert": false,
+            "contactalert": false,
+            "date_created": account.created.to_string(),
+        },
+        "Role": role(account),
+        "UserSetting": {},
+        "Organisation": organisation_line(&organisation),
+    })
+}
+
+fn role(account: &Account) -> Value {
+    json!({
+        "id": "1",
+        "name": match (account.publishes, account.contributes) {
+            (true, _) => "Publisher",
+            (false, true) => "Contributor",
+            (false, false) => "Reader",
+        },
+        "perm_auth": true,
+        "perm_add": account.may_write(),
+        "perm_modify": account.may_write(),
+        "perm_modify_org": account.may_write(),
+        "perm_publish": account.publishes,
+        "perm_sync": account.may_write(),
+        "perm_admin": false,
+        "perm_site_admin": false,
+        "perm_tagger": account.may_write(),
+        "perm_sighting": true,
+        "perm_sharing_group": false,
+        "perm_galaxy_editor": account.may_write(),
+        "perm_analyst_data": account.may_write(),
+    })
+}
+
+/// The hub's organisation and the caller's.
+#[utoipa::path(get, path = "/organisations/index", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationLine])))]
+pub(super) async fn organisations(State(api): State<Arc<ApiState>>, account: Caller) -> Json<Value> {
+    let own = organisation_of(&account);
+    let host = host(&api.hub);
+    let others = (own.uuid != host.uuid).then_some(own);
+    let lines = [host]
+        .into_iter()
+        .chain(others)
+        .map(|organisation| json!({ "Organisation": organisation_line(&organisation) }));
+    Json(lines.collect())
+}
+
+/// One of these organisations.
+#[utoipa::path(
+    get,
+    path = "/organisations/view/{organisation}",
+    tag = "Accounts",
+    params(("organisation" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The organisation.", body = schemas::OrganisationLine))
+)]
+pub(super) async fn organisation(
+    State(api): State<Arc<ApiState>>,
+    account: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let name = EventName::parse(&params.subject);
+    let found = [organisation_of(&account), host(&api.hub)]
+        .into_iter()
+        .find(|known| name.is_some_and(|name| name.is_of(&known.uuid)));
+    let found = found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "Invalid organisation"))?;
+    Ok(Json(json!({ "Organisation": organisation_line(&found) })))
+}
+
+fn organisation_line(organisation: &Organisation) -> Value {
+    json!({
+        "id": number_of(&organisation.uuid).to_string(),
+        "name": organisation.name,
+        "uuid": organisation.uuid.hyphenated(),
+        "local": true,
+    })
+}
+
+/// The numeric id of an account, derived from its pseudonym.
+fn user_number(account: &Account) -> String {
+    let mut uuid = [0; 16];
+    uuid.iter_mut().zip(account.id.as_bytes()).for_each(|(octet, byte)| *octet = *byte);
+    number_of(&ObjectUuid(uuid)).to_string()
+}

@@ -1,0 +1,105 @@
+//! The hubs' sharing groups, in MISP's form.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use cresset_gateway::Caller;
+use cresset_gateway::accounts::Account;
+use cresset_interop::misp::server::{EventName, Organisation, number_of, portable_uuid};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::membership::roster::GroupDocument;
+use serde_json::{Value, json};
+
+use super::error::ApiError;
+use super::{ApiState, schemas};
+use crate::organisations::{host, organisation_of};
+
+/// Sharing groups whose content reaches the caller.
+#[utoipa::path(
+    get,
+    path = "/sharing_groups/index",
+    tag = "Sharing groups",
+    responses((status = 200, description = "Sharing groups.", body = schemas::Found))
+)]
+pub(super) async fn index(State(api): State<Arc<ApiState>>, account: Caller) -> Json<Value> {
+    let groups: Vec<Value> = groups(&api, &account).values().map(|group| line(&api, &account, group)).collect();
+    Json(json!({ "response": groups }))
+}
+
+/// The same under the name that PyMISP uses.
+#[utoipa::path(
+    get,
+    path = "/sharingGroups/index",
+    tag = "Sharing groups",
+    responses((status = 200, description = "Sharing groups.", body = schemas::Found))
+)]
+pub(super) async fn index_of_clients(api: State<Arc<ApiState>>, caller: Caller) -> Json<Value> {
+    index(api, caller).await
+}
+
+/// One sharing group.
+#[utoipa::path(
+    get,
+    path = "/sharing_groups/view/{group}",
+    tag = "Sharing groups",
+    params(("group" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The sharing group.", body = Value))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    account: Caller,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, ApiError> {
+    let groups = groups(&api, &account);
+    let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name));
+    let group = name.and_then(|name| groups.values().find(|group| name.is_of(&uuid_of(group))));
+    let group = group.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "Invalid sharing group."))?;
+    Ok(Json(line(&api, &account, group)))
+}
+
+/// The hub's own organisation sees all groups that the hub is in; a constituent sees those of its account.
+fn groups(api: &ApiState, account: &Account) -> BTreeMap<ObjectUuid, GroupDocument> {
+    let snapshot = api.hub.membership();
+    let known = snapshot.groups.values().filter(|group| account.kind.is_own() || account.groups.contains(&group.id));
+    known.map(|group| (uuid_of(group), group.clone())).collect()
+}
+
+/// Groups that are older than the ids of version 4 mostly have one that MISP rejects.
+fn uuid_of(group: &GroupDocument) -> ObjectUuid {
+    portable_uuid(&ObjectUuid(group.id.0))
+}
+
+/// The other members are not disclosed.
+fn line(api: &ApiState, account: &Account, group: &GroupDocument) -> Value {
+    let (host, uuid) = (host(&api.hub), uuid_of(group));
+    let own = organisation_of(account);
+    let is_host = own.uuid == host.uuid;
+    let organisations = [Some(host.clone()), (!is_host).then_some(own)].into_iter().flatten();
+    let organisation = |of: &Organisation| {
+        let id = number_of(&of.uuid).to_string();
+        json!({ "id": id, "name": of.name, "uuid": of.uuid.hyphenated() })
+    };
+    let member = |of: Organisation| json!({ "org_id": number_of(&of.uuid).to_string(), "extend": false, "Organisation": organisation(&of) });
+    json!({
+        "SharingGroup": {
+            "id": number_of(&uuid).to_string(),
+            "uuid": uuid.hyphenated(),
+            "name": group.name,
+            "releasability": "Members of this sharing group of hubs",
+            "description": "",
+            "organisation_uuid": host.uuid.hyphenated(),
+            "org_id": number_of(&host.uuid).to_string(),
+            "active": true,
+            "local": false,
+            "roaming": false,
+        },
+        "Organisation": organisation(&host),
+        "SharingGroupOrg": organisations.map(member).collect::<Vec<_>>(),
+        "SharingGroupServer": [],
+        "editable": false,
+        "deletable": false,
+    })
+}

@@ -1,0 +1,409 @@
+//! Sightings: reported by accounts, passed on by MISP servers, and visible to those who see the attribute.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::limits::pad_latency;
+use cresset_gateway::{Caller, RESULT_COUNT};
+use cresset_hub::access::ALL_OBJECTS;
+use cresset_interop::misp::server::{
+    EventName, Numbering, ServedSighting, Sighted, SightingCriteria, SightingReport, portable_uuid, pushed_sightings,
+};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::error::ApiError;
+use super::params::Params;
+use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
+use super::{ApiState, params, schemas};
+use crate::reader::{EventReader, EventView, Listing};
+
+/// Largest list of sightings that a server pushes at once.
+const PUSHED_BYTES_MAX: usize = 8 << 20;
+/// Estimated size of a sighting without its attribute and event.
+const LINE_BYTES: usize = 512;
+/// Largest list of their UUIDs.
+const OFFERED_BYTES_MAX: usize = 1 << 20;
+
+/// Adds a sighting of each attribute that has a value, or of one attribute.
+#[utoipa::path(
+    post,
+    path = "/sightings/add",
+    tag = "Sightings",
+    request_body = schemas::NewSighting,
+    responses((status = 200, description = "The sighting, the last one if there are several.", body = schemas::SightingLine))
+)]
+pub(super) async fn add(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let report = SightingReport::read(&params.fields, &params.subject, api.hub.now().0)?;
+    let started = Instant::now();
+    let added = with_reader(api.clone(), caller, Surface::Misp, move |reader| {
+        let attributes = match &report.subject {
+            Sighted::Attribute(name) => reader.attribute(*name)?.into_iter().collect(),
+            Sighted::Values(values) => reader.attributes_with(values)?,
+        };
+        Ok(reader.report(&attributes, &report)?)
+    });
+    match added.await?.last() {
+        Some(added) => Ok(Json(json!({ "Sighting": added.numbered(api.events.ids.numbering()) }))),
+        None => {
+            pad_latency(started).await;
+            Err(ApiError::new(StatusCode::NOT_FOUND, "No valid attributes found that match the criteria."))
+        }
+    }
+}
+
+/// Adds a sighting of one attribute.
+#[utoipa::path(
+    post,
+    path = "/sightings/add/{attribute}",
+    tag = "Sightings",
+    params(("attribute" = String, Path, description = "UUID or number")),
+    request_body = schemas::NewSighting,
+    responses((status = 200, description = "The sighting.", body = schemas::SightingLine))
+)]
+pub(super) async fn add_to(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Json<Value>, ApiError> {
+    add(api, caller, params).await
+}
+
+/// Deletes a sighting that the caller's organisation reported. Hubs that have received it keep it.
+#[utoipa::path(
+    post,
+    path = "/sightings/delete/{sighting}",
+    tag = "Sightings",
+    params(("sighting" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "It is gone.", body = Value))
+)]
+pub(super) async fn delete(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let none = || ApiError::new(StatusCode::NOT_FOUND, "Invalid sighting.");
+    let name = EventName::parse(&params.subject).ok_or_else(none)?;
+    with_reader(api, caller, Surface::Misp, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none))
+        .await?;
+    let (message, url) = ("Sighting successfully deleted.", format!("/sightings/delete/{}", params.subject));
+    Ok(Json(json!({ "saved": true, "success": true, "name": message, "message": message, "url": url })))
+}
+
+/// Sightings of one event or attribute.
+#[utoipa::path(
+    method(get, post),
+    path = "/sightings/listSightings",
+    tag = "Sightings",
+    request_body = schemas::SightingSubject,
+    responses((status = 200, description = "The newest first.", body = [schemas::SightingLine]))
+)]
+pub(super) async fn list(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let mut fields = params.fields;
+    // This list has no time limit.
+    fields.insert("last".to_owned(), 0.into());
+    let criteria = SightingCriteria::read(&fields, api.hub.now().0)?;
+    if criteria.subjects.is_none() {
+        return Err(ApiError::bad_request("`id` names the event or attribute that the list is about."));
+    }
+    let context = Context::of(fields.get("context").and_then(Value::as_str).unwrap_or("attribute"))?;
+    Ok(Json(listed(api.events.ids.numbering(), find(api.clone(), caller, criteria, context, false).await?)))
+}
+
+/// Sightings of everything that the caller sees.
+#[utoipa::path(
+    method(get, post),
+    path = "/sightings/index",
+    tag = "Sightings",
+    responses((status = 200, description = "The newest first.", body = [schemas::SightingLine]))
+)]
+pub(super) async fn index(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let mut fields = params.fields;
+    fields.insert("last".to_owned(), 0.into());
+    let criteria = SightingCriteria::read(&fields, api.hub.now().0)?;
+    Ok(Json(listed(api.events.ids.numbering(), find(api.clone(), caller, criteria, Context::Anything, false).await?)))
+}
+
+/// Searches sightings.
+#[utoipa::path(
+    method(get, post),
+    path = "/sightings/restSearch",
+    tag = "Sightings",
+    request_body = schemas::SightingFilters,
+    responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
+)]
+pub(super) async fn search(api: State<Arc<ApiState>>, caller: Caller, params: Params) -> Result<Response, ApiError> {
+    let context = params.fields.get("context").and_then(Value::as_str).map_or(Ok(Context::Anything), Context::of)?;
+    search_in(api, caller, params, context).await
+}
+
+/// Searches sightings of events or attributes: what a server that pulls asks for.
+#[utoipa::path(
+    method(get, post),
+    path = "/sightings/restSearch/{context}",
+    tag = "Sightings",
+    params(("context" = String, Path, description = "`event` or `attribute`", example = "event")),
+    request_body = schemas::SightingFilters,
+    responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::Found))
+)]
+pub(super) async fn search_context(
+    api: State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+) -> Result<Response, ApiError> {
+    let context = Context::of(&params.subject)?;
+    search_in(api, caller, params, context).await
+}
+
+async fn search_in(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    params: Params,
+    context: Context,
+) -> Result<Response, ApiError> {
+    let criteria = SightingCriteria::read(&params.fields, api.hub.now().0)?;
+    SightingCriteria::refuse_unknown(&params.fields)?;
+    if context == Context::Anything && criteria.subjects.is_some() {
+        return Err(ApiError::bad_request("An `id` or `uuid` needs the context `event` or `attribute`."));
+    }
+    if context != Context::Anything && criteria.subjects.is_none() {
+        return Err(ApiError::bad_request("An `id` or `uuid` must be provided if the context is set."));
+    }
+    // Sent by servers that pull, which get no drafts.
+    let is_pull = params.fields.contains_key("includeUuid");
+    let found = find(api.clone(), caller, criteria, context, is_pull).await?;
+    let count = found.len();
+
+    let uuid = |stored: &ObjectUuid| if is_pull { portable_uuid(stored) } else { *stored }.hyphenated();
+    let line = |found: Found| {
+        let Found { sighting, value, attribute, event } = found;
+        let mut fields = sighting.with_reporter_numbered(api.events.ids.numbering());
+        let stated = [
+            ("value", value),
+            ("attribute_uuid", uuid(&sighting.sighting.attribute).into()),
+            ("event_uuid", uuid(&sighting.sighting.event).into()),
+        ];
+        fields.extend(stated.map(|(key, value)| (key.to_owned(), value)));
+        fields.extend(attribute.map(|attribute| ("Attribute".to_owned(), attribute)));
+        fields.extend(event.map(|event| ("Event".to_owned(), event)));
+        json!({ "Sighting": fields })
+    };
+    let lines: Vec<Value> = found.into_iter().map(line).collect();
+    Ok(([(RESULT_COUNT, count.to_string())], Json(json!({ "response": lines }))).into_response())
+}
+
+/// What a search is limited to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Context {
+    Event,
+    Attribute,
+    Anything,
+}
+
+impl Context {
+    fn of(text: &str) -> Result<Self, ApiError> {
+        match text {
+            "event" => Ok(Self::Event),
+            "attribute" => Ok(Self::Attribute),
+            _ => Err(ApiError::bad_request("The context is `event` or `attribute`.")),
+        }
+    }
+}
+
+/// A sighting with its context.
+struct Found {
+    sighting: ServedSighting,
+    value: Value,
+    /// If requested.
+    attribute: Option<Value>,
+    /// If requested; metadata only.
+    event: Option<Value>,
+}
+
+fn listed(numbering: &Numbering, found: Vec<Found>) -> Value {
+    found.iter().map(|found| found.sighting.listed_numbered(numbering)).collect()
+}
+
+async fn find(
+    api: Arc<ApiState>,
+    caller: Caller,
+    criteria: SightingCriteria,
+    context: Context,
+    is_pull: bool,
+) -> Result<Vec<Found>, ApiError> {
+    let started = Instant::now();
+    let found = with_reader(api, caller, Surface::Misp, move |reader| {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        let open = |name| if is_pull { Ok(reader.event(name)?) } else { reader.current(name) };
+        let mut add = |event: EventView, attribute: Option<ObjectUuid>| {
+            let seen = if is_pull { reader.sightings(event.uuid())? } else { reader.current_sightings(&event)? };
+            let seen = seen.into_iter();
+            let seen = seen.filter(|seen| attribute.is_none_or(|uuid| uuid == seen.sighting.attribute));
+            let seen: Vec<ServedSighting> = seen.filter(|seen| criteria.accept(seen)).collect();
+            for one in about(seen, &event, &criteria) {
+                bytes += one.bytes();
+                found.push(one);
+                if bytes > RESPONSE_BYTES_MAX {
+                    return Err(ApiError::too_long());
+                }
+            }
+            // The client has disconnected.
+            if reader.is_cancelled() { Err(ApiError::too_long()) } else { Ok(()) }
+        };
+        match (context, &criteria.subjects) {
+            (Context::Event, Some(events)) => {
+                for name in events {
+                    open(*name)?.map_or(Ok(()), |event| add(event, None))?;
+                }
+            }
+            (Context::Attribute, Some(attributes)) => {
+                for name in attributes {
+                    let Some(found_at) = reader.attribute(*name)? else { continue };
+                    let event = open(EventName::Uuid(found_at.event))?;
+                    event.map_or(Ok(()), |event| add(event, Some(found_at.attribute)))?;
+                }
+            }
+            _ => {
+                for event in sighted(reader)? {
+                    open(EventName::Uuid(event))?.map_or(Ok(()), |event| add(event, None))?;
+                }
+            }
+        }
+        found.sort_by_key(|found| std::cmp::Reverse(found.sighting.sighting.seen));
+        Ok(found.into_iter().skip(criteria.page.skipped()).take(criteria.page.taken()).collect::<Vec<_>>())
+    });
+    let found = found.await?;
+    if found.is_empty() {
+        // The latency would tell hidden from absent.
+        pad_latency(started).await;
+    }
+    Ok(found)
+}
+
+/// Events of which the caller may see a sighting.
+fn sighted(reader: &EventReader<'_>) -> Result<Vec<ObjectUuid>, ApiError> {
+    let mut events = Vec::new();
+    reader.each_listed(Listing::AsAuthor, &ALL_OBJECTS, &mut |listed| {
+        let has_some = reader.may_have_sightings(listed.uuid())?;
+        events.extend(has_some.then_some(*listed.uuid()));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(events)
+}
+
+/// Sightings of one event, each with what was asked for of its attribute and the event.
+fn about(
+    seen: Vec<ServedSighting>,
+    event: &EventView,
+    criteria: &SightingCriteria,
+) -> impl Iterator<Item = Found> + use<> {
+    let uuids: HashSet<String> = seen.iter().map(|seen| seen.sighting.attribute.hyphenated()).collect();
+    let (mut attributes, mut outline) = (HashMap::<String, (Value, Option<Value>)>::new(), None);
+    // Most events have no sightings.
+    let portions = (!seen.is_empty()).then(|| event.readable());
+    for portion in portions.into_iter().flatten() {
+        attributes.extend(portion.attributes().filter_map(|(_, fields)| {
+            let uuid = fields.get("uuid").and_then(Value::as_str).filter(|uuid| uuids.contains(*uuid))?;
+            let whole = criteria.with_attribute.then(|| Value::Object(fields.clone()));
+            Some((uuid.to_owned(), (fields.get("value").cloned().unwrap_or_default(), whole)))
+        }));
+        if criteria.with_event {
+            let mut portion = portion.into_owned();
+            portion.retain_metadata();
+            outline = Some(Value::Object(portion.fields().clone()));
+        }
+    }
+    seen.into_iter().map(move |sighting| {
+        let about = attributes.get(&sighting.sighting.attribute.hyphenated()).cloned();
+        let (value, attribute) = about.unwrap_or_default();
+        Found { sighting, value, attribute, event: outline.clone() }
+    })
+}
+
+impl Found {
+    fn bytes(&self) -> usize {
+        let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.to_string().len());
+        LINE_BYTES + self.value.as_str().map_or(0, str::len) + length(&self.attribute) + length(&self.event)
+    }
+}
+
+/// Which of these sightings of an event are here and visible; a server pushes the others.
+#[utoipa::path(
+    post,
+    path = "/sightings/filterSightingUuidsForPush/{event}",
+    tag = "Sightings",
+    params(("event" = String, Path, description = "UUID or number")),
+    request_body = [String],
+    responses((status = 200, description = "UUIDs of those that are here.", body = [String])),
+    extensions(("x-only-reads" = json!(true)))
+)]
+pub(super) async fn known(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    Path(event): Path<String>,
+    body: Body,
+) -> Result<Json<Vec<String>>, ApiError> {
+    let unreadable = |_| ApiError::bad_request("The body is no list of UUIDs.");
+    let offered: Vec<String> =
+        serde_json::from_slice(&params::read_body(body, OFFERED_BYTES_MAX).await?).map_err(unreadable)?;
+    let known = of_event(api, caller, &event, move |reader, event| {
+        let here = reader.sightings(event.uuid())?.into_iter().map(|seen| seen.sighting.uuid.hyphenated());
+        let here: HashSet<String> = here.collect();
+        Ok(offered.into_iter().filter(|uuid| here.contains(&uuid.to_ascii_lowercase())).collect())
+    });
+    known.await.map(Json)
+}
+
+/// Imports sightings of an event from a server. Known ones stay unchanged.
+#[utoipa::path(
+    post,
+    path = "/sightings/bulkSaveSightings/{event}",
+    tag = "Sightings",
+    params(("event" = String, Path, description = "UUID or number")),
+    request_body = [schemas::PushedSighting],
+    responses((status = 200, description = "How many are new.", body = Value))
+)]
+pub(super) async fn take(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    Path(event): Path<String>,
+    body: Body,
+) -> Result<Json<Value>, ApiError> {
+    let (now, body) = (api.hub.now().0, params::read_body(body, PUSHED_BYTES_MAX).await?);
+    let taken = of_event(api, caller, &event, move |reader, event| {
+        let seen = pushed_sightings(*event.uuid(), &body, now);
+        let seen = seen.map_err(|_| ApiError::bad_request("The body is no list of sightings."))?;
+        Ok(reader.import_sightings(event, seen)?)
+    });
+    Ok(Json(match taken.await? {
+        0 => json!({ "saved": false, "success": "No sightings added." }),
+        added => json!({ "saved": true, "success": format!("{added} sightings added.") }),
+    }))
+}
+
+/// Runs `work` on a visible event.
+async fn of_event<T: Send + 'static>(
+    api: Arc<ApiState>,
+    caller: Caller,
+    event: &str,
+    work: impl FnOnce(&EventReader<'_>, &EventView) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let name = EventName::parse(event).ok_or_else(ApiError::event_not_found)?;
+    look_up(api, caller, move |reader| work(reader, &reader.event(name)?.ok_or_else(ApiError::event_not_found)?)).await
+}

@@ -1,0 +1,151 @@
+//! Tagging. On an event of the caller's organisation a tag becomes part of the event; on any other it is a local tag, which only that
+//! organisation sees.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Request, State};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::{Edit, Element, ElementKind, EventName, Fields, is_true};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
+
+use super::elements::{Change, Changed, edit, shown};
+use super::error::ApiError;
+use super::read::with_reader;
+use super::saving::{run_to_completion, success};
+use super::{ApiState, params, schemas};
+use crate::local_tags::LocalTagsError;
+use crate::reader::{EventReader, Listing};
+
+/// Ample for a tag and a UUID.
+const BODY_BYTES_MAX: usize = 16 << 10;
+const TAGGABLE: [ElementKind; 3] = [ElementKind::Event, ElementKind::Attribute, ElementKind::Object];
+
+/// Tags an event, attribute or object. On another organisation's event the tag is local.
+#[utoipa::path(
+    post,
+    path = "/tags/attachTagToObject",
+    tag = "Elements",
+    request_body = schemas::Tagging,
+    responses((status = 200, description = "The tag stands in the draft, or on the event for the own organisation.", body = schemas::Done))
+)]
+pub(super) async fn attach_tag(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    Tagging { caller, element, tag, is_local }: Tagging,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let name = tag.clone();
+        let note = move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
+        if on_event_of_others(&api, &caller, element, note).await?.is_some() {
+            return Ok(success(uri.path(), &format!("Local tag {tag} successfully attached.")));
+        }
+        let name = tag.clone();
+        let attach = move |element: &Element<'_>| {
+            let change = element.change(Edit::Tag { name: &name, is_local })?;
+            Ok(if is_local { Change::Local(change) } else { Change::Merge(change) })
+        };
+        let changed = edit(&api, writer(&caller)?, &TAGGABLE, element, attach).await?;
+        let scope = if is_local { "Local" } else { "Global" };
+        Ok(success(uri.path(), &format!("{scope} tag {tag} successfully attached to {}.", described(&changed))))
+    };
+    run_to_completion(work).await
+}
+
+/// Removes a tag from an event, attribute or object.
+#[utoipa::path(
+    post,
+    path = "/tags/removeTagFromObject",
+    tag = "Elements",
+    request_body = schemas::Tagging,
+    responses((status = 200, description = "The tag is gone from the draft, or from what the own organisation sees.", body = schemas::Done))
+)]
+pub(super) async fn remove_tag(
+    State(api): State<Arc<ApiState>>,
+    OriginalUri(uri): OriginalUri,
+    Tagging { caller, element, tag, .. }: Tagging,
+) -> Result<Json<Value>, ApiError> {
+    let work = async move {
+        let name = tag.clone();
+        let forget =
+            move |api: &ApiState, organisation, event| api.events.local_tags.remove(organisation, event, &name);
+        match on_event_of_others(&api, &caller, element, forget).await? {
+            Some(true) => return Ok(success(uri.path(), &format!("Tag {tag} successfully removed."))),
+            Some(false) => return Err(ApiError::bad_request("Your organisation has not put this tag there.")),
+            None => {}
+        }
+        let name = tag.clone();
+        let remove = move |element: &Element<'_>| Ok(Change::Merge(element.change(Edit::Untag(&name))?));
+        let changed = edit(&api, writer(&caller)?, &TAGGABLE, element, remove).await?;
+        let element = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
+        if element.is_some_and(|element| element.has_tag(&tag)) {
+            return Err(ApiError::bad_request(
+                "This label follows from how the event is marked: attach another one instead.",
+            ));
+        }
+        Ok(success(uri.path(), &format!("Tag {tag} successfully removed from {}.", described(&changed))))
+    };
+    run_to_completion(work).await
+}
+
+/// Changes local tags of a visible event of another organisation; `None`, without effect, for anything else.
+async fn on_event_of_others<T: Send + 'static>(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    name: EventName,
+    write: impl FnOnce(&ApiState, ObjectUuid, ObjectUuid) -> Result<T, LocalTagsError> + Send + 'static,
+) -> Result<Option<T>, ApiError> {
+    let (shared, organisation) = (api.clone(), caller.organisation.uuid);
+    let work = move |reader: &EventReader<'_>| {
+        if reader.locate(Listing::Own, ElementKind::Event, name)?.is_some() {
+            return Ok(None);
+        }
+        let Some(event) = reader.event(name)? else { return Ok(None) };
+        Ok(Some(write(&shared, organisation, *event.uuid())?))
+    };
+    with_reader(api.clone(), caller.clone(), Surface::Misp, work).await
+}
+
+/// Only accounts that may write can change an event's own tags.
+fn writer(caller: &Caller) -> Result<&Caller, ApiError> {
+    if caller.may_write() { Ok(caller) } else { Err(ApiError::read_only_account()) }
+}
+
+/// The request of both routes.
+pub(super) struct Tagging {
+    caller: Caller,
+    element: EventName,
+    tag: String,
+    is_local: bool,
+}
+
+impl FromRequest<Arc<ApiState>> for Tagging {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self, Response> {
+        let (mut parts, body) = request.into_parts();
+        let caller = Caller::from_request_parts(&mut parts, api).await.map_err(IntoResponse::into_response)?;
+        let body = params::read_body(body, BODY_BYTES_MAX).await.map_err(IntoResponse::into_response)?;
+        Self::read(caller, &body).map_err(IntoResponse::into_response)
+    }
+}
+
+impl Tagging {
+    fn read(caller: Caller, body: &[u8]) -> Result<Self, ApiError> {
+        let fields: Fields = params::parse(body)?;
+        let text = |name: &str| fields.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+        let element = text("uuid").and_then(EventName::parse).ok_or_else(ApiError::event_not_found)?;
+        let tag = text("tag").ok_or_else(|| ApiError::bad_request("Name the tag in `tag`."))?.to_owned();
+        Ok(Self { caller, element, tag, is_local: is_true(fields.get("local")) })
+    }
+}
+
+/// An element as MISP names it: `Attribute(7)`.
+fn described(changed: &Changed) -> String {
+    let shown = shown(changed.event.as_ref(), changed.kind, &changed.uuid);
+    let name = ["id", "uuid"].into_iter().find_map(|key| shown.get(key)?.as_str());
+    format!("{}({})", changed.kind.key(), name.unwrap_or_default())
+}

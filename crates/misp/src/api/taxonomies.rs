@@ -1,0 +1,54 @@
+//! The taxonomies that the operator has configured.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use cresset_gateway::Caller;
+use serde_json::Value;
+
+use super::ApiState;
+use super::error::ApiError;
+use super::tags::visible;
+
+/// Every taxonomy that this hub knows.
+#[utoipa::path(
+    get,
+    path = "/taxonomies/index",
+    tag = "Tags",
+    responses((status = 200, description = "Each with the number of its tags that the caller sees.", body = [Value]))
+)]
+pub(super) async fn index(State(api): State<Arc<ApiState>>, caller: Caller) -> Result<Json<Vec<Value>>, ApiError> {
+    let used = used(&api, caller).await?;
+    Ok(Json(api.taxonomies.iter().map(|taxonomy| taxonomy.line(|tag| used.contains(tag))).collect()))
+}
+
+/// One taxonomy with its tags.
+#[utoipa::path(
+    get,
+    path = "/taxonomies/view/{taxonomy}",
+    tag = "Tags",
+    params(("taxonomy" = String, Path, description = "Number or namespace", example = "tlp")),
+    responses((status = 200, description = "The taxonomy.", body = Value))
+)]
+pub(super) async fn view(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, ApiError> {
+    let name = name.strip_suffix(".json").unwrap_or(&name);
+    let found = api.taxonomies.iter().find(|one| one.namespace() == name || one.number().to_string() == name);
+    let taxonomy = found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "Taxonomy not found."))?;
+    let used = used(&api, caller).await?;
+    Ok(Json(taxonomy.view(|tag| used.contains(tag))))
+}
+
+/// Names of all tags that the caller sees somewhere.
+async fn used(api: &Arc<ApiState>, caller: Caller) -> Result<BTreeSet<String>, ApiError> {
+    if api.taxonomies.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    Ok(visible(api.clone(), caller).await?.into_keys().map(|(name, _)| name).collect())
+}

@@ -1,0 +1,122 @@
+//! The extractor for uploaded documents. An account that may not write is rejected before the body is read.
+
+use std::sync::Arc;
+
+use axum::RequestPartsExt;
+use axum::extract::{FromRequest, FromRequestParts, RawPathParams, Request};
+use axum::http::HeaderMap;
+use axum::http::header::USER_AGENT;
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::Caller;
+use cresset_interop::misp::intake;
+use cresset_interop::misp::server::{
+    ElementKind, EventName, Fields, has_push_mark, is_true, restore_pushed_distribution,
+};
+use cresset_policy::ClientKind;
+use serde_json::Value;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::error::ApiError;
+use super::{ApiState, params};
+
+/// Largest event after decompression: 250,000 attributes as MISP servers write them.
+const DOCUMENT_BYTES_MAX: usize = 128 << 20;
+const METADATA_ONLY: &str = "metadata:1";
+/// Prefix of a MISP server's user agent; PyMISP has another.
+const SERVERS: &str = "MISP ";
+
+/// A document from an account that may write.
+pub(super) struct Upload {
+    /// The account.
+    pub(super) writer: Caller,
+    /// The path parameter, for example a UUID; empty if there is none.
+    pub(super) subject: String,
+    /// Whether to respond with metadata only.
+    pub(super) is_brief: bool,
+    /// Whether it is a push by a server that has the whole event.
+    pub(super) is_push: bool,
+    /// Whether the user agent is a MISP server's.
+    pub(super) is_server: bool,
+    /// What follows the subject in the path.
+    parameters: Vec<String>,
+    /// The document as it was sent.
+    pub(super) body: Vec<u8>,
+    /// Limits the uploads in memory. Work that outlasts its request has to keep it.
+    pub(super) _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl FromRequest<Arc<ApiState>> for Upload {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, api: &Arc<ApiState>) -> Result<Self, Response> {
+        let (mut parts, body) = request.into_parts();
+        let writer = Caller::from_request_parts(&mut parts, api).await.map_err(IntoResponse::into_response)?;
+        if !writer.may_write() {
+            return Err(ApiError::read_only_account().into_response());
+        }
+        let path = parts.extract::<RawPathParams>().await;
+        let path =
+            path.map_err(|_| ApiError::bad_request("The path of the request cannot be read.").into_response())?;
+        let is_server = is_misp_server(&parts.headers);
+        let (mut subject, mut parameters) = (String::new(), Vec::new());
+        for (name, value) in &path {
+            match name {
+                "named" => parameters = value.split('/').map(str::to_owned).collect(),
+                _ => subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
+            }
+        }
+        let is_brief = parameters.iter().any(|parameter| parameter == METADATA_ONLY);
+        // One transfer at a time for each organisation, so that its slow clients leave a permit for others.
+        let arriving = api.arriving.of(writer.organisation.uuid).acquire_owned().await;
+        let permit = api.uploads.clone().acquire_owned().await.ok();
+        let body = params::read_body(body, DOCUMENT_BYTES_MAX).await.map_err(IntoResponse::into_response)?;
+        drop(arriving);
+        let (publisher, may_push) =
+            (api.publisher.clone(), is_brief && (is_server || writer.kind == ClientKind::Organisation));
+        let prepare = move || {
+            let mut body = intake::decode(body, DOCUMENT_BYTES_MAX)?;
+            // A proxy may have replaced the user agent.
+            let is_push = may_push && (is_server || has_push_mark(&body));
+            if is_push {
+                restore_pushed_distribution(&mut body);
+            }
+            publisher.resolve_group_ids(&mut body);
+            Ok((is_push, body))
+        };
+        let prepared = tokio::task::spawn_blocking(prepare).await.unwrap_or_else(|_| Err(ApiError::interrupted()));
+        let (is_push, body) = prepared.map_err(IntoResponse::into_response)?;
+        Ok(Self { writer, subject, is_brief, is_push, is_server, parameters, body, _permit: permit })
+    }
+}
+
+impl Upload {
+    /// What the path names.
+    pub(super) fn name(&self) -> Result<EventName, ApiError> {
+        EventName::parse(&self.subject).ok_or_else(ApiError::event_not_found)
+    }
+
+    /// Whether the path's tail has this parameter.
+    pub(super) fn has_parameter(&self, parameter: &str) -> bool {
+        self.parameters.iter().any(|given| given == parameter)
+    }
+
+    /// The fields of the one element in the body, which may be wrapped in its kind.
+    pub(super) fn fields(&self, kind: ElementKind) -> Result<Fields, ApiError> {
+        let mut fields: Fields = params::parse(&self.body)?;
+        match fields.get_mut(kind.key()) {
+            Some(Value::Object(inner)) => Ok(std::mem::take(inner)),
+            _ => Ok(fields),
+        }
+    }
+
+    /// Clients say so in the body or in the path.
+    pub(super) fn asks_for_hard_delete(&self) -> bool {
+        ["1", "true", "hard:1"].iter().any(|parameter| self.has_parameter(parameter))
+            || params::parse::<Fields>(&self.body).is_ok_and(|fields| is_true(fields.get("hard")))
+    }
+}
+
+/// Whether a request says that it comes from a MISP server.
+pub(super) fn is_misp_server(headers: &HeaderMap) -> bool {
+    headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).is_some_and(|agent| agent.starts_with(SERVERS))
+}

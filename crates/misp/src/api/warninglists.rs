@@ -1,0 +1,91 @@
+//! The hub's warning lists in MISP's form. They hold no event content, so every account may query them.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use cresset_gateway::Caller;
+use cresset_interop::misp::server::number_of_name;
+use cresset_interop::misp::warninglist::WarningList;
+use cresset_policy::Surface;
+use serde_json::{Map, Value, json};
+
+use super::error::ApiError;
+use super::read::with_reader;
+use super::{ApiState, params, schemas};
+
+/// Largest request.
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// Values in one request: each is checked against every list.
+const VALUES_MAX: usize = 5_000;
+
+/// The lists that values are checked against before they are published.
+#[utoipa::path(
+    get,
+    path = "/warninglists/index",
+    tag = "Warning lists",
+    responses((status = 200, description = "The lists, without their entries.", body = schemas::WarningLists))
+)]
+pub(super) async fn index(State(api): State<Arc<ApiState>>, _: Caller) -> Json<Value> {
+    let lists: Vec<Value> = api.publisher.warning_lists().iter().map(line).collect();
+    Json(json!({ "Warninglists": lists }))
+}
+
+fn line(list: &WarningList) -> Value {
+    let types: Vec<&str> = list.types.iter().map(String::as_str).collect();
+    json!({ "Warninglist": {
+        "id": number_of_name(&list.name).to_string(),
+        "name": list.name,
+        "type": list.kind.name(),
+        "description": list.description,
+        "version": list.version.to_string(),
+        "enabled": true,
+        "default": true,
+        "category": list.category,
+        "warninglist_entry_count": list.len.to_string(),
+        "valid_attributes": if types.is_empty() { "ALL".to_owned() } else { types.join(", ") },
+    } })
+}
+
+/// Which lists values are on.
+#[utoipa::path(
+    post,
+    path = "/warninglists/checkValue",
+    tag = "Warning lists",
+    extensions(("x-only-reads" = json!(true))),
+    request_body = Vec<String>,
+    responses((status = 200, description = "By value the lists that it is on; an empty list if there is none.", body = Value))
+)]
+pub(super) async fn check(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    body: Body,
+) -> Result<Json<Value>, ApiError> {
+    let values = values(&params::read_body(body, BODY_BYTES_MAX).await?)?;
+    let publisher = api.publisher.clone();
+    let found = with_reader(api, caller, Surface::Misp, move |_| {
+        let lists = publisher.warning_lists();
+        let hits = |value: String| {
+            let hits = lists.find_untyped(&value).into_iter().map(|hit| {
+                json!({ "id": number_of_name(&hit.list.name).to_string(), "name": hit.list.name, "matched": hit.entry })
+            });
+            let hits: Vec<Value> = hits.collect();
+            (!hits.is_empty()).then(|| (value, Value::Array(hits)))
+        };
+        Ok(values.into_iter().filter_map(hits).collect::<Map<String, Value>>())
+    });
+    let found = found.await?;
+    // PHP writes an empty object like this, and clients count on it.
+    Ok(Json(if found.is_empty() { json!([]) } else { Value::Object(found) }))
+}
+
+fn values(body: &[u8]) -> Result<Vec<String>, ApiError> {
+    let values: Option<Vec<String>> = match params::parse(body)? {
+        Value::String(one) => Some(vec![one]),
+        Value::Array(list) => list.iter().map(|value| value.as_str().map(str::to_owned)).collect(),
+        _ => None,
+    };
+    let values = values.filter(|values| values.len() <= VALUES_MAX);
+    values.ok_or_else(|| ApiError::bad_request(format!("Send a list of {VALUES_MAX} texts at most.")))
+}

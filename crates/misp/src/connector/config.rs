@@ -1,0 +1,159 @@
+//! The `[[misp]]` and `[[feed]]` sections of the configuration.
+
+use std::path::PathBuf;
+
+use cresset_gateway::outbound::{AllowList, Egress};
+use cresset_protocol::ids::ObjectUuid;
+use ipnet::IpNet;
+use serde::{Deserialize, Deserializer};
+
+/// Default seconds between runs.
+const EVERY_S: u64 = 300;
+/// A feed changes a few times a day.
+const FEED_EVERY_S: u64 = 3_600;
+
+/// One MISP server.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServerConfig {
+    /// Its name in commands.
+    pub name: String,
+    /// The name under which its sync state is stored; set it to the old name after renaming.
+    #[serde(default)]
+    pub id: Option<String>,
+    /// Its URL.
+    pub url: String,
+    /// File with the API key of a sync user there.
+    pub key_file: PathBuf,
+    /// Its certificate or authority in PEM; the system's authorities if absent.
+    #[serde(default)]
+    pub ca: Option<PathBuf>,
+    /// Non-public networks that it may be in.
+    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
+    pub networks: Vec<IpNet>,
+    /// HTTP proxy to use.
+    #[serde(default)]
+    pub proxy: Option<String>,
+    /// Publish the events of its local organisations.
+    #[serde(default = "on")]
+    pub pull: bool,
+    /// Push what this hub's own organisation may see.
+    #[serde(default = "on")]
+    pub push: bool,
+    /// Seconds between runs; 0 for by command only.
+    #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
+    pub every: u64,
+    /// UUIDs of further organisations whose events this hub publishes: those that synchronise with the server and with no other hub.
+    #[serde(default, deserialize_with = "uuids")]
+    pub organisations: Vec<ObjectUuid>,
+}
+
+/// One feed in MISP's format.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FeedConfig {
+    /// Its name in commands.
+    pub name: String,
+    /// The name under which its sync state is stored; set it to the old name after renaming.
+    #[serde(default)]
+    pub id: Option<String>,
+    /// The URL of the directory with its `manifest.json`.
+    pub url: String,
+    /// File with the value of the `Authorization` header.
+    #[serde(default)]
+    pub key_file: Option<PathBuf>,
+    /// As for a server.
+    #[serde(default)]
+    pub ca: Option<PathBuf>,
+    /// As for a server.
+    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
+    pub networks: Vec<IpNet>,
+    /// As for a server.
+    #[serde(default)]
+    pub proxy: Option<String>,
+    /// Seconds between runs.
+    #[serde(default = "feed_every", deserialize_with = "cresset_hub::duration::deserialize")]
+    pub every: u64,
+}
+
+/// What a connector talks to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A MISP server.
+    Server,
+    /// A feed.
+    Feed,
+}
+
+/// The configuration of a connector of either kind.
+#[derive(Clone, Debug)]
+pub struct ConnectorConfig {
+    /// Server or feed.
+    pub kind: Kind,
+    /// Its name in commands.
+    pub name: String,
+    /// The name under which its sync state is stored.
+    pub id: String,
+    /// Its base URL.
+    pub url: String,
+    /// File with the API key.
+    pub key_file: Option<PathBuf>,
+    /// How it is reached.
+    pub egress: Egress,
+    /// Whether to publish its events.
+    pub pull: bool,
+    /// Whether to push events to it.
+    pub push: bool,
+    /// Seconds between runs; 0 for by command only.
+    pub every: u64,
+    /// Further organisations whose events this hub publishes.
+    pub organisations: Vec<ObjectUuid>,
+}
+
+impl From<&ServerConfig> for ConnectorConfig {
+    fn from(server: &ServerConfig) -> Self {
+        let ServerConfig { name, id, url, key_file, ca, networks, proxy, pull, push, every, organisations } =
+            server.clone();
+        let (egress, id) = (Egress { ca, allow_list: AllowList(networks), proxy }, id.unwrap_or_else(|| name.clone()));
+        Self { kind: Kind::Server, name, id, url, key_file: Some(key_file), egress, pull, push, every, organisations }
+    }
+}
+
+impl From<&FeedConfig> for ConnectorConfig {
+    fn from(feed: &FeedConfig) -> Self {
+        let FeedConfig { name, id, url, key_file, ca, networks, proxy, every } = feed.clone();
+        let (egress, id) = (Egress { ca, allow_list: AllowList(networks), proxy }, id.unwrap_or_else(|| name.clone()));
+        Self {
+            kind: Kind::Feed,
+            name,
+            id,
+            url,
+            key_file,
+            egress,
+            pull: true,
+            push: false,
+            every,
+            organisations: Vec::new(),
+        }
+    }
+}
+
+fn uuids<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ObjectUuid>, D::Error> {
+    let read = |text: &String| {
+        let uuid = ObjectUuid::parse_hyphenated(text);
+        uuid.map_err(|_| serde::de::Error::custom(format!("`{text}` is no UUID of an organisation")))
+    };
+    Vec::<String>::deserialize(deserializer)?.iter().map(read).collect()
+}
+
+const fn on() -> bool {
+    true
+}
+
+const fn every() -> u64 {
+    EVERY_S
+}
+
+const fn feed_every() -> u64 {
+    FEED_EVERY_S
+}

@@ -1,0 +1,106 @@
+//! Errors of the connectors.
+
+use cresset_gateway::outbound::OutboundError;
+use cresset_hub::error::ServiceError;
+use cresset_interop::ParseError;
+use cresset_provenance::StoreError;
+use thiserror::Error;
+
+use crate::contributions::ContributionError;
+
+/// Why a run ended early. Its progress is saved, and the next run resumes there.
+#[derive(Debug, Error)]
+pub enum ConnectorError {
+    /// No response.
+    #[error(transparent)]
+    Outbound(#[from] OutboundError),
+    /// The key file is unusable.
+    #[error("`{}` holds no API key", .0.display())]
+    Key(std::path::PathBuf),
+    /// A feed cannot be pushed to.
+    #[error("this is a feed: nothing can be given to it")]
+    NoServer,
+    /// The server responds with an error.
+    #[error("the server answers {status} to {what}: {message}")]
+    Refused {
+        /// Its status.
+        status: u16,
+        /// The request.
+        what: &'static str,
+        /// Its message.
+        message: String,
+    },
+    /// The response cannot be parsed.
+    #[error("the server answers {0} with something that this hub cannot read")]
+    Unreadable(&'static str),
+    /// The key may not push events of other organisations.
+    #[error(
+        "this key cannot push events of others\nhint: give its user the role `Sync user` on the server, or set `push = false`"
+    )]
+    NoSync,
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] cresset_provenance::StoreError),
+    /// Contributions cannot be read.
+    #[error(transparent)]
+    Contributions(#[from] ContributionError),
+    /// This hub cannot publish at the moment.
+    #[error("this hub publishes nothing at the moment: {0}")]
+    Paused(String),
+    /// An account is changing the event.
+    #[error("somebody is changing this event")]
+    Changing,
+    /// A blocking task ended early.
+    #[error("the work stopped")]
+    Stopped,
+}
+
+/// Why an operator's command about a connector fails.
+#[derive(Debug, Error)]
+pub enum CommandError {
+    /// No connector has this name.
+    #[error("no [[misp]] is called `{0}`")]
+    UnknownConnector(String),
+    /// The argument is not a UUID.
+    #[error("invalid event UUID `{0}`")]
+    InvalidUuid(String),
+    /// Only an event that was deleted or restricted on the server can be withdrawn.
+    #[error("no event {event} was published for `{connector}` and is gone there now")]
+    NotWithdrawable {
+        /// The event.
+        event: String,
+        /// The connector's name.
+        connector: String,
+    },
+    /// This hub has only a part of the event.
+    #[error("the event's complete text is not here")]
+    NoDocument,
+    /// The stored event cannot be parsed.
+    #[error(transparent)]
+    Damaged(#[from] ParseError),
+    /// An account is changing the event.
+    #[error("somebody is changing this event")]
+    Locked,
+    /// The publisher.
+    #[error(transparent)]
+    Publish(#[from] ServiceError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<CommandError> for ServiceError {
+    fn from(error: CommandError) -> Self {
+        let message = error.to_string();
+        match error {
+            CommandError::UnknownConnector(_) => Self::not_found_text(message).hint("`cresset misp list` shows them"),
+            CommandError::NotWithdrawable { .. } => Self::not_found_text(message)
+                .hint("`cresset misp status` lists those that were; any other event is changed where it was published"),
+            CommandError::NoDocument => Self::not_found_text(message),
+            CommandError::InvalidUuid(_) | CommandError::Locked => Self::usage(message),
+            CommandError::Damaged(_) => Self::integrity(message),
+            CommandError::Publish(error) => error,
+            CommandError::Store(error) => error.into(),
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! A client for a feed in MISP's format: a manifest and one file for each event.
+
+use axum::http::header::{AUTHORIZATION, ETAG, HeaderValue, IF_NONE_MATCH};
+use axum::http::{Method, StatusCode};
+use cresset_gateway::outbound::{OutboundError, Remote, Response};
+use cresset_protocol::ids::ObjectUuid;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::members::read_members;
+use super::server::{EVENT_BYTES_MAX, INDEX_BYTES_MAX, Index, Listed, check_status, number, read_key};
+use super::{ConnectorConfig, ConnectorError};
+
+/// One feed.
+pub(super) struct Feed {
+    remote: Remote,
+    key: Option<HeaderValue>,
+}
+
+impl Feed {
+    /// Reads the key, if there is one. Nothing is sent yet.
+    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self, ConnectorError> {
+        let key = config.key_file.as_deref().map(read_key).transpose()?;
+        Ok(Self { remote: Remote::new(&config.url, &config.egress)?, key })
+    }
+
+    /// Its events; `None` if the manifest still has the `known` entity tag.
+    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>, ConnectorError> {
+        const WHAT: &str = "manifest.json";
+        let response = self.fetch(WHAT, known, INDEX_BYTES_MAX).await?;
+        if response.status == StatusCode::NOT_MODIFIED {
+            return Ok(None);
+        }
+        let response = check_status(WHAT, response)?;
+        let etag = response.headers.get(ETAG).and_then(|etag| etag.to_str().ok()).map(str::to_owned);
+        let events = read_members(WHAT, &response.body, |uuid, line: Line<'_>| {
+            // Anything but a UUID is skipped: it would become part of a path.
+            let uuid = ObjectUuid::parse_hyphenated(uuid).ok()?;
+            Some(Listed { uuid, saved: number(line.timestamp)?, creator: None, sighted: 0 })
+        })?;
+        Ok(Some(Index { events, etag }))
+    }
+
+    /// One event; `None` if its file is missing.
+    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>, ConnectorError> {
+        let response = self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?;
+        if response.status == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        Ok(Some(check_status("an event's file", response)?.body))
+    }
+
+    async fn fetch(&self, path: &str, known: Option<&str>, bytes_max: usize) -> Result<Response, OutboundError> {
+        let mut request = self.remote.request(Method::GET, path);
+        if let Some(key) = &self.key {
+            request = request.header(AUTHORIZATION, key.clone());
+        }
+        if let Some(etag) = known.and_then(|etag| HeaderValue::from_str(etag).ok()) {
+            request = request.header(IF_NONE_MATCH, etag);
+        }
+        self.remote.send(request, bytes_max).await
+    }
+}
+
+#[derive(Deserialize)]
+struct Line<'a> {
+    #[serde(borrow, default)]
+    timestamp: Option<&'a RawValue>,
+}

@@ -1,0 +1,76 @@
+//! Parses long JSON responses one member at a time. A whole tree would take many times the memory of its text.
+
+use std::fmt;
+use std::marker::PhantomData;
+
+use serde::de::{Error, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use super::ConnectorError;
+
+/// Members of one response: more than the sync state of one server holds.
+const MEMBERS_MAX: usize = 600_000;
+
+/// Maps the members of a JSON array or object with `keep`, which gets an empty name for an array's.
+pub(super) fn read_members<'b, T: Deserialize<'b>, K>(
+    what: &'static str,
+    body: &'b [u8],
+    keep: impl FnMut(&str, T) -> Option<K>,
+) -> Result<Vec<K>, ConnectorError> {
+    let mut json = serde_json::Deserializer::from_slice(body);
+    let kept = json.deserialize_any(Members { keep, member: PhantomData });
+    let kept = kept.and_then(|kept| json.end().map(|()| kept));
+    kept.map_err(|_| ConnectorError::Unreadable(what))
+}
+
+struct Members<F, T> {
+    keep: F,
+    member: PhantomData<T>,
+}
+
+impl<'b, T: Deserialize<'b>, K, F: FnMut(&str, T) -> Option<K>> Visitor<'b> for Members<F, T> {
+    type Value = Vec<K>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "at most {MEMBERS_MAX} members")
+    }
+
+    fn visit_seq<A: SeqAccess<'b>>(mut self, mut list: A) -> Result<Self::Value, A::Error> {
+        let (mut kept, mut count) = (Vec::new(), 0);
+        while let Some(member) = list.next_element()? {
+            count_one(&mut count)?;
+            kept.extend((self.keep)("", member));
+        }
+        Ok(kept)
+    }
+
+    fn visit_map<A: MapAccess<'b>>(mut self, mut object: A) -> Result<Self::Value, A::Error> {
+        let (mut kept, mut count) = (Vec::new(), 0);
+        while let Some((name, member)) = object.next_entry::<String, T>()? {
+            count_one(&mut count)?;
+            kept.extend((self.keep)(&name, member));
+        }
+        Ok(kept)
+    }
+}
+
+fn count_one<E: Error>(count: &mut usize) -> Result<(), E> {
+    *count += 1;
+    if *count > MEMBERS_MAX { Err(E::custom("too many members")) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::de::IgnoredAny;
+
+    use super::*;
+
+    #[test]
+    fn a_list_ends_at_its_limit() {
+        let count = |text: &str| read_members("x", text.as_bytes(), |_, _: IgnoredAny| Some(())).map(|kept| kept.len());
+        assert_eq!(count(&format!("[{}{{}}]", "{},".repeat(MEMBERS_MAX - 1))).unwrap(), MEMBERS_MAX);
+        assert!(count(&format!("[{}{{}}]", "{},".repeat(MEMBERS_MAX))).is_err());
+        assert_eq!((count("[]").unwrap(), count(r#"{"a":1,"b":[2]}"#).unwrap()), (0, 2));
+        assert!(["7", "[1", "[1]x", ""].iter().all(|text| count(text).is_err()));
+    }
+}

@@ -1,0 +1,300 @@
+//! Sync connectors: the hub as a client of national MISP servers and feeds. A connector publishes the events of the server's local
+//! organisations, and pushes what policy lets the hub's own organisation see.
+//!
+//! Hubs, their MISP servers and links between those can form cycles. Two rules make them converge. A hub publishes only the events of
+//! organisations that are local on its MISP. And over one connector an event only ever goes one way: what was pulled is never pushed back,
+//! and what was pushed is never published for that server.
+
+mod config;
+mod error;
+mod failures;
+mod feed;
+mod members;
+mod missing;
+mod onward;
+mod outcome;
+mod pull;
+mod push;
+mod remote_copy;
+mod report;
+mod retraction;
+mod server;
+mod sightings;
+mod source;
+mod sync_state;
+mod update;
+mod verify;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_gateway::accounts::{Account, Organisation};
+use cresset_gateway::storage::KeyValues;
+use cresset_gateway::{Caller, GatewayContext, HubInfo};
+use cresset_hub::publish::Publisher;
+use cresset_policy::Surface;
+use cresset_provenance::StoreError;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::JoinSet;
+
+use self::source::Source;
+use crate::organisations::host;
+use crate::reader::{EventReader, Events};
+
+pub use config::{ConnectorConfig, FeedConfig, Kind, ServerConfig};
+pub use error::{CommandError, ConnectorError};
+pub use outcome::Outcome;
+pub use report::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
+pub use sync_state::{Entry, Marks, SyncState};
+
+/// Events that one report lists.
+const EVENTS_SHOWN_MAX: usize = 1_000;
+
+/// All configured connectors, by name.
+pub struct Connectors(BTreeMap<String, Arc<Connector>>);
+
+/// Syncs with one server or feed.
+pub struct Connector {
+    config: ConnectorConfig,
+    hub: HubInfo,
+    events: Arc<Events>,
+    publisher: Arc<Publisher>,
+    /// Shared with the API.
+    uploads: Arc<Semaphore>,
+    stored: KeyValues,
+    /// What policy sees as the reader of pushed events: a system of the hub's own organisation.
+    account: Arc<Account>,
+    /// Loaded on first use, and locked during a run.
+    state: Mutex<Option<SyncState>>,
+    last: parking_lot::Mutex<Option<SyncReport>>,
+}
+
+/// Which way events go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// From the server to this hub.
+    Pull,
+    /// From this hub to the server.
+    Push,
+    /// The same, but only updates and retractions of events that were pushed before.
+    Update,
+}
+
+impl Connectors {
+    pub(crate) fn new(all: impl Iterator<Item = Connector>) -> Self {
+        Self(all.map(|connector| (connector.config.name.clone(), Arc::new(connector))).collect())
+    }
+
+    /// Runs each connector on its schedule, until this is dropped.
+    pub(crate) async fn run(&self) {
+        let mut connectors: JoinSet<()> = self.0.values().map(|connector| connector.clone().poll()).collect();
+        while connectors.join_next().await.is_some() {}
+        // No connector has a schedule.
+        std::future::pending().await
+    }
+
+    /// All connectors.
+    pub fn list(&self) -> Vec<ConnectorInfo> {
+        self.0.values().map(|connector| connector.info()).collect()
+    }
+
+    /// A connector by name.
+    pub fn find(&self, name: &str) -> Result<&Arc<Connector>, CommandError> {
+        self.0.get(name).ok_or_else(|| CommandError::UnknownConnector(name.to_owned()))
+    }
+}
+
+impl Connector {
+    pub(crate) fn new(
+        config: ConnectorConfig,
+        context: &GatewayContext,
+        events: Arc<Events>,
+        uploads: Arc<Semaphore>,
+    ) -> Self {
+        let (hub, publisher) = (context.hub.clone(), context.publisher.clone());
+        let host = host(&hub);
+        let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
+        let account = Arc::new(Account::of_connector(&config.id, organisation));
+        let stored = SyncState::location(&context.storage, &config.id);
+        Self {
+            config,
+            hub,
+            events,
+            publisher,
+            uploads,
+            stored,
+            account,
+            state: Mutex::default(),
+            last: parking_lot::Mutex::default(),
+        }
+    }
+
+    async fn poll(self: Arc<Self>) {
+        if self.config.every == 0 {
+            return;
+        }
+        // The first tick is immediate, to catch up after downtime.
+        let mut rounds = tokio::time::interval(Duration::from_secs(self.config.every));
+        rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            rounds.tick().await;
+            // Pull first, so that the server's own events are known before anything is pushed.
+            let pulled = if self.config.pull { Some(self.scheduled_sync(Direction::Pull).await) } else { None };
+            let has_failed = pulled.as_ref().is_some_and(|run| run.error.is_some());
+            if self.config.kind == Kind::Feed {
+                continue;
+            }
+            // Retractions are sent even if pushing is off or the pull failed.
+            let pushes = self.config.push && !has_failed;
+            let run = self.scheduled_sync(if pushes { Direction::Push } else { Direction::Update }).await;
+            if has_failed || (!pushes && run.events.is_empty() && run.error.is_none()) {
+                // The pull is the more informative run for `status`.
+                self.remember(pulled);
+            }
+        }
+    }
+
+    /// One run as the schedule makes it: without retries, and with failures logged because nobody waits for the report.
+    pub async fn scheduled_sync(&self, direction: Direction) -> SyncReport {
+        let run = self.run_sync(direction, false).await;
+        if let Some(error) = &run.error {
+            tracing::warn!(server = self.config.name, ?direction, error, "no events exchanged with a MISP server");
+        }
+        run
+    }
+
+    /// Runs now, and retries events that the server stored incompletely.
+    pub async fn sync(&self, direction: Direction) -> SyncReport {
+        self.run_sync(direction, true).await
+    }
+
+    /// Only a command `retries`: each attempt makes the server alert its users.
+    async fn run_sync(&self, direction: Direction, retries: bool) -> SyncReport {
+        let mut guard = self.state.lock().await;
+        let (mut processed, sightings, error) = match self.open_state(&mut guard) {
+            Ok(state) => {
+                let outcome = match direction {
+                    Direction::Pull => pull::run(self, state).await,
+                    Direction::Push => push::run(self, state, true, retries).await,
+                    Direction::Update => push::run(self, state, false, retries).await,
+                };
+                (state.take_changed(), state.take_sighting_count(), outcome.err())
+            }
+            Err(fault) => (Vec::new(), 0, Some(fault.into())),
+        };
+        let mut outcomes = BTreeMap::<String, usize>::new();
+        processed.iter().for_each(|event| *outcomes.entry(event.outcome.clone()).or_default() += 1);
+        processed.truncate(EVENTS_SHOWN_MAX);
+        let (error, hint) = split_hint(error.as_ref());
+        let run = SyncReport {
+            direction: if direction == Direction::Pull { "pull" } else { "push" }.to_owned(),
+            finished: self.hub.now().0,
+            outcomes,
+            events: processed,
+            sightings,
+            error,
+            hint,
+        };
+        self.remember(Some(run.clone()));
+        run
+    }
+
+    fn remember(&self, run: Option<SyncReport>) {
+        *self.last.lock() = run;
+    }
+
+    /// The outcomes of all events, and the last run.
+    pub fn status(&self) -> Result<ConnectorStatus, StoreError> {
+        // Read from the store: a first run takes long, and locks the copy in memory.
+        let state = SyncState::open(self.stored.clone(), &self.config.id)?;
+        let (outcomes, mut events) = (state.outcomes(), state.noteworthy());
+        events.truncate(EVENTS_SHOWN_MAX);
+        let last = self.last.lock().clone();
+        Ok(ConnectorStatus { server: self.info(), outcomes, events, last })
+    }
+
+    /// Checks the connection, the key's permissions and the server's onward links.
+    pub async fn test(&self) -> ConnectionTest {
+        let found = self.probe().await;
+        let (error, hint) = split_hint(found.as_ref().err());
+        let (version, warnings) = found.unwrap_or_default();
+        ConnectionTest { server: self.info(), version, warnings, error, hint }
+    }
+
+    /// The server's version, and warnings.
+    async fn probe(&self) -> Result<(String, Vec<String>), ConnectorError> {
+        let server = match Source::connect(&self.config)? {
+            Source::Server(server) => server,
+            Source::Feed(feed) => {
+                let events = feed.index(None).await?.map_or(0, |index| index.events.len());
+                return Ok((format!("a feed of {events} events"), Vec::new()));
+            }
+        };
+        let version = server.version().await?;
+        let mut warnings = Vec::new();
+        if self.config.push && !version.takes_others {
+            warnings.push(ConnectorError::NoSync.to_string().replace("\nhint", ""));
+        }
+        if self.config.push {
+            match server.missing_permissions().await {
+                Ok(missing) if missing.is_empty() => {}
+                Ok(missing) => warnings.push(format!(
+                    "the role of this key lacks {}: the server drops labels or events; use the role `Sync user`",
+                    missing.join(", ")
+                )),
+                Err(error) => warnings.push(format!("the role of this key cannot be checked: {error}")),
+            }
+        }
+        match server.local_organisations().await {
+            Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
+                warnings.push("no organisation is at home there: none of its events is published".to_owned());
+            }
+            Ok(_) => {}
+            Err(error) => {
+                warnings.push(format!("{error}; name the organisations whose events are yours in `organisations`"))
+            }
+        }
+        warnings.extend(onward::warnings(&server).await);
+        Ok((format!("MISP {}", version.version), warnings))
+    }
+
+    /// Reads as the server's account, on a blocking thread.
+    async fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&EventReader<'_>) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, ConnectorError> {
+        Ok(self
+            .events
+            .read(Caller::new(self.account.clone(), None), Surface::Misp, work)
+            .await
+            .ok_or(ConnectorError::Stopped)??)
+    }
+
+    fn info(&self) -> ConnectorInfo {
+        let config = &self.config;
+        let (name, url) = (config.name.clone(), config.url.clone());
+        ConnectorInfo { name, url, pull: config.pull, push: config.push, every_s: config.every }
+    }
+
+    fn open_state<'b>(&self, guard: &'b mut Option<SyncState>) -> Result<&'b mut SyncState, StoreError> {
+        match guard {
+            Some(state) => Ok(state),
+            None => Ok(guard.insert(SyncState::open(self.stored.clone(), &self.config.id)?)),
+        }
+    }
+}
+
+/// The first line of an error, which is stored with an event.
+fn reason(error: &ConnectorError) -> String {
+    error.to_string().lines().next().unwrap_or_default().to_owned()
+}
+
+/// The message and the hint of an error.
+fn split_hint(error: Option<&ConnectorError>) -> (Option<String>, Option<String>) {
+    let Some(text) = error.map(ToString::to_string) else { return (None, None) };
+    match text.split_once("\nhint: ") {
+        Some((message, hint)) => (Some(message.to_owned()), Some(hint.to_owned())),
+        None => (Some(text), None),
+    }
+}

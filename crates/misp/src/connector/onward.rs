@@ -1,0 +1,58 @@
+//! Checks a server's links to other servers: pushed events must not travel further than their markings allow.
+
+use serde_json::Value;
+
+use super::ConnectorError;
+use super::server::{Server, quote};
+
+/// Warnings for the operator. TLP:CLEAR may go anywhere. TLP:GREEN is stored for the server's own community, and leaves it only over
+/// internal links. Anything stricter stays with the key's organisation.
+pub(super) async fn warnings(server: &Server) -> Vec<String> {
+    match server.servers().await {
+        Ok(links) => links.iter().filter_map(warning).collect(),
+        Err(ConnectorError::Refused { .. }) => vec![
+            "its links to other servers are not shown to this key: ask its administrator whether one of them is marked `internal` and \
+             pushes"
+                .to_owned(),
+        ],
+        Err(error) => vec![format!("its links to other servers cannot be read: {error}")],
+    }
+}
+
+fn warning(link: &Value) -> Option<String> {
+    let link = link.get("Server").unwrap_or(link);
+    let is_set = |key: &str| {
+        link.get(key).is_some_and(|value| matches!(value, Value::Bool(true)) || ["1", "true"].contains(&&*text(value)))
+    };
+    let name = |key: &str| link.get(key).map(text).unwrap_or_default();
+    (is_set("push") && is_set("internal")).then(|| {
+        format!(
+            "it passes TLP:GREEN on to `{}` ({}), a link marked `internal`: right only if that server serves the same organisations",
+            name("name"),
+            name("url")
+        )
+    })
+}
+
+fn text(value: &Value) -> String {
+    quote(&value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_internal_push_links_are_reported() {
+        let link = |push: Value, internal: Value| json!({ "Server": { "name": "branch", "url": "https://b.example", "push": push, "internal": internal } });
+        assert!(warning(&link(json!(true), json!(true))).unwrap().contains("`branch` (https://b.example)"));
+        assert!(warning(&link(json!("1"), json!(1))).is_some());
+        assert!(
+            [(json!(true), json!(false)), (json!(false), json!(true)), (json!(0), json!(1))]
+                .into_iter()
+                .all(|(push, internal)| warning(&link(push, internal)).is_none())
+        );
+    }
+}

@@ -1,0 +1,261 @@
+//! Pull: publishes the events of the server's local organisations.
+//!
+//! New entries of the server's index are recorded first, and then processed one by one. So a run can be interrupted at any point, and an
+//! unchanged index costs one request.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::publish::PublishError;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_interop::misp::server::{Contribution, Creator, forget_deleted, is_misp_uuid, portable_uuid};
+use cresset_protocol::domain;
+use cresset_protocol::ids::ObjectUuid;
+use data_encoding::HEXLOWER;
+
+use super::failures::FailureCounter;
+use super::server::Listed;
+use super::source::Source;
+use super::sync_state::IndexMark;
+use super::{Connector, ConnectorError, Entry, Kind, Outcome, SyncState, missing, reason, sightings};
+use crate::contributions::Status;
+use crate::organisations::host;
+
+/// The outcome for a version, with its reason.
+type Resolution = (Outcome, String);
+
+/// Outcomes of events that were not shared.
+const UNSHARED: [Outcome; 5] =
+    [Outcome::Refused, Outcome::NotOurs, Outcome::Unreadable, Outcome::TooLarge, Outcome::Gone];
+
+pub(super) async fn run(connector: &Connector, state: &mut SyncState) -> Result<(), ConnectorError> {
+    // An event that is fetched while this hub cannot publish would count as refused for good.
+    connector.publisher.check_ready().map_err(ConnectorError::Paused)?;
+    let source = Source::connect(&connector.config)?;
+    list(connector, &source, state).await?;
+    let mut failures = FailureCounter::default();
+    for (event, waiting) in state.with(&[Outcome::Waiting]) {
+        match process(connector, &source, state, &event, &waiting).await {
+            Ok((outcome, detail)) => {
+                let is_theirs = waiting.is_theirs || matches!(outcome, Outcome::Published | Outcome::OnHold);
+                state.record(vec![(event, Entry { is_theirs, ..Entry::new(waiting.version, outcome, detail) })])?;
+                failures.record_success();
+            }
+            Err(error) => {
+                // Read again: `process` may have marked it as the server's.
+                let noted = state.get(&event).cloned().unwrap_or(waiting);
+                state.record(vec![(event, noted.failed(Outcome::Waiting, reason(&error)))])?;
+                failures.record_failure(error)?;
+            }
+        }
+    }
+    missing::check(connector, &source, state, &mut failures).await?;
+    sightings::pull(connector, &source, state, &mut failures).await
+}
+
+/// Records which events are new or changed.
+async fn list(connector: &Connector, source: &Source, state: &mut SyncState) -> Result<(), ConnectorError> {
+    let basis = basis(connector);
+    let is_same_basis = state.mark().basis == basis;
+    if !is_same_basis {
+        // Under other rules, or with another version of this program, the outcome may differ.
+        let unshared = state.with(&UNSHARED).into_iter();
+        state.record(unshared.map(|(event, entry)| (event, waiting(entry.version, Some(&entry)))).collect())?;
+    }
+    retry_expired_holds(connector, state)?;
+    record_ended_holds(connector, state)?;
+    let known = state.mark().etag.clone().filter(|_| is_same_basis);
+    if let Some(mut index) = source.index(known.as_deref()).await? {
+        // The server lists pushed events under mapped UUIDs: those are not new.
+        let pushed = state.entries().filter(|(event, entry)| entry.outcome.was_offered() && !is_misp_uuid(event));
+        let stored: BTreeMap<ObjectUuid, ObjectUuid> =
+            pushed.map(|(event, _)| (portable_uuid(event), *event)).collect();
+        index.events.iter_mut().for_each(|event| event.uuid = stored.get(&event.uuid).copied().unwrap_or(event.uuid));
+        let local_creators = source.local_creators(&connector.config).await?;
+        let is_local = |event: &&Listed| {
+            local_creators
+                .as_ref()
+                .is_none_or(|local_creators| event.creator.is_some_and(|creator| local_creators.contains(&creator)))
+        };
+        let new = index.events.iter().filter(is_local).filter(|event| is_new(event, state));
+        let new = new.map(|event| (event.uuid, waiting(event.saved, state.get(&event.uuid)))).collect();
+        let left_out = state.record(new)?;
+        if connector.config.kind == Kind::Server {
+            missing::record(state, &index.events)?;
+            sightings::record_listed(state, &index.events)?;
+        }
+        if left_out > 0 {
+            tracing::warn!(
+                server = connector.config.name,
+                left_out,
+                "the server has more events than this hub follows"
+            );
+        }
+        state.set_mark(IndexMark { etag: index.etag, basis })?;
+    }
+    Ok(())
+}
+
+/// A hold that expired during a long outage is no longer released automatically. The server still has the event, so it is published again.
+/// One that an operator cancelled is not.
+fn retry_expired_holds(connector: &Connector, state: &mut SyncState) -> Result<(), ConnectorError> {
+    let on_hold: BTreeMap<ObjectUuid, Entry> = state.with(&[Outcome::OnHold]).into_iter().collect();
+    if on_hold.is_empty() {
+        return Ok(());
+    }
+    let holds = connector.publisher.held().map_err(|error| ConnectorError::Paused(error.to_string()))?;
+    for (number, held) in holds.into_iter().filter(|(_, held)| held.refused.is_some()) {
+        let &[(event, version)] = held.objects.as_slice() else { continue };
+        let entry = on_hold.get(&event).filter(|entry| entry.version == version.0);
+        // If it cannot be cancelled now, the next run tries again.
+        if let Some(entry) = entry.filter(|_| connector.publisher.cancel_hold(number).is_ok()) {
+            state.record(vec![(event, waiting(entry.version, Some(entry)))])?;
+        }
+    }
+    Ok(())
+}
+
+/// Marks held events that have been released as published.
+fn record_ended_holds(connector: &Connector, state: &mut SyncState) -> Result<(), ConnectorError> {
+    for (event, entry) in state.with(&[Outcome::OnHold]) {
+        if matches!(settled(connector, &event, &entry)?, Some((Outcome::Unchanged, _))) {
+            state.record(vec![(event, Entry { outcome: Outcome::Published, ..entry })])?;
+        }
+    }
+    Ok(())
+}
+
+fn waiting(version: u64, before: Option<&Entry>) -> Entry {
+    let is_theirs = before.is_some_and(|before| before.is_theirs);
+    Entry { is_theirs, ..Entry::new(version, Outcome::Waiting, "") }
+}
+
+/// Whether a version has not been processed yet. An event that was offered to the server is never published for it.
+fn is_new(event: &Listed, state: &SyncState) -> bool {
+    state.get(&event.uuid).is_none_or(|entry| {
+        !entry.outcome.was_offered() && (entry.version != event.saved || entry.outcome.is_missing())
+    })
+}
+
+/// A digest of everything beside the event that a refusal depends on: policy, membership, settings and the program's version.
+fn basis(connector: &Connector) -> String {
+    let rules = connector.publisher.release_rules();
+    let mut pieces: Vec<&[u8]> = vec![env!("CARGO_PKG_VERSION").as_bytes()];
+    pieces.extend(rules.iter().map(Vec::as_slice));
+    pieces.extend(connector.config.organisations.iter().map(|organisation| organisation.0.as_slice()));
+    HEXLOWER.encode(&domain::NATIVE.digest(&pieces))
+}
+
+/// Processes one event. After an error, which is the server's or this hub's, the event waits for the next run.
+async fn process(
+    connector: &Connector,
+    source: &Source,
+    state: &mut SyncState,
+    event: &ObjectUuid,
+    waiting: &Entry,
+) -> Result<Resolution, ConnectorError> {
+    if let Some(resolution) = settled(connector, event, waiting)? {
+        return Ok(resolution);
+    }
+    let document = match source.event(event).await {
+        Ok(Some(document)) => document,
+        Ok(None) => return Ok((Outcome::Gone, "it is listed, and not there for this key".to_owned())),
+        Err(ConnectorError::Outbound(error)) if error.is_response_too_large() => {
+            return Ok((Outcome::TooLarge, error.to_string()));
+        }
+        Err(error) => return Err(error),
+    };
+    // Acquired after the download: a slow server must not keep accounts from writing.
+    let _upload = connector.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
+    let (own, now, spare) = (host(&connector.hub), connector.hub.now(), *event);
+    let publisher = connector.publisher.clone();
+    let read = move || {
+        let document = publisher.normalise(document)?;
+        // Deleted elements lose their content: other hubs learn that they are gone, not what they were.
+        let read =
+            forget_deleted(document).and_then(|kept| Contribution::read(kept, Creator::IfUnnamed(&own), spare, now));
+        read.map_err(PublishError::Parse)
+    };
+    let read = tokio::task::spawn_blocking(read).await.map_err(|_| ConnectorError::Stopped)?;
+    let contribution = match read {
+        Ok(contribution) if contribution.uuid != *event => {
+            return Ok((Outcome::Unreadable, "the server answers with another event".to_owned()));
+        }
+        Ok(contribution) if !contribution.is_published && connector.config.kind == Kind::Server => {
+            return Ok((Outcome::Gone, "it is not published any more".to_owned()));
+        }
+        Ok(contribution) => contribution,
+        Err(error) if error.is_passing() => return Err(ConnectorError::Paused(error.to_string())),
+        Err(error) => return Ok((Outcome::Unreadable, ServiceError::from(error).message)),
+    };
+    let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
+    // An account may have submitted it during the download.
+    if let Some(resolution) = settled(connector, event, waiting)? {
+        return Ok(resolution);
+    }
+    // Recorded first: after a crash in between, the next version would look like a change to somebody else's event.
+    state.record(vec![(*event, Entry { is_theirs: true, ..waiting.clone() })])?;
+    // Without a Unix user, because a server cannot approve anything.
+    let published = connector.publisher.publish(None, contribution.document, PublishQuery::default()).await;
+    let ((outcome, detail), earlier) = match &published {
+        Ok(report) => (resolution(report), report.objects.first().map(|object| object.earlier.as_slice())),
+        Err(error) if error.kind == ErrorKind::Invalid => {
+            ((Outcome::Refused, error.message.lines().next().unwrap_or_default().to_owned()), None)
+        }
+        Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
+    };
+    let detail = match outcome {
+        Outcome::Refused if waiting.is_theirs => {
+            missing::kept_elsewhere(connector, event, earlier.unwrap_or_default(), &detail)
+        }
+        _ => detail,
+    };
+    Ok((outcome, detail))
+}
+
+/// The outcome, if it follows without fetching the event: from who owns it, and whether this version is published.
+fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result<Option<Resolution>, ConnectorError> {
+    let versions = connector.publisher.known_versions(&connector.events.stored_uuid(event)?)?;
+    if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
+        let snapshot = connector.hub.membership();
+        let owner = snapshot.roster.hub(&foreign.origin()).map(|hub| hub.country.to_string()).unwrap_or_default();
+        return Ok(Some((Outcome::NotOurs, format!("the hub of {owner} shares it"))));
+    }
+    // A version that was kept local is tried again: other rules may release it.
+    if let Some(newest) = versions.last().filter(|known| known.version().0 >= waiting.version)
+        && (newest.version().0 > waiting.version
+            || !waiting.is_theirs
+            || !connector.publisher.was_kept_local(newest)?)
+    {
+        return Ok(Some((Outcome::Unchanged, String::new())));
+    }
+    // A mere draft reserves nothing.
+    let is_on_hold = || {
+        let known = connector.events.contributions.queue.about(event)?;
+        Ok::<_, ConnectorError>(known.iter().any(|entry| entry.contribution.state == Status::OnHold))
+    };
+    if !waiting.is_theirs && (!versions.is_empty() || is_on_hold()?) {
+        return Ok(Some((Outcome::NotOurs, "somebody else published it through this hub, and changes it".to_owned())));
+    }
+    Ok(None)
+}
+
+/// Who gets it, or why nobody does.
+fn resolution(report: &PublishAnswer) -> Resolution {
+    let Some(object) = report.objects.first() else { return (Outcome::Refused, "it is empty".to_owned()) };
+    if let Some(reason) = &object.refused {
+        return (Outcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
+    }
+    let recipients = object.hubs.iter().filter(|hub| !hub.released.is_empty());
+    let recipients: BTreeSet<&str> = recipients.map(|hub| hub.country.as_str()).collect();
+    if recipients.is_empty() {
+        // What holds back the event itself holds back everything in it.
+        let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
+        let words = Vec::from_iter(of_event.map(|held| held.words.as_str()).collect::<BTreeSet<_>>());
+        let words = if words.is_empty() { "there is no other hub".to_owned() } else { words.join("; ") };
+        return (Outcome::Refused, words);
+    }
+    let outcome = if report.hold.is_some() { Outcome::OnHold } else { Outcome::Published };
+    (outcome, format!("to {}", recipients.into_iter().collect::<Vec<_>>().join(", ")))
+}

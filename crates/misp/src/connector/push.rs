@@ -1,0 +1,316 @@
+//! Push: sends the server what policy lets this hub's own organisation see. Retractions go first.
+
+use std::collections::BTreeMap;
+
+use cresset_gateway::body::BoundedBuffer;
+use cresset_interop::misp::server::{DocumentWriter, EventName, Fields, ServedEvent};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+use cresset_provenance::StoreError;
+use serde_json::Value;
+
+use super::failures::FailureCounter;
+use super::remote_copy::RemoteCopy;
+use super::server::Server;
+use super::sync_state::Marks;
+use super::update::{Deletion, complete};
+use super::verify::Missing;
+use super::{Connector, ConnectorError, Entry, Kind, Outcome, SyncState, reason, retraction, sightings};
+use crate::reader::{EventReader, Fingerprint};
+
+/// Events that are offered in one request.
+const OFFERED_MAX: usize = 1_000;
+
+/// Without `pushes`, only events that were pushed before are updated or retracted.
+pub(super) async fn run(
+    connector: &Connector,
+    state: &mut SyncState,
+    pushes: bool,
+    retries: bool,
+) -> Result<(), ConnectorError> {
+    if connector.config.kind == Kind::Feed {
+        return Err(ConnectorError::NoServer);
+    }
+    if !pushes && !state.entries().any(|(_, entry)| entry.marks().was_pushed) {
+        return Ok(());
+    }
+    let shown = connector.read(|reader| reader.fingerprints()).await?;
+    let closed = retraction::closed(connector, state, &shown).await?;
+    let (updates, mut offers) = due(connector, state, &shown, retries);
+    offers.retain(|_| pushes);
+    let is_told = !pushes || !sightings::has_news(state, &shown);
+    if closed.is_empty() && updates.is_empty() && offers.is_empty() && is_told {
+        // Nothing has changed, so the server is not contacted.
+        return Ok(());
+    }
+    let server = Server::connect(&connector.config)?;
+    let version = server.version().await?;
+    if !version.takes_others {
+        // The server would record its own organisation as the creator.
+        return Err(ConnectorError::NoSync);
+    }
+    // A failure in one step does not block the next.
+    let retracted = retraction::run(connector, &server, state, closed).await;
+    let updated = push_all(connector, &server, state, updates, &mut FailureCounter::default()).await;
+    let mut failures = FailureCounter::default();
+    for offered in offers.chunks(OFFERED_MAX) {
+        let names: Vec<(ObjectUuid, u64)> =
+            offered.iter().map(|(event, fingerprint)| (*event, fingerprint.version)).collect();
+        let wanted = server.wanted(&names).await?;
+        let (wanted, known): (Vec<_>, Vec<_>) = offered.iter().copied().partition(|(event, _)| wanted.contains(event));
+        let known =
+            known.into_iter().map(|(event, fingerprint)| (event, Entry::new(fingerprint.version, Outcome::Known, "")));
+        state.record(known.collect())?;
+        push_all(connector, &server, state, wanted, &mut failures).await?;
+    }
+    if pushes && version.takes_sightings {
+        sightings::push(connector, &server, state, &shown, &mut failures).await?;
+    }
+    retracted.and(updated)
+}
+
+type Visible = (ObjectUuid, Fingerprint);
+
+/// Events whose copy on the server has to be checked, and events that it may lack. The server's own events are never pushed.
+fn due(
+    connector: &Connector,
+    state: &SyncState,
+    shown: &BTreeMap<ObjectUuid, Fingerprint>,
+    retries: bool,
+) -> (Vec<Visible>, Vec<Visible>) {
+    let may_retract = retraction::is_time(connector);
+    let (mut updates, mut offers) = (Vec::new(), Vec::new());
+    for (event, fingerprint) in shown {
+        let Some(entry) = state.get(event) else {
+            offers.push((*event, *fingerprint));
+            continue;
+        };
+        if entry.outcome.is_from_there() {
+            continue;
+        }
+        let marks = entry.marks();
+        let is_to_do = entry.version < fingerprint.version
+            || matches!(entry.outcome, Outcome::Failed | Outcome::StillThere | Outcome::Retracted)
+            || (retries && entry.outcome == Outcome::Incomplete)
+            || (matches!(entry.outcome, Outcome::Pushed | Outcome::Declined) && !marks.is_verified);
+        match marks.was_pushed {
+            true if is_to_do || (may_retract && marks.view != fingerprint.view) => updates.push((*event, *fingerprint)),
+            false if is_to_do => offers.push((*event, *fingerprint)),
+            _ => {}
+        }
+    }
+    let failures = |(event, _): &Visible| state.get(event).map_or(0, |entry| entry.marks().missed);
+    updates.sort_by_key(failures);
+    offers.sort_by_key(failures);
+    (updates, offers)
+}
+
+async fn push_all(
+    connector: &Connector,
+    server: &Server,
+    state: &mut SyncState,
+    events: Vec<Visible>,
+    failures: &mut FailureCounter,
+) -> Result<(), ConnectorError> {
+    for (event, fingerprint) in events {
+        let before = state.get(&event).cloned();
+        let mut marks = Marks { was_pushed: true, ..before.as_ref().map(Entry::marks).unwrap_or_default() };
+        let was_pushed = before.as_ref().is_some_and(|before| before.marks().was_pushed);
+        if !was_pushed {
+            // Recorded first: after a crash in between, nobody would know that the server has it.
+            let begun = Entry::new(fingerprint.version, Outcome::Failed, "the hub stopped while it gave this event");
+            if state.record(vec![(event, Entry { marks: Some(marks), ..begun })])? > 0 {
+                let (server, event) = (&connector.config.name, event.hyphenated());
+                tracing::warn!(server, event, "not given: there is no room to note it, and it could not be taken back");
+                continue;
+            }
+        }
+        match push_event(connector, server, state, event, fingerprint, before.as_ref(), &mut marks).await {
+            Ok(Some(entry)) => {
+                let was_pushed = was_pushed || entry.outcome != Outcome::Declined;
+                state.record(vec![(
+                    event,
+                    Entry {
+                        marks: Some(Marks {
+                            view: fingerprint.view,
+                            was_pushed,
+                            missed: 0,
+                            is_verified: true,
+                            ..marks
+                        }),
+                        ..entry
+                    },
+                )])?;
+                failures.record_success();
+            }
+            // Withdrawn or restricted meanwhile; the next run handles it.
+            Ok(None) => {
+                let hidden = Entry::new(fingerprint.version, Outcome::Failed, "this hub cannot show it any more");
+                state.record(vec![(event, Entry { marks: Some(marks), ..hidden })])?;
+            }
+            Err(error) => {
+                let failed = match before {
+                    // Until the server says otherwise.
+                    Some(before) if before.outcome == Outcome::StillThere => Entry { detail: reason(&error), ..before },
+                    Some(before) if before.version == fingerprint.version => {
+                        before.failed(Outcome::Failed, reason(&error))
+                    }
+                    _ => Entry::new(fingerprint.version, Outcome::Failed, "").failed(Outcome::Failed, reason(&error)),
+                };
+                state.record(vec![(event, Entry { marks: Some(marks.missed_again()), ..failed })])?;
+                failures.record_failure(error)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Pushes one event, and deletes the elements that the server may no longer have. `None` if there is nothing to push. After an error, the
+/// next run tries again.
+async fn push_event(
+    connector: &Connector,
+    server: &Server,
+    state: &mut SyncState,
+    event: ObjectUuid,
+    fingerprint: Fingerprint,
+    before: Option<&Entry>,
+    marks: &mut Marks,
+) -> Result<Option<Entry>, ConnectorError> {
+    let entry = |outcome, detail: String| Ok(Some(Entry::new(fingerprint.version, outcome, detail)));
+    let mut left = 0;
+    for deletion in [Deletion::Emptied, Deletion::Bare] {
+        let Some(remote) = server.copy(&event).await? else {
+            let was_there = |before: &Entry| {
+                matches!(before.outcome, Outcome::Pushed | Outcome::Incomplete | Outcome::StillThere)
+                    && marks.is_verified
+            };
+            if before.is_some_and(|before| was_there(before) && before.version == fingerprint.version) {
+                // Only a new version is pushed again.
+                return entry(Outcome::Declined, "it was deleted on the server".to_owned());
+            }
+            let read = connector
+                .read(move |reader| Ok(text(reader, event)?.map(|text| (RemoteCopy::read("events/add", &text), text))));
+            let Some((pushed, text)) = read.await? else { return Ok(None) };
+            let pushed = pushed?;
+            // Recorded first: the server may store it even if the response is lost.
+            marks.was_added = true;
+            state.mark_events(vec![(event, *marks)])?;
+            if let Some(reason) = server.refusal(server.add(text).await).await? {
+                marks.was_added = false;
+                return entry(Outcome::Declined, reason);
+            }
+            return Ok(Some(verified(fingerprint.version, &pushed, server.copy(&event).await?.as_ref())));
+        };
+        let Some(mut document) = connector.read(move |reader| document(reader, event)).await? else { return Ok(None) };
+        let known = connector.read(move |reader| reader.known_elements(&event)).await?;
+        let Some(fields) = document.get_mut("Event").and_then(Value::as_object_mut) else { return Ok(None) };
+        let is_stored = Missing::of(&RemoteCopy::of_pushed(fields)?, &remote).detail().is_none();
+        let update = complete(fields, &remote, &known, deletion);
+        let is_settled = is_stored && !update.differs;
+        let is_to_wait =
+            before.is_some_and(|before| before.version == fingerprint.version && retraction::is_to_wait(before));
+        if is_settled && update.removed.is_empty() {
+            return entry(Outcome::Pushed, String::new());
+        }
+        if is_settled || (is_to_wait && !update.removed.is_empty()) {
+            // Pushing it again would change nothing.
+            left = remote.count_living(&|element| update.removed.contains(element));
+            break;
+        }
+        let pushed = RemoteCopy::of_pushed(fields)?;
+        drop(remote);
+        match server.refusal(server.edit(&event, &document).await).await? {
+            Some(reason) if update.removed.is_empty() => return entry(Outcome::Declined, reason),
+            Some(reason) => return Ok(Some(retraction::refused(fingerprint.version, &reason))),
+            None => drop(document),
+        }
+        let remote = server.copy(&event).await?;
+        left = remote.as_ref().map_or(0, |remote| remote.count_living(&|element| update.removed.contains(element)));
+        if left == 0 {
+            return Ok(Some(verified(fingerprint.version, &pushed, remote.as_ref())));
+        }
+    }
+    let before = before.cloned().unwrap_or_else(|| Entry::new(fingerprint.version, Outcome::StillThere, ""));
+    Ok(Some(retraction::still_there(&before, fingerprint.version, left)))
+}
+
+/// The outcome for an event that the server accepted, by its copy afterwards.
+fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> Entry {
+    let Some(remote) = remote else {
+        return Entry::new(
+            version,
+            Outcome::Incomplete,
+            "the server accepted it, but does not have it: see its audit log",
+        );
+    };
+    match Missing::of(pushed, remote).detail() {
+        Some(detail) => Entry::new(version, Outcome::Incomplete, detail),
+        None => Entry::new(version, Outcome::Pushed, ""),
+    }
+}
+
+/// What the server may have of an event, to be compared with its copy.
+fn document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
+    let whole = reader.event(EventName::Uuid(event))?.and_then(|event| event.whole());
+    Ok(whole.map(|event| for_server(event).into_document()))
+}
+
+/// The same as text, rendered portion by portion.
+fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
+    Ok(reader.event(EventName::Uuid(event))?.and_then(|event| {
+        let mut text = BoundedBuffer::with_limit(OBJECT_BYTES_MAX as usize);
+        let mut document = DocumentWriter::new(&mut text).ok()?;
+        for portion in event.portions() {
+            document.add(for_server(portion.ok()?.into_owned())).ok()?;
+        }
+        document.finish(&Fields::new()).ok()?;
+        Some(text.finish())
+    }))
+}
+
+/// As a server that pulls would store it.
+fn for_server(mut event: ServedEvent) -> ServedEvent {
+    event.prepare_for_server();
+    lower(event.fields_mut());
+    // MISP accepts updates from another server for locked events only.
+    event.fields_mut().insert("locked".into(), true.into());
+    event
+}
+
+/// A server that pulls lowers the distribution by one level. For a push, the sender has to do that.
+fn lower(element: &mut Fields) {
+    if let Some(level) = element.get_mut("distribution") {
+        // MISP and its clients write it as text or as a number.
+        match level.as_str().map_or_else(|| level.to_string(), str::to_owned).as_str() {
+            "2" => *level = "1".into(),
+            "1" => *level = "0".into(),
+            _ => {}
+        }
+    }
+    element.values_mut().for_each(lower_inside);
+}
+
+fn lower_inside(value: &mut Value) {
+    match value {
+        Value::Object(element) => lower(element),
+        Value::Array(members) => members.iter_mut().for_each(lower_inside),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn pushing_lowers_the_distribution() {
+        let mut event = json!({ "Event": { "distribution": "2", "Attribute": [{ "distribution": "5" }, { "distribution": 1 }],
+            "Object": [{ "distribution": "3", "Attribute": [{ "distribution": "0" }] }] } });
+        lower_inside(&mut event);
+        let expected = json!({ "Event": { "distribution": "1", "Attribute": [{ "distribution": "5" }, { "distribution": "0" }],
+            "Object": [{ "distribution": "3", "Attribute": [{ "distribution": "0" }] }] } });
+        assert_eq!(event, expected);
+    }
+}

@@ -1,0 +1,316 @@
+//! A server's copy of an event, reduced to what is needed to compare it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use cresset_interop::json::marks;
+use cresset_interop::misp::server::DELETED;
+use cresset_protocol::ids::ObjectUuid;
+use serde::Deserialize;
+use serde::de::{Deserializer, Error, Visitor};
+use serde_json::Value;
+
+use super::ConnectorError;
+
+/// The fields that hold an element's content.
+const CONTENT_FIELDS: [&str; 6] = ["type", "value", "comment", "info", "name", "content"];
+/// Servers format these differently, so only their presence is compared.
+const TIMES: [&str; 2] = ["first_seen", "last_seen"];
+/// Elements and tags of one event. Three bytes of JSON make one, which takes 160 in memory.
+const MEMBERS_MAX: usize = 1 << 20;
+
+/// An event, or an element of one.
+#[derive(Debug, Default, Deserialize)]
+#[serde(from = "Stated")]
+pub(super) struct RemoteCopy {
+    pub(super) uuid: Option<ObjectUuid>,
+    /// When it was saved last.
+    pub(super) saved: u64,
+    pub(super) is_deleted: bool,
+    /// Whether it was deleted in the way in which this hub retracts elements.
+    pub(super) is_emptied: bool,
+    /// Hash of its content.
+    pub(super) content_hash: u64,
+    /// Names of its tags, without local ones.
+    pub(super) tags: Vec<String>,
+    attributes: Vec<RemoteCopy>,
+    objects: Vec<RemoteCopy>,
+    reports: Vec<RemoteCopy>,
+    pub(super) references: Vec<RemoteCopy>,
+    /// Notes, opinions and relationships, which MISP does not delete on a push.
+    pub(super) notes: Vec<RemoteCopy>,
+}
+
+impl RemoteCopy {
+    /// Parses the response to `events/view`.
+    pub(super) fn read(what: &'static str, body: &[u8]) -> Result<Self, ConnectorError> {
+        #[derive(Deserialize)]
+        struct Response {
+            #[serde(rename = "Event")]
+            event: RemoteCopy,
+        }
+        if members(body) > MEMBERS_MAX {
+            return Err(ConnectorError::Unreadable(what));
+        }
+        let response: Option<Response> = serde_json::from_slice(body).ok();
+        // Without the UUID check, any other object would pass for an empty event.
+        response
+            .map(|response| response.event)
+            .filter(|event| event.uuid.is_some())
+            .ok_or(ConnectorError::Unreadable(what))
+    }
+
+    /// Reads an event that this hub is about to push.
+    pub(super) fn of_pushed(event: &serde_json::Map<String, Value>) -> Result<Self, ConnectorError> {
+        Self::deserialize(event).map_err(|_| ConnectorError::Unreadable("events/edit"))
+    }
+
+    /// Whether it has a tag. MISP compares names without regard to case.
+    pub(super) fn has_tag(&self, name: &str) -> bool {
+        self.tags.iter().any(|tag| tag == name || tag.trim().to_lowercase() == name.trim().to_lowercase())
+    }
+
+    /// The members of one of MISP's lists.
+    pub(super) fn list(&self, name: &str) -> &[Self] {
+        match name {
+            "Attribute" => &self.attributes,
+            "Object" => &self.objects,
+            "EventReport" => &self.reports,
+            _ => &[],
+        }
+    }
+
+    /// Counts the undeleted elements inside it that `fits` accepts. Notes of a deleted element count as deleted.
+    pub(super) fn count_living(&self, fits: &impl Fn(&ObjectUuid) -> bool) -> usize {
+        let is_living = |element: &Self| !element.is_deleted && element.uuid.as_ref().is_some_and(fits);
+        let notes = self.notes.iter().filter(|note| !self.is_deleted && is_living(note)).count();
+        let inside = [&self.attributes, &self.objects, &self.reports].into_iter().flatten();
+        notes + inside.map(|element| usize::from(is_living(element)) + element.count_living(fits)).sum::<usize>()
+    }
+}
+
+/// Counts the objects and arrays that are members of arrays.
+fn members(json: &[u8]) -> usize {
+    let mut before = 0;
+    marks(json)
+        .filter(|mark| matches!((std::mem::replace(&mut before, *mark), mark), (b'[' | b',', b'[' | b'{')))
+        .count()
+}
+
+/// Drops duplicates, and elements without a UUID, which cannot be addressed.
+fn distinct(mut elements: Vec<RemoteCopy>) -> Vec<RemoteCopy> {
+    let mut seen = BTreeSet::new();
+    elements.retain(|element| element.uuid.is_some_and(|uuid| seen.insert(uuid)));
+    elements
+}
+
+/// Hashes an element's content, ignoring case: servers store some values in lower case.
+pub(super) fn hash_content<'w>(word: impl Fn(&str) -> Option<&'w str>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    CONTENT_FIELDS.map(|name| word(name).unwrap_or_default().trim().to_lowercase()).hash(&mut hasher);
+    TIMES.map(|name| word(name).is_none_or(str::is_empty)).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The same for an element that this hub pushes.
+pub(super) fn hash_fields(element: &serde_json::Map<String, Value>) -> u64 {
+    hash_content(|name| element.get(name).and_then(Value::as_str))
+}
+
+/// The fields of an element that matter; all others are skipped while parsing.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Stated {
+    uuid: Scalar,
+    timestamp: Scalar,
+    deleted: Scalar,
+    r#type: Scalar,
+    value: Scalar,
+    comment: Scalar,
+    info: Scalar,
+    name: Scalar,
+    content: Scalar,
+    first_seen: Scalar,
+    last_seen: Scalar,
+    #[serde(rename = "Tag", deserialize_with = "list")]
+    tags: Vec<Tag>,
+    #[serde(rename = "Attribute", deserialize_with = "list")]
+    attributes: Vec<RemoteCopy>,
+    #[serde(rename = "Object", deserialize_with = "list")]
+    objects: Vec<RemoteCopy>,
+    #[serde(rename = "EventReport", deserialize_with = "list")]
+    reports: Vec<RemoteCopy>,
+    #[serde(rename = "ObjectReference", deserialize_with = "references")]
+    references: Vec<RemoteCopy>,
+    #[serde(rename = "Note", deserialize_with = "list")]
+    notes: Vec<RemoteCopy>,
+    #[serde(rename = "Opinion", deserialize_with = "list")]
+    opinions: Vec<RemoteCopy>,
+    #[serde(rename = "Relationship", deserialize_with = "list")]
+    relationships: Vec<RemoteCopy>,
+}
+
+/// Some tools write `null` for an empty list.
+fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+/// In a reference, `Attribute` and `Object` are copies of its target, not lists.
+fn references<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RemoteCopy>, D::Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Reference {
+        uuid: Scalar,
+        deleted: Scalar,
+    }
+    let remote = |Reference { uuid, deleted }| RemoteCopy::from(Stated { uuid, deleted, ..Stated::default() });
+    Ok(list(deserializer)?.into_iter().map(remote).collect())
+}
+
+#[derive(Deserialize)]
+struct Tag {
+    #[serde(default)]
+    name: Scalar,
+    #[serde(default)]
+    local: Scalar,
+    #[serde(default)]
+    deleted: Scalar,
+}
+
+impl From<Stated> for RemoteCopy {
+    fn from(stated: Stated) -> Self {
+        let is_deleted = stated.deleted.is_true();
+        let content_hash = hash_content(|name| {
+            let word = match name {
+                "type" => &stated.r#type,
+                "value" => &stated.value,
+                "comment" => &stated.comment,
+                "info" => &stated.info,
+                "name" => &stated.name,
+                "content" => &stated.content,
+                "first_seen" => &stated.first_seen,
+                "last_seen" => &stated.last_seen,
+                _ => return None,
+            };
+            Some(&word.0)
+        });
+        let tags =
+            stated.tags.into_iter().filter(|tag| !tag.local.is_true() && !tag.deleted.is_true()).map(|tag| tag.name.0);
+        let emptied = [&stated.value, &stated.comment, &stated.name];
+        Self {
+            uuid: ObjectUuid::parse_hyphenated(&stated.uuid.0).ok(),
+            saved: stated.timestamp.0.parse().unwrap_or_default(),
+            is_deleted,
+            is_emptied: is_deleted && emptied.into_iter().any(|word| word.0 == DELETED),
+            content_hash,
+            tags: tags.collect(),
+            attributes: distinct(stated.attributes),
+            objects: distinct(stated.objects),
+            reports: distinct(stated.reports),
+            references: distinct(stated.references),
+            notes: [stated.notes, stated.opinions, stated.relationships].into_iter().flatten().collect(),
+        }
+    }
+}
+
+/// A string, number or boolean: MISP's versions differ in which they write.
+#[derive(Debug, Default)]
+struct Scalar(String);
+
+impl Scalar {
+    fn is_true(&self) -> bool {
+        ["1", "true"].contains(&self.0.as_str())
+    }
+}
+
+impl<'de> Deserialize<'de> for Scalar {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct EventReader;
+
+        impl Visitor<'_> for EventReader {
+            type Value = Scalar;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a text, a number or a flag")
+            }
+
+            fn visit_str<E: Error>(self, text: &str) -> Result<Scalar, E> {
+                Ok(Scalar(text.to_owned()))
+            }
+
+            fn visit_u64<E: Error>(self, number: u64) -> Result<Scalar, E> {
+                Ok(Scalar(number.to_string()))
+            }
+
+            fn visit_i64<E: Error>(self, number: i64) -> Result<Scalar, E> {
+                Ok(Scalar(number.to_string()))
+            }
+
+            fn visit_f64<E: Error>(self, number: f64) -> Result<Scalar, E> {
+                Ok(Scalar(number.to_string()))
+            }
+
+            fn visit_bool<E: Error>(self, flag: bool) -> Result<Scalar, E> {
+                Ok(Scalar(flag.to_string()))
+            }
+
+            fn visit_unit<E: Error>(self) -> Result<Scalar, E> {
+                Ok(Scalar::default())
+            }
+        }
+
+        deserializer.deserialize_any(EventReader)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const UUID: &str = "0b1c2d3e-0000-4000-8000-000000000001";
+
+    fn read(event: &Value) -> RemoteCopy {
+        RemoteCopy::read("x", json!({ "Event": event }).to_string().as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn a_copy_reads_in_each_form_that_servers_write() {
+        for (yes, no) in [(json!(true), json!(false)), (json!("1"), json!("0")), (json!(1), json!(null))] {
+            let event = json!({ "uuid": UUID, "timestamp": "7", "Galaxy": [{ "x": {} }], "Attribute": [
+                { "uuid": UUID, "timestamp": 9, "deleted": no, "value": "A.example ", "Tag": [{ "name": "x", "local": yes }, { "name": "y", "local": no }], "Note": [{ "uuid": UUID }] },
+                { "uuid": UUID.replace("0b", "1b"), "deleted": yes, "value": "deleted", "Note": [{ "uuid": UUID }] },
+            ]});
+            let remote = read(&event);
+            let [living, gone] = remote.list("Attribute") else { panic!("{remote:?}") };
+            assert_eq!((remote.saved, living.saved, living.tags.as_slice()), (7, 9, ["y".to_owned()].as_slice()));
+            assert_eq!((living.is_deleted, gone.is_deleted, gone.is_emptied), (false, true, true));
+            assert_eq!(
+                living.content_hash,
+                hash_fields(json!({ "value": "a.example", "comment": "" }).as_object().unwrap())
+            );
+            assert_eq!((remote.count_living(&|_| true), remote.count_living(&|_| false)), (2, 0));
+        }
+    }
+
+    #[test]
+    fn a_small_response_cannot_exhaust_memory() {
+        let with = |members: String| format!(r#"{{"Event":{{"uuid":"{UUID}","Attribute":[{members}{{}}]}}}}"#);
+        assert!(RemoteCopy::read("x", with("{}, ".repeat(MEMBERS_MAX)).as_bytes()).is_err());
+        assert!(
+            RemoteCopy::read("x", with(format!(r#"{{"value":"\"{}"}},"#, "[".repeat(2 * MEMBERS_MAX))).as_bytes())
+                .is_ok()
+        );
+        let twins = RemoteCopy::read("x", with(format!(r#"{{"uuid":"{UUID}"}},"#).repeat(9)).as_bytes()).unwrap();
+        assert_eq!(twins.list("Attribute").len(), 1);
+    }
+
+    #[test]
+    fn anything_but_an_event_is_rejected() {
+        for body in ["", "[]", "{}", r#"{"Event":[]}"#, r#"{"Event":{"uuid":{}}}"#, r#"{"Event":{"Attribute":{}}}"#] {
+            assert!(RemoteCopy::read("x", body.as_bytes()).is_err(), "{body}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! What the control API reports about connectors.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// `GET /v1/misp`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConnectorList {
+    /// Every configured server.
+    pub servers: Vec<ConnectorInfo>,
+}
+
+/// One server, as configured.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConnectorInfo {
+    /// Its name in commands.
+    pub name: String,
+    /// Its URL.
+    pub url: String,
+    /// Whether this hub publishes what its organisations publish.
+    pub pull: bool,
+    /// Whether it gets what this hub's organisation may see.
+    pub push: bool,
+    /// Seconds between runs.
+    pub every_s: u64,
+}
+
+/// `GET /v1/misp/NAME`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConnectorStatus {
+    /// The server.
+    pub server: ConnectorInfo,
+    /// Number of events by outcome.
+    pub outcomes: BTreeMap<String, usize>,
+    /// Events that may need attention.
+    pub events: Vec<EventOutcome>,
+    /// The last run since the hub started.
+    pub last: Option<SyncReport>,
+}
+
+/// `POST /v1/misp/NAME/pull` and `push`: one run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SyncReport {
+    /// `pull` or `push`.
+    pub direction: String,
+    /// When it ended, POSIX seconds.
+    pub finished: u64,
+    /// Number of events by outcome in this run.
+    pub outcomes: BTreeMap<String, usize>,
+    /// The first events that it processed.
+    pub events: Vec<EventOutcome>,
+    /// Sightings that were new to either side.
+    #[serde(default)]
+    pub sightings: usize,
+    /// Why it ended early.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// What to do next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
+}
+
+/// The outcome for one event.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct EventOutcome {
+    /// Hyphenated UUID.
+    pub uuid: String,
+    /// Stable code, for scripts.
+    pub outcome: String,
+    /// Why, for people.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+}
+
+/// `POST /v1/misp/NAME/test`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConnectionTest {
+    /// The server.
+    pub server: ConnectorInfo,
+    /// The server's product and version.
+    pub version: String,
+    /// Problems of its setup, such as onward links.
+    pub warnings: Vec<String>,
+    /// Why it does not work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// What to do next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
+}

@@ -1,0 +1,156 @@
+//! Retracts pushed events that the server may no longer have: a later version is marked more strictly, the owner withdrew it, or policy
+//! changed.
+//!
+//! An event that is permanently unavailable is deleted there. MISP never accepts a deleted event again, so one that policy may show again
+//! is emptied instead.
+
+use std::collections::BTreeMap;
+
+use cresset_hub::access::Unavailable;
+use cresset_interop::misp::server::DELETED;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::failures::FailureCounter;
+use super::remote_copy::{RemoteCopy, hash_content};
+use super::server::Server;
+use super::update::{Deletion, emptied};
+use super::{Connector, ConnectorError, Entry, Outcome, SyncState, reason};
+use crate::reader::{Fingerprint, KnownElements};
+
+/// Whether retractions may be sent now. They must not follow from a passing policy fault, or from the erasure of a hub that leaves.
+pub(super) fn is_time(connector: &Connector) -> bool {
+    connector.publisher.is_policy_settled()
+}
+
+/// Pushed events that the server may no longer have.
+pub(super) async fn closed(
+    connector: &Connector,
+    state: &mut SyncState,
+    shown: &BTreeMap<ObjectUuid, Fingerprint>,
+) -> Result<Vec<(ObjectUuid, Unavailable)>, ConnectorError> {
+    let was_pushed =
+        |entry: &Entry| entry.marks().was_pushed && entry.outcome.was_offered() && entry.outcome != Outcome::Retracted;
+    let hidden = state.entries().filter(|(event, entry)| was_pushed(entry) && !shown.contains_key(*event));
+    let hidden: Vec<ObjectUuid> = hidden.map(|(event, _)| *event).collect();
+    if hidden.is_empty() || !is_time(connector) {
+        return Ok(Vec::new());
+    }
+    let closed = connector.read(move |reader| {
+        let mut closed = Vec::new();
+        for event in hidden {
+            closed.extend(reader.unavailable(&event)?.map(|why| (event, why)));
+        }
+        Ok(closed)
+    });
+    let closed = closed.await?;
+    // Recorded first, so that `status` shows them while the server is down.
+    let noted = closed.iter().filter_map(|(event, _)| Some((*event, state.get(event)?)));
+    let noted = noted.filter(|(_, entry)| entry.outcome != Outcome::StillThere);
+    let noted: Vec<_> = noted
+        .map(|(event, entry)| (event, Entry::new(entry.version, Outcome::StillThere, "it may not be there any more")))
+        .collect();
+    state.record(noted)?;
+    Ok(closed)
+}
+
+/// Retracts events one by one.
+pub(super) async fn run(
+    connector: &Connector,
+    server: &Server,
+    state: &mut SyncState,
+    mut events: Vec<(ObjectUuid, Unavailable)>,
+) -> Result<(), ConnectorError> {
+    let mut failures = FailureCounter::default();
+    events.sort_by_key(|(event, _)| state.get(event).map(|entry| entry.marks().missed));
+    for (event, why) in events {
+        let Some(before) = state.get(&event).cloned() else { continue };
+        let known = match why {
+            // Elements that were added on the server stay.
+            Unavailable::Temporarily => Some(connector.read(move |reader| reader.known_elements(&event)).await?),
+            Unavailable::Permanently => None,
+        };
+        match retract(server, &event, known.as_ref(), &before).await {
+            Ok(entry) => {
+                state.record(vec![(event, entry)])?;
+                failures.record_success();
+            }
+            Err(error) => {
+                state.record(vec![(
+                    event,
+                    Entry { detail: reason(&error), marks: Some(before.marks().missed_again()), ..before },
+                )])?;
+                failures.record_failure(error)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// `known` is absent for an event that is permanently unavailable.
+async fn retract(
+    server: &Server,
+    event: &ObjectUuid,
+    known: Option<&KnownElements>,
+    before: &Entry,
+) -> Result<Entry, ConnectorError> {
+    let gone = || Ok(Entry::new(before.version, Outcome::Retracted, ""));
+    let was_added = before.marks().was_added;
+    if known.is_none() && was_added && server.has(event).await? {
+        // Delete before reading, which can fail. The copy then shows whether it worked.
+        server.refusal(server.delete(event).await).await?;
+    }
+    let Some(mut remote) = server.copy(event).await? else { return gone() };
+    if !was_added {
+        return Ok(refused(
+            before.version,
+            "it may not be there any more, unless the server has it from somebody else",
+        ));
+    }
+    let is_to_go = &|element: &ObjectUuid| known.is_none_or(|known| known.elements.contains(element));
+    for deletion in [Deletion::Emptied, Deletion::Bare] {
+        if is_empty(&remote, is_to_go) || is_to_wait(before) {
+            break;
+        }
+        let emptied = emptied(event, &remote, is_to_go, deletion);
+        if let Some(reason) = server.refusal(server.edit(event, &emptied).await).await? {
+            return Ok(refused(before.version, &reason));
+        }
+        match server.copy(event).await? {
+            None => return gone(),
+            Some(left) => remote = left,
+        }
+    }
+    let may_be_ours = &|element: &ObjectUuid| known.is_none_or(|known| known.may_hold(element));
+    if is_empty(&remote, may_be_ours) {
+        return gone();
+    }
+    Ok(still_there(before, before.version, remote.count_living(may_be_ours)))
+}
+
+/// Whether the title and all elements to be retracted are emptied.
+fn is_empty(remote: &RemoteCopy, is_to_go: &impl Fn(&ObjectUuid) -> bool) -> bool {
+    remote.content_hash == hash_content(|name| (name == "info").then_some(DELETED))
+        && remote.count_living(is_to_go) == 0
+}
+
+/// Whether to check only, as an exponential back-off: a server that ignores deletions alerts its users at each attempt.
+pub(super) fn is_to_wait(before: &Entry) -> bool {
+    before.outcome == Outcome::StillThere && before.failures > 1 && !before.failures.is_power_of_two()
+}
+
+/// The server accepted a deletion without applying it.
+pub(super) fn still_there(before: &Entry, version: u64, count: usize) -> Entry {
+    let detail = match count {
+        // Only the title is left.
+        0 => "delete the event on the server by hand".to_owned(),
+        1 => "1 element may not be there any more: delete it on the server by hand".to_owned(),
+        count => format!("{count} elements may not be there any more: delete them on the server by hand"),
+    };
+    let failures = if before.outcome == Outcome::StillThere { before.failures.saturating_add(1) } else { 1 };
+    Entry { failures, ..Entry::new(version, Outcome::StillThere, detail) }
+}
+
+/// The server rejects a retraction.
+pub(super) fn refused(version: u64, reason: &str) -> Entry {
+    Entry::new(version, Outcome::StillThere, format!("delete it on the server by hand: {reason}"))
+}

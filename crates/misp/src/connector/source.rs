@@ -1,0 +1,54 @@
+//! Where events come from: a server that this hub synchronises with, or a feed.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::ObjectUuid;
+
+use super::feed::Feed;
+use super::server::{Index, Server};
+use super::{ConnectorConfig, ConnectorError, Kind};
+
+pub(super) enum Source {
+    Server(Server),
+    Feed(Feed),
+}
+
+impl Source {
+    pub(super) fn connect(config: &ConnectorConfig) -> Result<Self, ConnectorError> {
+        match config.kind {
+            Kind::Server => Server::connect(config).map(Self::Server),
+            Kind::Feed => Feed::connect(config).map(Self::Feed),
+        }
+    }
+
+    /// The published events; `None` if the index still has the `known` entity tag.
+    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<Index>, ConnectorError> {
+        match self {
+            Self::Server(server) => server.index(known).await,
+            Self::Feed(feed) => feed.index(known).await,
+        }
+    }
+
+    /// One event; `None` if it is not there.
+    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>, ConnectorError> {
+        match self {
+            Self::Server(server) => server.event(uuid).await,
+            Self::Feed(feed) => feed.event(uuid).await,
+        }
+    }
+
+    /// Organisations whose events this hub publishes; `None` for all of them.
+    pub(super) async fn local_creators(
+        &self,
+        config: &ConnectorConfig,
+    ) -> Result<Option<BTreeSet<ObjectUuid>>, ConnectorError> {
+        let Self::Server(server) = self else { return Ok(None) };
+        let named: BTreeSet<ObjectUuid> = config.organisations.iter().copied().collect();
+        match server.local_organisations().await {
+            Ok(local) => Ok(Some(local.into_iter().chain(named).collect())),
+            // Some servers do not list their organisations.
+            Err(ConnectorError::Refused { .. }) if !named.is_empty() => Ok(Some(named)),
+            Err(error) => Err(error),
+        }
+    }
+}

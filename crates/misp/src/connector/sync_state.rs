@@ -1,0 +1,338 @@
+//! The sync state of one connector: the last index that it has seen, and the outcome for each event.
+//!
+//! It is stored in shards, so that one event costs one small write and a crash loses nothing. If it is lost, every event is compared once
+//! more; nothing is published or pushed twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Not;
+
+use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_protocol::codec;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use minicbor::{Decode, Encode};
+
+use super::{EventOutcome, Outcome};
+
+const SHARDS: usize = 256;
+/// Events in one shard: half a million in all.
+const SHARD_EVENTS_MAX: usize = 2_000;
+const SHARD_BYTES_MAX: usize = SHARD_EVENTS_MAX * (DETAIL_BYTES_MAX + 128);
+/// Longest reason that is kept.
+const DETAIL_BYTES_MAX: usize = 300;
+const MARK_BYTES_MAX: usize = 4_096;
+
+/// One event.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Entry {
+    /// Its timestamp at its source.
+    #[n(0)]
+    pub version: u64,
+    /// The outcome for that version.
+    #[n(1)]
+    pub outcome: Outcome,
+    /// Why.
+    #[n(2)]
+    pub detail: String,
+    /// Whether this hub published this or an earlier version for the server, and not for somebody else.
+    #[cbor(n(3), skip_if = "Not::not")]
+    pub is_theirs: bool,
+    /// Failed attempts to fetch, publish or push it: what fails most is tried last.
+    #[cbor(n(4), skip_if = "is_zero")]
+    pub failures: u32,
+    /// Sync progress; `None` keeps what is recorded already.
+    #[n(5)]
+    pub marks: Option<Marks>,
+}
+
+/// Sync progress of an event that both sides have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Marks {
+    /// Whether any version of it was pushed.
+    #[n(0)]
+    pub was_pushed: bool,
+    /// Digest of what policy showed the server.
+    #[n(1)]
+    pub view: u64,
+    /// Digest of the sightings that were pushed.
+    #[n(2)]
+    pub told: u64,
+    /// Time of the last sighting in the server's index.
+    #[n(3)]
+    pub listed: u64,
+    /// Time up to which sightings were pulled.
+    #[n(4)]
+    pub heard: u64,
+    /// Whether this hub created it on the server. Any hub can publish the UUID of an event that the server has from elsewhere.
+    #[cbor(n(5), skip_if = "Not::not")]
+    pub was_added: bool,
+    /// Failed attempts to change it on the server: what fails most is tried last.
+    #[cbor(n(6), skip_if = "is_zero")]
+    pub missed: u32,
+    /// Whether the server's copy was read back. Earlier releases took its word.
+    #[cbor(n(7), skip_if = "Not::not")]
+    pub is_verified: bool,
+}
+
+impl Marks {
+    /// After one more failure.
+    pub(super) fn missed_again(self) -> Self {
+        Self { missed: self.missed.saturating_add(1), ..self }
+    }
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
+}
+
+impl Entry {
+    /// Without failures or marks.
+    pub fn new(version: u64, outcome: Outcome, detail: impl Into<String>) -> Self {
+        Self { version, outcome, detail: detail.into(), is_theirs: false, failures: 0, marks: None }
+    }
+
+    pub(super) fn marks(&self) -> Marks {
+        self.marks.unwrap_or_else(|| Marks { was_pushed: self.outcome == Outcome::Pushed, ..Marks::default() })
+    }
+
+    /// The same event, to be tried once more.
+    pub(super) fn failed(self, outcome: Outcome, why: String) -> Self {
+        Self { outcome, detail: why, failures: self.failures.saturating_add(1), ..self }
+    }
+}
+
+/// Identifies the last index that was processed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct IndexMark {
+    /// Its entity tag.
+    #[n(0)]
+    pub(super) etag: Option<String>,
+    /// Digest of the rules that refusals were based on.
+    #[n(1)]
+    pub(super) basis: String,
+}
+
+/// Events of one shard.
+type Shard = BTreeMap<ObjectUuid, Entry>;
+
+/// The sync state of one connector.
+pub struct SyncState {
+    stored: KeyValues,
+    /// By the last byte of the UUID.
+    shards: Vec<Shard>,
+    mark: IndexMark,
+    /// Events with a new outcome since the last report.
+    changed: BTreeSet<ObjectUuid>,
+    /// Sightings that were synced since then.
+    sightings: usize,
+}
+
+impl SyncState {
+    /// Where the state of the connector with this id is stored.
+    pub fn location(storage: &Storage, id: &str) -> KeyValues {
+        storage.key_values(format!("misp/{id}"))
+    }
+
+    /// Loads the state. A damaged shard starts empty.
+    pub fn open(stored: KeyValues, server: &str) -> Result<Self, StoreError> {
+        let mark = stored.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
+        let read = |shard: usize| {
+            let Some(bytes) = stored.get(&shard_name(shard))? else { return Ok(Shard::new()) };
+            let kept: Vec<(ObjectUuid, Entry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
+                tracing::error!(server, %error, "what became of some events cannot be read: they are compared anew");
+                Vec::new()
+            });
+            Ok(kept.into_iter().collect())
+        };
+        let shards = (0..SHARDS).map(read).collect::<Result<_, StoreError>>()?;
+        Ok(Self { stored, shards, mark: mark.unwrap_or_default(), changed: BTreeSet::new(), sightings: 0 })
+    }
+
+    pub(super) fn mark(&self) -> &IndexMark {
+        &self.mark
+    }
+
+    pub(super) fn set_mark(&mut self, mark: IndexMark) -> Result<(), StoreError> {
+        if mark != self.mark {
+            self.stored.set("", &codec::encode(&mark))?;
+            self.mark = mark;
+        }
+        Ok(())
+    }
+
+    pub(super) fn get(&self, event: &ObjectUuid) -> Option<&Entry> {
+        self.shards.get(shard_of(event))?.get(event)
+    }
+
+    /// Records outcomes; returns how many events there was no room for.
+    pub fn record(&mut self, events: Vec<(ObjectUuid, Entry)>) -> Result<usize, StoreError> {
+        let (mut touched, mut left_out) = (BTreeSet::new(), 0);
+        for (event, mut entry) in events {
+            let number = shard_of(&event);
+            let Some(shard) = self.shards.get_mut(number) else { continue };
+            if shard.len() >= SHARD_EVENTS_MAX && !shard.contains_key(&event) {
+                left_out += 1;
+                continue;
+            }
+            entry.detail.truncate(entry.detail.floor_char_boundary(DETAIL_BYTES_MAX));
+            entry.marks =
+                entry.marks.or_else(|| shard.get(&event).map(Entry::marks).filter(|marks| *marks != Marks::default()));
+            shard.insert(event, entry);
+            touched.insert(number);
+            self.changed.insert(event);
+        }
+        self.save(&touched)?;
+        Ok(left_out)
+    }
+
+    /// Records sync progress without changing outcomes.
+    pub(super) fn mark_events(&mut self, events: Vec<(ObjectUuid, Marks)>) -> Result<(), StoreError> {
+        let mut touched = BTreeSet::new();
+        for (event, marks) in events {
+            let number = shard_of(&event);
+            let entry = self.shards.get_mut(number).and_then(|shard| shard.get_mut(&event));
+            if let Some(entry) = entry.filter(|entry| entry.marks != Some(marks)) {
+                entry.marks = Some(marks);
+                touched.insert(number);
+            }
+        }
+        self.save(&touched)
+    }
+
+    fn save(&self, shards: &BTreeSet<usize>) -> Result<(), StoreError> {
+        for number in shards {
+            if let Some(shard) = self.shards.get(*number) {
+                let kept: Vec<(&ObjectUuid, &Entry)> = shard.iter().collect();
+                self.stored.set(&shard_name(*number), &codec::encode(&kept))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts synced sightings.
+    pub(super) fn count_sightings(&mut self, new: usize) {
+        self.sightings += new;
+    }
+
+    /// Returns and resets that count.
+    pub(super) fn take_sighting_count(&mut self) -> usize {
+        std::mem::take(&mut self.sightings)
+    }
+
+    /// Events with one of these outcomes, those with the fewest failures first.
+    pub(super) fn with(&self, outcomes: &[Outcome]) -> Vec<(ObjectUuid, Entry)> {
+        let found = self.entries().filter(|(_, entry)| outcomes.contains(&entry.outcome));
+        let mut found: Vec<_> = found.map(|(event, entry)| (*event, entry.clone())).collect();
+        found.sort_by_key(|(_, entry)| entry.failures);
+        found
+    }
+
+    /// The new outcomes since the last call.
+    pub(super) fn take_changed(&mut self) -> Vec<EventOutcome> {
+        let changed = std::mem::take(&mut self.changed);
+        changed.iter().filter_map(|event| Some(event_outcome(event, self.get(event)?))).collect()
+    }
+
+    /// Number of events by outcome.
+    pub(super) fn outcomes(&self) -> BTreeMap<String, usize> {
+        let mut counts = BTreeMap::new();
+        self.entries().for_each(|(_, entry)| *counts.entry(entry.outcome.code().to_owned()).or_default() += 1);
+        counts
+    }
+
+    /// Events that may need attention.
+    pub(super) fn noteworthy(&self) -> Vec<EventOutcome> {
+        let entries = self.entries().filter(|(_, entry)| entry.outcome.is_noteworthy());
+        entries.map(|(event, entry)| event_outcome(event, entry)).collect()
+    }
+
+    /// Every event.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&ObjectUuid, &Entry)> {
+        self.shards.iter().flatten()
+    }
+}
+
+fn shard_of(event: &ObjectUuid) -> usize {
+    event.0.last().copied().map_or(0, usize::from)
+}
+
+fn shard_name(shard: usize) -> String {
+    format!("/{shard:02x}")
+}
+
+fn event_outcome(event: &ObjectUuid, entry: &Entry) -> EventOutcome {
+    let outcome = entry.outcome.code().to_owned();
+    EventOutcome { uuid: event.hyphenated(), outcome, detail: entry.detail.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cresset_provenance::{Store, StoreOptions};
+
+    use super::*;
+
+    fn storage(folder: &tempfile::TempDir) -> Storage {
+        Storage::new(Arc::new(Store::create(folder.path(), &StoreOptions::default()).unwrap()))
+    }
+
+    fn open(storage: &Storage, id: &str) -> SyncState {
+        SyncState::open(SyncState::location(storage, id), id).unwrap()
+    }
+
+    fn entry(outcome: Outcome, detail: &str) -> Entry {
+        Entry::new(7, outcome, detail)
+    }
+
+    #[test]
+    fn the_state_survives_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = storage(&folder);
+        let mut state = open(&storage, "national");
+        let (one, two) = (ObjectUuid([1; 16]), ObjectUuid([2; 16]));
+        let long = "ü".repeat(DETAIL_BYTES_MAX);
+        state.record(vec![(one, entry(Outcome::Refused, &long)), (two, entry(Outcome::Waiting, ""))]).unwrap();
+        state.set_mark(IndexMark { etag: Some("x".into()), basis: "y".into() }).unwrap();
+        assert_eq!((state.take_changed().len(), state.take_changed().len()), (2, 0));
+
+        let again = open(&storage, "national");
+        assert_eq!(
+            (again.mark(), again.with(&[Outcome::Waiting])),
+            (state.mark(), vec![(two, entry(Outcome::Waiting, ""))])
+        );
+        assert_eq!(again.get(&one).unwrap().detail.len(), DETAIL_BYTES_MAX);
+        assert_eq!(open(&storage, "other").outcomes().len(), 0);
+    }
+
+    /// A server that invents events cannot fill this hub's disk.
+    #[test]
+    fn a_shard_is_bounded() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = storage(&folder);
+        let mut state = open(&storage, "x");
+        let uuid = |n: usize| {
+            let mut uuid = [0; 16];
+            uuid[..8].copy_from_slice(&(n as u64).to_be_bytes());
+            ObjectUuid(uuid)
+        };
+        let events = (0..SHARD_EVENTS_MAX + 3).map(|n| (uuid(n), entry(Outcome::Waiting, ""))).collect();
+        assert_eq!(state.record(events).unwrap(), 3);
+        assert_eq!(state.record(vec![(uuid(0), entry(Outcome::Published, ""))]).unwrap(), 0);
+    }
+
+    #[test]
+    fn what_fails_most_is_tried_last() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = storage(&folder);
+        let mut state = open(&storage, "x");
+        let [one, two] = [1, 2].map(|n| ObjectUuid([n; 16]));
+        let waiting = entry(Outcome::Waiting, "");
+        let failed = waiting.clone().failed(Outcome::Waiting, "no answer".to_owned());
+        state.record(vec![(one, failed.clone()), (two, waiting.clone())]).unwrap();
+        assert_eq!(state.with(&[Outcome::Waiting]), [(two, waiting), (one, failed)]);
+    }
+}

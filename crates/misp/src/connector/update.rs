@@ -1,0 +1,424 @@
+//! Builds the update for a server that has an earlier version of an event, with retracted elements marked as deleted.
+//!
+//! MISP keeps every element that an update omits, and every one whose own timestamp is the same or later. So each retracted element is
+//! listed, and each changed one gets a later timestamp than it has there.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_interop::misp::server::{
+    DELETABLE, DELETED, Fields, is_true, nothing_said, portable_uuid, unstamp_deleted_objects,
+};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::remote_copy::{RemoteCopy, hash_fields};
+use crate::reader::KnownElements;
+
+/// The distribution of a retraction. Other servers may be entitled to the element, and must not receive its deletion.
+const OWN_ORGANISATION: &str = "0";
+
+/// How an element is deleted on a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Deletion {
+    /// Its content is overwritten, too.
+    Emptied,
+    /// Only the flag is set: some MISP versions reject an emptied element as invalid, and leave it unchanged.
+    Bare,
+}
+
+/// What an update changes on the server.
+#[derive(Debug, Default)]
+pub(super) struct Update {
+    /// Elements that it retracts.
+    pub(super) removed: BTreeSet<ObjectUuid>,
+    /// Whether the server's copy differs from it.
+    pub(super) differs: bool,
+}
+
+/// Adds retractions to an event for a server. Only `known` elements are retracted: what others added there stays.
+pub(super) fn complete(event: &mut Fields, remote: &RemoteCopy, known: &KnownElements, deletion: Deletion) -> Update {
+    let mut shown = BTreeSet::new();
+    collect(event, &mut shown);
+    let mut work = Work { known, shown, deletion, removed: BTreeSet::new() };
+    let differs = work.compare(event, remote, Strictness::default())
+        || hash_fields(event) != remote.content_hash
+        || lacks_tags(event, remote);
+    // Otherwise the server rejects the update as not newer.
+    save_after(event, remote.saved);
+    unstamp_deleted_objects(event);
+    Update { removed: work.removed, differs }
+}
+
+/// A version in which everything that `is_to_go` accepts is deleted.
+pub(super) fn emptied(
+    event: &ObjectUuid,
+    remote: &RemoteCopy,
+    is_to_go: &impl Fn(&ObjectUuid) -> bool,
+    deletion: Deletion,
+) -> Value {
+    let gone = |tag: &String| json!({ "name": tag, "deleted": true });
+    let mut fields = Fields::new();
+    let stated = [
+        ("uuid", portable_uuid(event).hyphenated().into()),
+        ("info", DELETED.into()),
+        ("timestamp", remote.saved.saturating_add(1).to_string().into()),
+        // It reaches the organisation's other servers only if it is published.
+        ("published", true.into()),
+        ("locked", true.into()),
+        ("distribution", OWN_ORGANISATION.into()),
+        ("Tag", remote.tags.iter().map(gone).collect()),
+    ];
+    fields.extend(stated.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
+    for list in DELETABLE {
+        let is_living = |element: &&RemoteCopy| has_content(element, is_to_go) || element.count_living(is_to_go) > 0;
+        let living = remote.list(list).iter().filter(|element| element.uuid.as_ref().is_some_and(is_to_go));
+        let living = living.filter(is_living);
+        let living: Vec<Value> = living.map(|element| deleted(list, element, is_to_go, deletion).into()).collect();
+        fields.insert(list.to_owned(), living.into());
+    }
+    unstamp_deleted_objects(&mut fields);
+    json!({ "Event": fields })
+}
+
+struct Work<'a> {
+    known: &'a KnownElements,
+    /// Elements that the event has now.
+    shown: BTreeSet<ObjectUuid>,
+    deletion: Deletion,
+    removed: BTreeSet<ObjectUuid>,
+}
+
+impl Work<'_> {
+    /// Adds retractions to an element and its children; returns whether the server's copy differs.
+    fn compare(&mut self, element: &mut Fields, remote: &RemoteCopy, around: Strictness) -> bool {
+        let strictness = around.within(tags(element));
+        let mut differs = drop_tags(element, remote, strictness, self.known);
+        // Notes can only be deleted by hand. Listing them here gets them reported as still there.
+        let notes = remote.notes.iter().filter(|note| !note.is_deleted).filter_map(|note| note.uuid);
+        let notes = notes.filter(|note| self.is_to_go(note));
+        let notes: Vec<ObjectUuid> = notes.collect();
+        self.removed.extend(notes);
+        differs |= lacks_notes(element, remote);
+        for list in DELETABLE {
+            let members = remote.list(list);
+            if !members.is_empty() || element.contains_key(list) {
+                differs |= self.compare_list(element, list, members, strictness);
+            }
+        }
+        differs
+    }
+
+    fn compare_list(&mut self, element: &mut Fields, list: &str, remote: &[RemoteCopy], around: Strictness) -> bool {
+        let members = element.entry(list).or_insert_with(|| Value::Array(Vec::new()));
+        let Some(members) = members.as_array_mut() else { return false };
+        let places = members.iter().enumerate().filter_map(|(at, member)| Some((uuid_of(member)?, at)));
+        let places: HashMap<ObjectUuid, usize> = places.collect();
+        let (mut found, mut differs) = (0, false);
+        for remote in remote {
+            let Some(uuid) = remote.uuid else { continue };
+            let member = places.get(&uuid).and_then(|at| members.get_mut(*at)).and_then(Value::as_object_mut);
+            if let Some(member) = member {
+                found += 1;
+                let is_other = self.compare(member, remote, around)
+                    || is_otherwise(member, remote)
+                    || (list == "Attribute" && !remote.is_deleted && lacks_tags(member, remote));
+                if is_other {
+                    save_after(member, remote.saved);
+                }
+                differs |= is_other;
+            } else if self.is_to_go(&uuid) && has_content(remote, &|inside| self.is_to_go(inside)) {
+                // Even if it was deleted there: a soft delete keeps the value.
+                members.push(deleted(list, remote, &|inside| self.is_to_go(inside), self.deletion).into());
+                let living =
+                    std::iter::once(remote).chain(remote.list("Attribute")).filter(|remote| !remote.is_deleted);
+                let living: Vec<_> =
+                    living.filter_map(|remote| remote.uuid).filter(|uuid| self.is_to_go(uuid)).collect();
+                self.removed.extend(living);
+                differs = true;
+            } else if !remote.is_deleted && self.known.has_gaps && !self.shown.contains(&uuid) {
+                // It may be from an erased version, or added there. A person has to check.
+                self.removed.insert(uuid);
+            }
+        }
+        differs || found < places.len()
+    }
+
+    fn is_to_go(&self, element: &ObjectUuid) -> bool {
+        self.known.elements.contains(element) && !self.shown.contains(element)
+    }
+}
+
+/// Whether an element, or an attribute of it that is to go, is not emptied yet.
+fn has_content(remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bool) -> bool {
+    let is_left = |inside: &RemoteCopy| !inside.is_emptied && inside.uuid.as_ref().is_some_and(is_to_go);
+    !remote.is_emptied || remote.list("Attribute").iter().any(is_left)
+}
+
+/// Whether the server lacks a tag of the element, for example because it dropped that the first time.
+fn lacks_tags(element: &Fields, remote: &RemoteCopy) -> bool {
+    tags(element).any(|tag| !remote.has_tag(tag))
+}
+
+/// Whether the server lacks a note on the element. It looks for new ones only in elements that are newer than its own.
+fn lacks_notes(element: &Fields, remote: &RemoteCopy) -> bool {
+    let stored: BTreeSet<ObjectUuid> = remote.notes.iter().filter_map(|note| note.uuid).collect();
+    let lists = ["Note", "Opinion", "Relationship"].into_iter().filter_map(|list| element.get(list)?.as_array());
+    lists.flatten().filter_map(uuid_of).any(|note| !stored.contains(&note))
+}
+
+/// Whether an element's content differs there, or this hub has retracted it.
+fn is_otherwise(element: &Fields, remote: &RemoteCopy) -> bool {
+    match (is_true(element.get("deleted")), remote.is_deleted) {
+        (false, false) => hash_fields(element) != remote.content_hash,
+        // A deletion by somebody on the server is respected.
+        (false, true) => remote.is_emptied,
+        (true, false) => true,
+        (true, true) => false,
+    }
+}
+
+/// The retraction of an element and its attributes.
+fn deleted(list: &str, remote: &RemoteCopy, is_to_go: &dyn Fn(&ObjectUuid) -> bool, deletion: Deletion) -> Fields {
+    let mut element = match deletion {
+        Deletion::Emptied => nothing_said(list),
+        Deletion::Bare => [("deleted".to_owned(), true.into())].into_iter().collect(),
+    };
+    element.insert("uuid".into(), remote.uuid.map(|uuid| uuid.hyphenated()).into());
+    element.insert("distribution".into(), OWN_ORGANISATION.into());
+    element.insert("timestamp".into(), remote.saved.saturating_add(1).to_string().into());
+    let inside = remote.list("Attribute").iter().filter(|remote| remote.uuid.as_ref().is_some_and(is_to_go));
+    let inside: Vec<Value> = inside.map(|remote| deleted("Attribute", remote, is_to_go, deletion).into()).collect();
+    if !inside.is_empty() {
+        element.insert("Attribute".into(), inside.into());
+    }
+    element
+}
+
+/// Gives an element a later timestamp than it has on the server.
+fn save_after(element: &mut Fields, saved: u64) {
+    let own = element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok()));
+    if own.unwrap_or_default() <= saved {
+        element.insert("timestamp".into(), saved.saturating_add(1).to_string().into());
+    }
+}
+
+/// UUIDs of everything in an element.
+fn collect(element: &Fields, found: &mut BTreeSet<ObjectUuid>) {
+    for member in element.values().filter_map(Value::as_array).flatten() {
+        found.extend(uuid_of(member));
+        if let Some(member) = member.as_object() {
+            collect(member, found);
+        }
+    }
+}
+
+fn uuid_of(element: &Value) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
+}
+
+fn tags(element: &Fields) -> impl Iterator<Item = &str> {
+    element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter_map(|tag| tag.get("name")?.as_str())
+}
+
+/// Removes tags that the author has removed, and labels that are weaker than the element's current ones: a reader who saw both could choose
+/// the weaker.
+fn drop_tags(element: &mut Fields, remote: &RemoteCopy, strictness: Strictness, known: &KnownElements) -> bool {
+    let was_pushed = |tag: &str| remote.uuid.is_some_and(|uuid| known.tags.contains(&(uuid, tag.to_lowercase())));
+    let is_current = |tag: &str| tags(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase());
+    let is_to_go = |tag: &&String| (strictness.is_stricter_than(tag) || was_pushed(tag)) && !is_current(tag);
+    let gone: Vec<Value> =
+        remote.tags.iter().filter(is_to_go).map(|tag| json!({ "name": tag, "deleted": true })).collect();
+    if gone.is_empty() {
+        return false;
+    }
+    match element.entry("Tag").or_insert_with(|| Value::Array(Vec::new())) {
+        Value::Array(tags) => tags.extend(gone),
+        other => *other = gone.into(),
+    }
+    true
+}
+
+/// The effective labels of an element.
+#[derive(Clone, Copy, Debug)]
+struct Strictness {
+    tlp: usize,
+    pap: usize,
+}
+
+/// From the weakest to the strictest, each under all its names.
+const TLP: [&[&str]; 5] =
+    [&["tlp:clear", "tlp:white"], &["tlp:green"], &["tlp:amber"], &["tlp:amber+strict"], &["tlp:red"]];
+const PAP: [&[&str]; 4] = [&["pap:clear", "pap:white"], &["pap:green"], &["pap:amber"], &["pap:red"]];
+/// PAP:AMBER applies without a label.
+const PAP_DEFAULT: usize = 2;
+
+impl Default for Strictness {
+    fn default() -> Self {
+        Self { tlp: 0, pap: PAP_DEFAULT }
+    }
+}
+
+impl Strictness {
+    /// The labels within an element that has these tags. Its own PAP replaces the inherited one; TLP can only get stricter.
+    fn within<'t>(self, tags: impl Iterator<Item = &'t str>) -> Self {
+        let (mut tlp, mut pap) = (self.tlp, None);
+        for tag in tags {
+            tlp = tlp.max(place(&TLP, tag).unwrap_or_default());
+            pap = pap.max(place(&PAP, tag));
+        }
+        Self { tlp, pap: pap.unwrap_or(self.pap) }
+    }
+
+    fn is_stricter_than(self, tag: &str) -> bool {
+        place(&TLP, tag).is_some_and(|tlp| tlp < self.tlp) || place(&PAP, tag).is_some_and(|pap| pap < self.pap)
+    }
+}
+
+fn place(labels: &[&[&str]], tag: &str) -> Option<usize> {
+    labels.iter().position(|names| names.iter().any(|name| name.eq_ignore_ascii_case(tag)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn uuid(number: u8) -> ObjectUuid {
+        ObjectUuid([number; 16])
+    }
+
+    fn attribute(number: u8, saved: u64, value: &str, tag: &str) -> Value {
+        json!({ "uuid": uuid(number).hyphenated(), "timestamp": saved.to_string(), "type": "domain", "value": value, "deleted": false, "Tag": [{ "name": tag }] })
+    }
+
+    fn event(saved: u64, attributes: Value, objects: Value) -> Value {
+        json!({ "uuid": uuid(0).hyphenated(), "info": "x", "timestamp": saved.to_string(), "Tag": [{ "name": "tlp:green" }], "Attribute": attributes, "Object": objects })
+    }
+
+    fn object(number: u8, saved: u64, attributes: Value) -> Value {
+        json!({ "uuid": uuid(number).hyphenated(), "timestamp": saved.to_string(), "name": "file", "Attribute": attributes })
+    }
+
+    fn update(ours: Value, theirs: &Value, known: &[u8]) -> (Value, Update) {
+        let remote = RemoteCopy::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
+        let Value::Object(mut event) = ours else { panic!() };
+        let known =
+            KnownElements { elements: known.iter().map(|number| uuid(*number)).collect(), ..KnownElements::default() };
+        let update = complete(&mut event, &remote, &known, Deletion::Emptied);
+        (event.into(), update)
+    }
+
+    #[test]
+    fn retracted_elements_are_emptied_and_the_rest_stays() {
+        let of = |number| attribute(number, 5, "secret.example", "tlp:green");
+        let theirs = event(
+            5,
+            json!([of(1), of(2), of(9)]),
+            json!([object(3, 5, json!([of(4), of(5)])), object(6, 5, json!([of(7)]))]),
+        );
+        // Attribute 9 is somebody else's.
+        let ours = event(8, json!([of(1)]), json!([object(3, 5, json!([of(4)]))]));
+        let (event, update) = update(ours, &theirs, &[1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!((update.differs, update.removed), (true, [2, 5, 6, 7].map(uuid).into()));
+        let gone = &event["Attribute"][1];
+        assert_eq!(
+            (&gone["uuid"], &gone["deleted"], &gone["timestamp"]),
+            (&json!(uuid(2).hyphenated()), &json!(true), &json!("6"))
+        );
+        assert_eq!((event["Attribute"].as_array().unwrap().len(), event.to_string().matches("secret").count()), (2, 2));
+        // A server looks into an object only if its timestamp is later.
+        assert_eq!(
+            (&event["timestamp"], &event["Attribute"][0]["timestamp"], &event["Object"][0]["timestamp"]),
+            (&json!("8"), &json!("5"), &json!("6"))
+        );
+        assert_eq!(event["Object"][1]["Attribute"][0]["deleted"], true);
+    }
+
+    #[test]
+    fn foreign_attributes_stay_and_soft_deleted_ones_are_emptied() {
+        let of = |number| attribute(number, 5, "secret.example", "tlp:green");
+        let mut theirs = event(5, json!([of(1)]), json!([object(2, 5, json!([of(3), of(9)]))]));
+        theirs["Attribute"][0]["deleted"] = json!(true);
+        let (event, update) = update(event(8, json!([]), json!([])), &theirs, &[1, 2, 3]);
+        assert_eq!(update.removed, [2, 3].map(uuid).into());
+        assert_eq!(event["Attribute"][0]["value"], DELETED);
+        assert!(!event.to_string().contains(&uuid(9).hyphenated()), "{event}");
+    }
+
+    #[test]
+    fn times_that_policy_drops_are_a_difference() {
+        let ours = event(5, json!([attribute(1, 5, "a.example", "x")]), json!([]));
+        let mut theirs = ours.clone();
+        theirs["Attribute"][0]["first_seen"] = json!("2026-01-01T00:00:00Z");
+        assert!(update(ours, &theirs, &[1]).1.differs);
+    }
+
+    #[test]
+    fn the_same_event_needs_no_update() {
+        let same = event(5, json!([attribute(1, 5, "a.example", "tlp:green")]), json!([]));
+        let (_, update) = update(same.clone(), &same, &[1]);
+        assert!(!update.differs && update.removed.is_empty());
+    }
+
+    #[test]
+    fn retracted_elements_are_restored_but_not_those_deleted_by_others() {
+        let mut theirs = event(9, json!([attribute(1, 9, DELETED, "x"), attribute(2, 9, "b.example", "x")]), json!([]));
+        theirs["Attribute"][0]["deleted"] = json!(true);
+        theirs["Attribute"][1]["deleted"] = json!(true);
+        let ours = event(5, json!([attribute(1, 5, "a.example", "x"), attribute(2, 5, "b.example", "x")]), json!([]));
+        let (event, update) = update(ours, &theirs, &[1, 2]);
+        assert!(update.differs);
+        assert_eq!(
+            (&event["timestamp"], &event["Attribute"][0]["timestamp"], &event["Attribute"][1]["timestamp"]),
+            (&json!("10"), &json!("10"), &json!("5"))
+        );
+    }
+
+    #[test]
+    fn weaker_labels_are_removed_and_stricter_ones_stay() {
+        let mut theirs = event(
+            5,
+            json!([attribute(1, 5, "a.example", "tlp:green"), attribute(2, 5, "b.example", "tlp:red")]),
+            json!([]),
+        );
+        theirs["Attribute"][1]["Tag"] = json!([{ "name": "tlp:red" }, { "name": "x" }]);
+        theirs["Tag"] = json!([{ "name": "tlp:green" }, { "name": "PAP:GREEN" }, { "name": "x" }]);
+        let mut ours =
+            event(5, json!([attribute(1, 5, "a.example", "x"), attribute(2, 5, "b.example", "x")]), json!([]));
+        ours["Tag"] = json!([{ "name": "tlp:amber" }]);
+        let (event, _) = update(ours, &theirs, &[1, 2]);
+        let gone = |tag: &str| json!({ "name": tag, "deleted": true });
+        assert_eq!(event["Tag"], json!([{ "name": "tlp:amber" }, gone("tlp:green"), gone("PAP:GREEN")]));
+        assert_eq!(event["Attribute"][0]["Tag"], json!([{ "name": "x" }, gone("tlp:green")]));
+        assert_eq!(
+            (&event["Attribute"][0]["timestamp"], &event["Attribute"][1]["timestamp"]),
+            (&json!("6"), &json!("5"))
+        );
+    }
+
+    #[test]
+    fn a_retracted_note_is_reported() {
+        let mut theirs = event(5, json!([attribute(1, 5, "a.example", "x")]), json!([]));
+        theirs["Attribute"][0]["Note"] = json!([{ "uuid": uuid(2).hyphenated() }, { "uuid": uuid(3).hyphenated() }]);
+        let ours = event(6, json!([attribute(1, 5, "a.example", "x")]), json!([]));
+        assert_eq!(update(ours, &theirs, &[1, 2]).1.removed, [uuid(2)].into());
+    }
+
+    #[test]
+    fn an_emptied_event_has_no_content() {
+        let theirs = event(
+            5,
+            json!([attribute(1, 5, "secret.example", "x"), attribute(9, 5, "added there", "x")]),
+            json!([object(2, 5, json!([attribute(3, 5, "secret.example", "x")]))]),
+        );
+        let remote = RemoteCopy::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
+        let gone = emptied(&uuid(0), &remote, &|element| *element != uuid(9), Deletion::Emptied);
+        assert_eq!(gone["Event"]["Attribute"].as_array().unwrap().len(), 1);
+        assert!(!gone.to_string().contains("secret"), "{gone}");
+        let event = &gone["Event"];
+        assert_eq!((&event["timestamp"], &event["Tag"][0]["deleted"]), (&json!("6"), &json!(true)));
+        assert_eq!(
+            (&event["Attribute"][0]["deleted"], &event["Object"][0]["Attribute"][0]["deleted"]),
+            (&json!(true), &json!(true))
+        );
+    }
+}

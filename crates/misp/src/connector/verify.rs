@@ -1,0 +1,103 @@
+//! Verifies a push by reading it back. MISP responds with 200 even when it drops elements that fail its validation, and tags that the hub's
+//! user may not create.
+
+use std::collections::{HashMap, HashSet};
+
+use cresset_interop::misp::server::DELETABLE;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::remote_copy::RemoteCopy;
+use super::server::quote;
+
+/// What was pushed and is not on the server.
+#[derive(Debug, Default)]
+pub(super) struct Missing {
+    /// Elements that are absent or still in an older state.
+    elements: usize,
+    first_element: Option<ObjectUuid>,
+    /// A TLP or PAP label if one is missing, else any tag.
+    tag: Option<String>,
+}
+
+impl Missing {
+    /// Compares a pushed event with the server's copy.
+    pub(super) fn of(pushed: &RemoteCopy, remote: &RemoteCopy) -> Self {
+        let mut missing = Self::default();
+        if remote.saved < pushed.saved {
+            missing.add_element(pushed);
+        }
+        missing.compare(pushed, remote, true);
+        missing
+    }
+
+    /// What the operator should know; `None` if nothing is missing.
+    pub(super) fn detail(&self) -> Option<String> {
+        let tag = self.tag.as_ref().map(|tag| {
+            format!("the server dropped the tag `{}`: give the hub's user the role `Sync user`", quote(tag))
+        });
+        let elements = self.first_element.map(|first| {
+            format!(
+                "the server did not store {} element(s), first {}: see its audit log",
+                self.elements,
+                first.hyphenated()
+            )
+        });
+        [tag, elements].into_iter().flatten().reduce(|tag, elements| format!("{tag}; {elements}"))
+    }
+
+    fn compare(&mut self, pushed: &RemoteCopy, remote: &RemoteCopy, has_tags: bool) {
+        for tag in pushed.tags.iter().filter(|tag| has_tags && !remote.has_tag(tag)) {
+            if self.tag.as_ref().is_none_or(|known| !is_label(known) && is_label(tag)) {
+                self.tag = Some(tag.clone());
+            }
+        }
+        for (pushed, remote) in [(&pushed.references, &remote.references), (&pushed.notes, &remote.notes)] {
+            let stored: HashSet<_> = remote.iter().map(|element| element.uuid).collect();
+            let is_missing = |element: &&RemoteCopy| {
+                !element.is_deleted && element.uuid.is_some() && !stored.contains(&element.uuid)
+            };
+            pushed.iter().filter(is_missing).for_each(|element| self.add_element(element));
+        }
+        for list in DELETABLE {
+            let stored: HashMap<_, _> = remote.list(list).iter().map(|element| (element.uuid, element)).collect();
+            for element in pushed.list(list).iter().filter(|element| !element.is_deleted) {
+                match stored.get(&element.uuid) {
+                    // Somebody there has deleted it.
+                    Some(stored) if stored.is_deleted && !stored.is_emptied => {}
+                    // MISP has tags on events and attributes only.
+                    Some(stored) if stored.saved >= element.saved => self.compare(element, stored, list == "Attribute"),
+                    _ => self.add_element(element),
+                }
+            }
+        }
+    }
+
+    fn add_element(&mut self, element: &RemoteCopy) {
+        self.elements += 1;
+        self.first_element = self.first_element.or(element.uuid);
+    }
+}
+
+fn is_label(tag: &str) -> bool {
+    tag.split_once(':').is_some_and(|(scheme, _)| ["tlp", "pap"].iter().any(|own| scheme.eq_ignore_ascii_case(own)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn references_and_notes_are_read_back() {
+        let uuid = |number: u8| ObjectUuid([number; 16]).hyphenated();
+        let event = |references: Value, notes: Value| {
+            let object = json!({ "uuid": uuid(2), "ObjectReference": references, "Note": notes });
+            RemoteCopy::of_pushed(json!({ "uuid": uuid(1), "Object": [object] }).as_object().unwrap()).unwrap()
+        };
+        let pushed = event(json!([{ "uuid": uuid(3), "Attribute": { "value": "a" } }]), json!([{ "uuid": uuid(4) }]));
+        assert_eq!(Missing::of(&pushed, &pushed).detail(), None);
+        let detail = Missing::of(&pushed, &event(json!([]), Value::Null)).detail().unwrap();
+        assert!(detail.contains("2 element(s)") && detail.contains(&uuid(3)), "{detail}");
+    }
+}

@@ -1,0 +1,49 @@
+//! The authors of a contribution: accounts that wrote it, or saw all of it when they changed it. They keep seeing all of it, whatever
+//! labels they give it, or they could never correct one. Everybody else gets what policy serves.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher, RandomState};
+
+use cresset_hub::access::AccountId;
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::Tlp;
+
+use super::Contributions;
+
+/// Authors of one event; beyond it the earliest are dropped.
+const AUTHORS_MAX: usize = 16;
+
+impl Contributions {
+    /// The authors after a change by `editor`, who is one of them if `saw_all`. Earlier authors stay unless the change adds restricted
+    /// content that they have not seen.
+    pub(crate) fn authors_after(
+        &self,
+        earlier: &[AccountId],
+        (editor, saw_all): (AccountId, bool),
+        before: &[u8],
+        after: &[u8],
+    ) -> Vec<AccountId> {
+        let mut authors: Vec<AccountId> = earlier.iter().copied().filter(|author| *author != editor).collect();
+        if !authors.is_empty() {
+            let hasher = RandomState::new();
+            let [before, after] = [before, after].map(|document| self.restricted_units(document, &hasher));
+            if !after.zip(before).is_some_and(|(after, before)| after.is_subset(&before)) {
+                authors.clear();
+            }
+        }
+        authors.extend(saw_all.then_some(editor));
+        authors.split_off(authors.len().saturating_sub(AUTHORS_MAX))
+    }
+
+    /// Hashes of the units that are TLP:RED or marked differently from their event.
+    fn restricted_units(&self, document: &[u8], hasher: &RandomState) -> Option<HashSet<u64>> {
+        let units = self.publisher.parse_one(document).ok()?.units;
+        let event = units.of_kind(UnitKind::Container).next()?.marking.clone();
+        let restricted = units.iter().filter(|unit| unit.marking.tlp == Tlp::Red || unit.marking != event);
+        let hashes = restricted.map(|unit| {
+            let fields: Vec<_> = unit.attributes.iter().map(|field| (&field.path, &field.value)).collect();
+            hasher.hash_one((&unit.marking, fields))
+        });
+        Some(hashes.collect())
+    }
+}

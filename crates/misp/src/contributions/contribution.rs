@@ -1,0 +1,138 @@
+//! The stored form of a contribution.
+
+use cresset_hub::access::AccountId;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::StoreError;
+use cresset_provenance::queues::QueueNumber;
+use minicbor::{Decode, Encode};
+use serde_json::{Value, json};
+use thiserror::Error;
+
+/// An event that an organisation behind this hub is drafting or has submitted.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Contribution {
+    /// The event.
+    #[n(0)]
+    pub event: ObjectUuid,
+    /// Version of its document, or the newest published one if it has none.
+    #[n(1)]
+    pub version: ObjectVersion,
+    /// Its title.
+    #[n(2)]
+    pub title: String,
+    /// The organisation that owns it.
+    #[n(3)]
+    pub organisation: ObjectUuid,
+    /// The account that changed it last.
+    #[n(4)]
+    pub account: AccountId,
+    /// Size of its document; 0 if it has none.
+    #[n(5)]
+    pub bytes: u64,
+    /// When its status last changed.
+    #[n(6)]
+    pub since: UnixSeconds,
+    /// Its status.
+    #[n(7)]
+    pub state: Status,
+    /// The newest version that its organisation has published, or is about to.
+    #[n(8)]
+    pub published: Option<ObjectVersion>,
+    /// The accounts that see all of it. Absent in entries of the first release.
+    #[n(9)]
+    pub authors: Option<Vec<AccountId>>,
+    /// The version that its MISP server gave it, if that server's notes, proposals or clusters have made a later one here.
+    #[n(10)]
+    pub source_version: Option<ObjectVersion>,
+    /// The authors of the published version, for when the draft of the next one is deleted.
+    #[n(11)]
+    pub published_authors: Option<Vec<AccountId>>,
+}
+
+/// The status of a contribution.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Status {
+    /// Its organisation is editing it.
+    #[n(0)]
+    Draft,
+    /// An operator has to publish or refuse it.
+    #[n(1)]
+    Submitted,
+    /// An operator refused it, with this reason.
+    #[n(2)]
+    Refused(#[n(0)] String),
+    /// It is released when its hold window ends.
+    #[n(3)]
+    OnHold,
+    /// It is published, and there is no newer draft.
+    #[n(4)]
+    Published,
+}
+
+/// A contribution in the queue. Each document gets a new number, so that an operator publishes exactly what they reviewed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// Its number in the queue.
+    pub number: QueueNumber,
+    /// Its data.
+    pub contribution: Contribution,
+}
+
+/// Why a contribution cannot be saved or found.
+#[derive(Debug, Error)]
+pub enum ContributionError {
+    /// A quota is exhausted.
+    #[error("{0}: publish or delete some of them first")]
+    Full(&'static str),
+    /// Its hold window has just ended.
+    #[error("This event is going out at this moment: change it in a minute.")]
+    BeingReleased,
+    /// A held publish can only be cancelled as a whole.
+    #[error("This event is on hold together with others: an operator of this hub can take them back.")]
+    HeldWithOthers,
+    /// Held publishes cannot be read.
+    #[error("{0}")]
+    Hold(String),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<ContributionError> for ServiceError {
+    fn from(error: ContributionError) -> Self {
+        match error {
+            ContributionError::Full(_) | ContributionError::BeingReleased | ContributionError::HeldWithOthers => {
+                Self::usage(error.to_string())
+            }
+            ContributionError::Hold(_) => Self::integrity(error.to_string()),
+            ContributionError::Store(error) => error.into(),
+        }
+    }
+}
+
+impl Status {
+    /// Its name in responses.
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Draft => "draft",
+            Self::Submitted => "submitted",
+            Self::Refused(_) => "refused",
+            Self::OnHold => "on-hold",
+            Self::Published => "published",
+        }
+    }
+}
+
+impl Contribution {
+    pub(crate) fn authors(&self) -> &[AccountId] {
+        self.authors.as_deref().unwrap_or_default()
+    }
+
+    /// The status as its organisation gets it beside the event.
+    pub(crate) fn status_json(&self) -> Value {
+        let reason = if let Status::Refused(reason) = &self.state { Some(reason) } else { None };
+        json!({ "state": self.state.name(), "since": self.since.0.to_string(), "reason": reason })
+    }
+}

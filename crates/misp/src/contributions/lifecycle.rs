@@ -1,0 +1,167 @@
+//! Keeps contributions in step with what the hub holds back and publishes.
+
+use std::sync::Arc;
+
+use cresset_gateway::HubInfo;
+use cresset_gateway::storage::DocumentQueue;
+use cresset_hub::publish::Publisher;
+use cresset_hub::publish::hold::{HeldPublish, HoldError};
+use cresset_interop::Format;
+use cresset_interop::misp::MispFormat;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+use cresset_provenance::queues::QueueNumber;
+
+use super::lock::EventLocks;
+use super::{Contribution, ContributionError, ContributionQueue, Entry, EventLock, Status};
+
+/// The drafts and submissions of this hub.
+pub struct Contributions {
+    /// The stored entries.
+    pub queue: ContributionQueue,
+    pub(super) hub: HubInfo,
+    pub(super) publisher: Arc<Publisher>,
+    locks: EventLocks,
+}
+
+/// An event that this hub has published.
+pub struct PublishedDocument {
+    /// Its newest version.
+    pub version: ObjectVersion,
+    /// That version as it was submitted; `None` if this hub has only a part of it, or cannot read it.
+    pub native: Option<Vec<u8>>,
+}
+
+impl Contributions {
+    /// The queue is read when it is first used.
+    pub fn new(hub: HubInfo, publisher: Arc<Publisher>, stored: DocumentQueue) -> Self {
+        Self { queue: ContributionQueue::new(stored), hub, publisher, locks: EventLocks::default() }
+    }
+
+    /// `None` while somebody else changes the event.
+    pub(crate) fn try_lock(&self, event: ObjectUuid) -> Option<EventLock> {
+        self.locks.try_lock(event)
+    }
+
+    /// Brings an entry up to date: what was on hold may have been released or cancelled since. `None` if it is gone.
+    pub fn refresh(&self, entry: Entry) -> Result<Option<Entry>, ContributionError> {
+        let Contribution { event, version, published, ref state, .. } = entry.contribution;
+        let awaited = match state {
+            Status::Published => None,
+            Status::OnHold => Some(version),
+            // The hub stopped between publishing it and recording that. Any other published version was not made from this document.
+            _ => published.filter(|published| *published >= version),
+        };
+        let Some(awaited) = awaited else { return Ok(Some(entry)) };
+        if self
+            .publisher
+            .known_versions(&event)?
+            .iter()
+            .any(|known| known.is_live_local() && known.version() >= awaited)
+        {
+            let closed = Contribution { version: awaited, ..entry.contribution.clone() };
+            return self.queue.close_if_unchanged(&entry, closed);
+        }
+        if *state == Status::OnHold && !self.holds()?.iter().any(|(_, held)| held.objects.contains(&(event, version))) {
+            return self.queue.set_status(&entry, Status::Draft, self.hub.now());
+        }
+        Ok(Some(entry))
+    }
+
+    /// The same, allowing for a missing document: document keys are in no backup. A published event can then be changed again, and
+    /// anything else is gone.
+    pub(crate) fn refresh_with_document(&self, entry: Entry) -> Result<Option<Entry>, ContributionError> {
+        let Some(entry) = self.refresh(entry)? else { return Ok(None) };
+        if entry.contribution.state == Status::Published || self.queue.document(&entry)?.is_some() {
+            return Ok(Some(entry));
+        }
+        match self.published_by(&entry)? {
+            Some(published) => {
+                let closed = Contribution { version: published.version, ..entry.contribution.clone() };
+                self.queue.close_if_unchanged(&entry, closed)
+            }
+            None => self.queue.remove(&entry),
+        }
+    }
+
+    /// Whether anybody has published this UUID, whoever may see it.
+    pub(crate) fn is_taken(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
+        Ok(!self.publisher.known_versions(event)?.is_empty())
+    }
+
+    /// Whether an event is another hub's, or was or is about to be published through this hub by somebody other than `organisation`.
+    pub(crate) fn is_of_others(
+        &self,
+        event: &ObjectUuid,
+        organisation: &ObjectUuid,
+    ) -> Result<bool, ContributionError> {
+        let all = self.queue.about(event)?.into_iter().map(|entry| entry.contribution);
+        let (own, others): (Vec<_>, Vec<_>) = all.partition(|one| one.organisation == *organisation);
+        if others.iter().any(|one| one.state == Status::OnHold) {
+            return Ok(true);
+        }
+        let (known, me) = (self.publisher.known_versions(event)?, self.hub.id());
+        let is_published = |version| known.iter().any(|known| known.origin() == me && known.version() == version);
+        let is_owned = own.iter().filter_map(|one| one.published).any(is_published);
+        Ok(known.iter().any(|known| known.origin() != me) || (!known.is_empty() && !is_owned))
+    }
+
+    /// Cancels the hold of an event before it is changed: a version that its author has corrected must not be released.
+    pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<(), ContributionError> {
+        let object = (on_hold.event, on_hold.version);
+        for (number, held) in self.holds()?.into_iter().filter(|(_, held)| held.objects.contains(&object)) {
+            if held.objects.len() > 1 {
+                return Err(ContributionError::HeldWithOthers);
+            }
+            match self.publisher.cancel_hold(number) {
+                // If it was released or cancelled just before, the next version supersedes it.
+                Ok(_) | Err(HoldError::Gone(_)) => {}
+                Err(HoldError::GoingOut) => return Err(ContributionError::BeingReleased),
+                Err(error) => return Err(ContributionError::Hold(error.to_string())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Records whose event was published. While it is on hold it keeps its document, so that its organisation still sees it.
+    pub(crate) fn record_release(
+        &self,
+        contribution: Contribution,
+        is_on_hold: bool,
+        document: Arc<Vec<u8>>,
+    ) -> Result<Entry, ContributionError> {
+        match is_on_hold {
+            true => {
+                self.queue.save(Contribution { state: Status::OnHold, ..contribution }, Arc::unwrap_or_clone(document))
+            }
+            false => self.queue.close(contribution),
+        }
+    }
+
+    /// [`Self::published`] if the entry's organisation has published the event: what others published under its UUID is not its own.
+    pub(crate) fn published_by(&self, entry: &Entry) -> Result<Option<PublishedDocument>, StoreError> {
+        if entry.contribution.published.is_none() { Ok(None) } else { self.published(&entry.contribution.event) }
+    }
+
+    /// The newest version of an event that this hub published, unless it is withdrawn. It is unfiltered: the base of the next version,
+    /// never to be served.
+    pub fn published(&self, event: &ObjectUuid) -> Result<Option<PublishedDocument>, StoreError> {
+        Ok(self.publisher.local_version(event)?.map(|(version, view)| PublishedDocument {
+            version,
+            native: view.and_then(|view| MispFormat.rebuild(&view).ok()),
+        }))
+    }
+
+    /// The whole document of an entry, marked as it would be for a release now, so that the same rules decide who sees what of it.
+    pub(crate) fn view(&self, entry: &Entry) -> Result<Option<VerifiedView>, StoreError> {
+        let Some(document) = self.queue.document(entry)? else { return Ok(None) };
+        let event = entry.contribution.event.hyphenated();
+        let warn = |error: &_| tracing::warn!(%event, %error, "a draft cannot be read any more: not shown");
+        Ok(self.publisher.draft_view(&document).inspect_err(warn).ok())
+    }
+
+    fn holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, ContributionError> {
+        self.publisher.held().map_err(|error| ContributionError::Hold(error.to_string()))
+    }
+}

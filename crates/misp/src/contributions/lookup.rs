@@ -1,0 +1,26 @@
+//! Lets the review queue ask about contributions, which are built after it.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use cresset_hub::review::Drafts;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::Contributions;
+
+/// Holds the contributions weakly, because they hold the publisher, which holds the review queue.
+#[derive(Default)]
+pub struct DraftLookup(OnceLock<Weak<Contributions>>);
+
+impl DraftLookup {
+    /// Until this is called, every object may have a contribution.
+    pub fn attach(&self, contributions: &Arc<Contributions>) {
+        self.0.get_or_init(|| Arc::downgrade(contributions));
+    }
+}
+
+impl Drafts for DraftLookup {
+    fn may_have(&self, object: &ObjectUuid) -> bool {
+        let contributions = self.0.get().and_then(Weak::upgrade);
+        !contributions.is_some_and(|all| all.queue.about(object).is_ok_and(|entries| entries.is_empty()))
+    }
+}

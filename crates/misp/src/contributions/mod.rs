@@ -1,0 +1,19 @@
+//! What accounts write: drafts, and events that they submit for this hub to publish.
+//!
+//! There is one entry for each event and organisation. It outlives publication, because only the organisation that submitted an event
+//! may change it. A draft reserves nothing: the first to publish a UUID owns it.
+
+mod authors;
+mod contribution;
+mod lifecycle;
+mod lock;
+mod lookup;
+mod queue;
+mod review;
+
+pub use contribution::{Contribution, ContributionError, Entry, Status};
+pub use lifecycle::{Contributions, PublishedDocument};
+pub(crate) use lock::EventLock;
+pub use lookup::DraftLookup;
+pub use queue::ContributionQueue;
+pub use review::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution, ReviewError};

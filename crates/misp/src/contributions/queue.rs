@@ -1,0 +1,304 @@
+//! The stored entries, indexed in memory by event and organisation, with their quotas.
+
+use std::collections::BTreeMap;
+
+use cresset_gateway::storage::DocumentQueue;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+
+use super::{Contribution, ContributionError, Entry, Status};
+
+/// Events whose owner this hub knows. Beyond it, the published ones that changed longest ago are forgotten and become read-only.
+const ENTRIES_MAX: usize = 100_000;
+/// Entries with a document: unpublished events, and drafts of next versions.
+const OPEN_MAX: usize = 10_000;
+const OPEN_PER_ACCOUNT_MAX: usize = 1_000;
+const OPEN_BYTES_MAX: u64 = 1 << 30;
+const OPEN_BYTES_PER_ORGANISATION_MAX: u64 = OPEN_BYTES_MAX / 8;
+/// Largest encoded entry.
+const ENTRY_BYTES_MAX: usize = 1 << 20;
+/// Longest title that is kept beside the document.
+const TITLE_CHARS_MAX: usize = 300;
+
+/// By event and organisation: what one organisation writes reserves nothing against others.
+type Index = BTreeMap<(ObjectUuid, ObjectUuid), Entry>;
+
+/// Every contribution of this hub.
+pub struct ContributionQueue {
+    stored: DocumentQueue,
+    /// Loaded on first use.
+    index: parking_lot::Mutex<Option<Index>>,
+}
+
+impl ContributionQueue {
+    /// The entries are read on first use.
+    pub fn new(stored: DocumentQueue) -> Self {
+        Self { stored, index: parking_lot::Mutex::default() }
+    }
+
+    /// The entry that an organisation has for an event.
+    pub(crate) fn find(
+        &self,
+        event: &ObjectUuid,
+        organisation: &ObjectUuid,
+    ) -> Result<Option<Entry>, ContributionError> {
+        self.with_index(|index| Ok(index.get(&(*event, *organisation)).cloned()))
+    }
+
+    /// The entries of all organisations for an event.
+    pub fn about(&self, event: &ObjectUuid) -> Result<Vec<Entry>, ContributionError> {
+        let all = (*event, ObjectUuid([0; 16]))..=(*event, ObjectUuid([u8::MAX; 16]));
+        self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
+    }
+
+    /// The entries that `accepts`, by event.
+    pub(crate) fn list(&self, accepts: impl Fn(&Contribution) -> bool) -> Result<Vec<Entry>, ContributionError> {
+        self.with_index(|index| Ok(index.values().filter(|entry| accepts(&entry.contribution)).cloned().collect()))
+    }
+
+    /// The unfiltered document of an entry; `None` if it has none, or if its key is destroyed or lost.
+    pub(crate) fn document(&self, entry: &Entry) -> Result<Option<Vec<u8>>, StoreError> {
+        self.stored.document(entry.number)
+    }
+
+    /// Saves a document in place of the previous one.
+    pub(crate) fn save(&self, contribution: Contribution, document: Vec<u8>) -> Result<Entry, ContributionError> {
+        let contribution = Contribution { bytes: document.len() as u64, ..with_short_title(contribution) };
+        self.with_index(|index| {
+            check_quota(index, &contribution)?;
+            let entry = Entry { number: self.stored.push(codec::encode(&contribution), document)?, contribution };
+            if let Some(before) = index.insert(key(&entry.contribution), entry.clone()) {
+                // A crash before this leaves both; the newer one wins.
+                self.stored.remove(&[before.number])?;
+            }
+            Ok(entry)
+        })
+    }
+
+    /// Changes the status and keeps the document. Like every change that is based on a `copy`, it does nothing if the entry has changed
+    /// since, and returns the current entry.
+    pub(crate) fn set_status(
+        &self,
+        copy: &Entry,
+        state: Status,
+        now: UnixSeconds,
+    ) -> Result<Option<Entry>, ContributionError> {
+        self.if_unchanged(copy, |index| {
+            let contribution = Contribution { state, since: now, ..copy.contribution.clone() };
+            self.update(index, Entry { number: copy.number, contribution }).map(Some)
+        })
+    }
+
+    /// [`Self::close`], based on a copy.
+    pub(super) fn close_if_unchanged(
+        &self,
+        copy: &Entry,
+        closed: Contribution,
+    ) -> Result<Option<Entry>, ContributionError> {
+        self.if_unchanged(copy, |index| self.close_in(index, closed).map(Some))
+    }
+
+    /// Destroys an entry with its document.
+    pub(crate) fn remove(&self, copy: &Entry) -> Result<Option<Entry>, ContributionError> {
+        self.if_unchanged(copy, |index| {
+            self.stored.remove(&[copy.number])?;
+            index.remove(&key(&copy.contribution));
+            Ok(None)
+        })
+    }
+
+    /// Records that an event is published, and destroys its document.
+    pub(crate) fn close(&self, contribution: Contribution) -> Result<Entry, ContributionError> {
+        self.with_index(|index| self.close_in(index, contribution))
+    }
+
+    /// Records whose event is about to be published, so that it has an owner even if the hub stops right then. Returns the previous entry,
+    /// for [`Self::disclaim`].
+    pub fn claim(&self, new: &Contribution) -> Result<Option<Entry>, ContributionError> {
+        self.with_index(|index| {
+            let before = index.get(&key(new)).cloned();
+            match &before {
+                Some(Entry { number, contribution }) => {
+                    let contribution = Contribution { published: Some(new.version), ..contribution.clone() };
+                    self.update(index, Entry { number: *number, contribution })?
+                }
+                None => self.close_in(index, new.clone())?,
+            };
+            Ok(before)
+        })
+    }
+
+    /// Reverts a claim when nothing was published.
+    pub fn disclaim(&self, claimed: &Contribution, before: Option<Entry>) -> Result<(), ContributionError> {
+        self.with_index(|index| match before {
+            Some(before) => self.update(index, before).map(drop),
+            None => Ok(self.stored.remove(index.remove(&key(claimed)).map(|claim| claim.number).as_slice())?),
+        })
+    }
+
+    fn if_unchanged(
+        &self,
+        copy: &Entry,
+        change: impl FnOnce(&mut Index) -> Result<Option<Entry>, ContributionError>,
+    ) -> Result<Option<Entry>, ContributionError> {
+        self.with_index(|index| match index.get(&key(&copy.contribution)) {
+            Some(current) if current == copy => change(index),
+            current => Ok(current.cloned()),
+        })
+    }
+
+    fn with_index<T>(
+        &self,
+        work: impl FnOnce(&mut Index) -> Result<T, ContributionError>,
+    ) -> Result<T, ContributionError> {
+        match &mut *self.index.lock() {
+            Some(index) => work(index),
+            unloaded => work(unloaded.insert(self.load()?)),
+        }
+    }
+
+    /// A damaged entry does not hide the others.
+    fn load(&self) -> Result<Index, ContributionError> {
+        let (mut index, mut outdated) = (Index::new(), Vec::new());
+        for (number, bytes) in self.stored.entries()? {
+            match codec::decode::<Contribution>(&bytes, ENTRY_BYTES_MAX) {
+                Ok(contribution) => {
+                    let before = index.insert(key(&contribution), Entry { number, contribution });
+                    outdated.extend(before.map(|before| before.number));
+                }
+                Err(error) => tracing::error!(number = number.0, %error, "a contribution cannot be read"),
+            }
+        }
+        if !outdated.is_empty() {
+            self.stored.remove(&outdated)?;
+        }
+        Ok(index)
+    }
+
+    fn update(&self, index: &mut Index, entry: Entry) -> Result<Entry, ContributionError> {
+        self.stored.update(entry.number, &codec::encode(&entry.contribution))?;
+        index.insert(key(&entry.contribution), entry.clone());
+        Ok(entry)
+    }
+
+    fn close_in(&self, index: &mut Index, contribution: Contribution) -> Result<Entry, ContributionError> {
+        let contribution = Contribution {
+            bytes: 0,
+            state: Status::Published,
+            published: Some(contribution.version),
+            published_authors: contribution.authors.clone(),
+            ..with_short_title(contribution)
+        };
+        let bytes = codec::encode(&contribution);
+        let number = match index.get(&key(&contribution)) {
+            Some(before) => self.stored.close(before.number, &bytes).map(|()| before.number)?,
+            None => self.stored.push_entry(&bytes)?,
+        };
+        let entry = Entry { number, contribution };
+        index.insert(key(&entry.contribution), entry.clone());
+        while index.len() > ENTRIES_MAX {
+            let Some(oldest) = least_recently_changed(index).cloned() else { break };
+            self.stored.remove(&[oldest.number])?;
+            index.remove(&key(&oldest.contribution));
+        }
+        Ok(entry)
+    }
+}
+
+fn key(contribution: &Contribution) -> (ObjectUuid, ObjectUuid) {
+    (contribution.event, contribution.organisation)
+}
+
+fn check_quota(index: &Index, new: &Contribution) -> Result<(), ContributionError> {
+    if new.state == Status::OnHold {
+        // It will be released, and without its entry nobody could change it.
+        return Ok(());
+    }
+    let others = index.values().map(|entry| &entry.contribution).filter(|one| key(one) != key(new));
+    let open: Vec<&Contribution> = others.filter(|one| one.state != Status::Published).collect();
+    if open.iter().filter(|one| one.account == new.account).count() >= OPEN_PER_ACCOUNT_MAX {
+        return Err(ContributionError::Full("this account has 1000 drafts and contributions"));
+    }
+    let bytes_of = |is_counted: &dyn Fn(&Contribution) -> bool| {
+        open.iter().filter(|one| is_counted(one)).map(|one| one.bytes).fold(new.bytes, u64::saturating_add)
+    };
+    if bytes_of(&|one| one.organisation == new.organisation) > OPEN_BYTES_PER_ORGANISATION_MAX {
+        return Err(ContributionError::Full("this organisation has 128 MiB of drafts and contributions"));
+    }
+    if open.len() >= OPEN_MAX || bytes_of(&|_| true) > OPEN_BYTES_MAX {
+        return Err(ContributionError::Full("this hub has no room for more drafts and contributions"));
+    }
+    Ok(())
+}
+
+/// Among the published ones. By time, not by number: an entry may keep its number when it changes.
+fn least_recently_changed(index: &Index) -> Option<&Entry> {
+    let published = index.values().filter(|entry| entry.contribution.state == Status::Published);
+    published.min_by_key(|entry| (entry.contribution.since, entry.number))
+}
+
+fn with_short_title(contribution: Contribution) -> Contribution {
+    let title = contribution.title.chars().take(TITLE_CHARS_MAX).collect();
+    Contribution { title, ..contribution }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_hub::access::AccountId;
+    use cresset_protocol::ids::ObjectVersion;
+    use cresset_provenance::queues::QueueNumber;
+
+    use super::*;
+
+    fn draft(event: usize, account: &str, bytes: u64) -> Contribution {
+        Contribution {
+            event: ObjectUuid((event as u128).to_be_bytes()),
+            version: ObjectVersion(1),
+            title: String::new(),
+            organisation: ObjectUuid([1; 16]),
+            account: AccountId::parse(account).unwrap(),
+            bytes,
+            since: UnixSeconds(1),
+            state: Status::Draft,
+            published: None,
+            authors: None,
+            source_version: None,
+            published_authors: None,
+        }
+    }
+
+    fn entry(number: u64, contribution: Contribution) -> ((ObjectUuid, ObjectUuid), Entry) {
+        (key(&contribution), Entry { number: QueueNumber(number), contribution })
+    }
+
+    #[test]
+    fn the_least_recently_changed_published_entry_is_evicted() {
+        let all = [(1, 9, Status::Published), (2, 5, Status::Published), (3, 1, Status::Draft)];
+        let index = Index::from(all.map(|(number, since, state)| {
+            entry(
+                number,
+                Contribution { since: UnixSeconds(since), state, ..draft(number as usize, "0000000000000001", 0) },
+            )
+        }));
+        assert_eq!(least_recently_changed(&index).unwrap().number, QueueNumber(2));
+    }
+
+    #[test]
+    fn no_account_or_organisation_fills_the_queue() {
+        let (one, other) = ("0000000000000001", "0000000000000002");
+        let mut index: Index = (0..OPEN_PER_ACCOUNT_MAX).map(|event| entry(1, draft(event, one, 1))).collect();
+        let is_full = |index: &Index, new: Contribution| check_quota(index, &new).is_err();
+        assert!(is_full(&index, draft(OPEN_PER_ACCOUNT_MAX, one, 1)));
+        // A replacement needs no room, and another account has its own quota.
+        assert!(!is_full(&index, draft(0, one, 1)) && !is_full(&index, draft(OPEN_PER_ACCOUNT_MAX, other, 1)));
+        // The byte quota is for the organisation, however many accounts it has.
+        let large = draft(OPEN_PER_ACCOUNT_MAX, other, OPEN_BYTES_PER_ORGANISATION_MAX);
+        assert!(is_full(&index, large.clone()));
+        assert!(!is_full(&index, Contribution { organisation: ObjectUuid([2; 16]), ..large.clone() }));
+        assert!(!is_full(&index, Contribution { state: Status::OnHold, ..large }));
+        // Published entries have no document.
+        index.values_mut().for_each(|entry| entry.contribution.state = Status::Published);
+        assert!(!is_full(&index, draft(OPEN_PER_ACCOUNT_MAX, one, 1)));
+    }
+}

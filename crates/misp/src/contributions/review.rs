@@ -1,0 +1,211 @@
+//! Operators list, inspect, publish and refuse what accounts have submitted. Drafts are not their business.
+
+use std::sync::Arc;
+
+use cresset_gateway::accounts::Accounts;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use super::{Contribution, ContributionError, Contributions, Entry, EventLock, Status};
+
+/// `GET /v1/contributions`: what waits for an operator.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ContributionList {
+    /// Oldest first.
+    pub contributions: Vec<ContributionSummary>,
+}
+
+/// A submitted event.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ContributionSummary {
+    /// Names it in commands. Its author's next change gets another one.
+    pub id: u64,
+    /// Hyphenated UUID of the event.
+    pub event: String,
+    /// Version.
+    pub version: u64,
+    /// Title.
+    pub title: String,
+    /// Name of the account that submitted it; its pseudonym if the account is removed.
+    pub account: String,
+    /// Name of its organisation.
+    pub organisation: String,
+    /// When it was submitted, in POSIX seconds.
+    pub since: u64,
+    /// Whether somebody else has published an event with its UUID, which its author may not see.
+    #[serde(default)]
+    pub taken: bool,
+}
+
+/// `POST /v1/contributions/publish`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PublishContribution {
+    /// Which.
+    pub id: u64,
+    /// Sharing groups by name or hexadecimal id, comma-separated.
+    #[serde(default)]
+    pub group: Option<String>,
+    /// Hubs by country, domain or hexadecimal id, comma-separated.
+    #[serde(default)]
+    pub to: Option<String>,
+    /// Decide and explain, release nothing.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// `POST /v1/contributions/refuse`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RefuseContribution {
+    /// Which.
+    pub id: u64,
+    /// Why; its author reads it.
+    pub reason: String,
+}
+
+/// Why an operator's request fails.
+#[derive(Debug, Error)]
+pub enum ReviewError {
+    /// Nothing with this number is submitted.
+    #[error("no contribution {0} waits")]
+    NotFound(u64),
+    /// The key of its document is lost.
+    #[error("its document is not here")]
+    NoDocument,
+    /// Its event is locked.
+    #[error("its author is changing it")]
+    Locked,
+    /// Its UUID belongs to somebody else.
+    #[error("somebody else publishes this event already")]
+    Taken(u64),
+    /// The queue.
+    #[error(transparent)]
+    Queue(#[from] ContributionError),
+    /// The publisher.
+    #[error(transparent)]
+    Publish(#[from] ServiceError),
+    /// A blocking task ended early.
+    #[error("publishing stopped")]
+    Interrupted,
+}
+
+impl From<ReviewError> for ServiceError {
+    fn from(error: ReviewError) -> Self {
+        let message = error.to_string();
+        match error {
+            ReviewError::NotFound(_) => Self::not_found_text(message)
+                .hint("`cresset contribution list` shows what does; what its author changed has a new number"),
+            ReviewError::NoDocument => Self::not_found_text(message),
+            ReviewError::Locked => Self::not_yet(message).hint("look at `cresset contribution list` in a moment"),
+            ReviewError::Taken(id) => Self::usage(message).hint(format!(
+                "`cresset contribution refuse {id}`; its author may not see the other event, so do not tell of it"
+            )),
+            ReviewError::Queue(error) => error.into(),
+            ReviewError::Publish(error) => error,
+            ReviewError::Interrupted => Self::internal(message),
+        }
+    }
+}
+
+impl Contributions {
+    /// The entries that wait for an operator.
+    pub fn submitted(&self) -> Result<Vec<Entry>, ContributionError> {
+        let mut submitted = Vec::new();
+        for entry in self.queue.list(|one| one.state == Status::Submitted)? {
+            submitted.extend(self.refresh(entry)?.filter(|entry| entry.contribution.state == Status::Submitted));
+        }
+        Ok(submitted)
+    }
+
+    /// Their summaries.
+    pub fn waiting(&self, accounts: &Accounts) -> Result<ContributionList, ContributionError> {
+        let mut waiting = self.submitted()?;
+        waiting.sort_by_key(|entry| (entry.contribution.since, entry.number));
+        let contributions = waiting.iter().map(|entry| self.summary(accounts, entry)).collect::<Result<_, _>>()?;
+        Ok(ContributionList { contributions })
+    }
+
+    /// One of them with its document.
+    pub fn inspect(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ReviewError> {
+        let entry = self.submission(id)?;
+        Ok((self.summary(accounts, &entry)?, self.submitted_document(&entry)?))
+    }
+
+    /// Publishes one like any other document: policy, second person and hold window apply. Also returns the event if it was accepted.
+    pub async fn publish(
+        self: &Arc<Self>,
+        operator: Option<u32>,
+        request: PublishContribution,
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ReviewError> {
+        let PublishContribution { id, group, to, dry_run } = request;
+        let (entry, _lock) = self.locked_submission(id)?;
+        let native = self.submitted_document(&entry)?;
+        let (contribution, query) =
+            (entry.contribution, PublishQuery { group, to, dry_run, ..PublishQuery::default() });
+        if dry_run {
+            return Ok((self.publisher.publish(operator, native, query).await?, None));
+        }
+        let event = contribution.event;
+        if self.is_of_others(&event, &contribution.organisation)? {
+            return Err(ReviewError::Taken(id));
+        }
+        // If it is put on hold, its author still has to see it.
+        let copy = Arc::new(native.clone());
+        let before = self.queue.claim(&contribution)?;
+        let report = self.publisher.publish(operator, native, query).await;
+        let is_on_hold = report.as_ref().is_ok_and(|report| report.hold.is_some());
+        let is_stored =
+            report.as_ref().is_ok_and(|report| report.objects.iter().any(|object| object.release.is_some()));
+        if !is_on_hold && !is_stored {
+            self.queue.disclaim(&contribution, before)?;
+            return Ok((report?, None));
+        }
+        let (this, released) = (self.clone(), Contribution { since: self.hub.now(), ..contribution });
+        let record = move || this.record_release(released, is_on_hold, copy);
+        tokio::task::spawn_blocking(record).await.map_err(|_| ReviewError::Interrupted)??;
+        Ok((report?, Some(event)))
+    }
+
+    /// Refuses one; its author reads the reason.
+    pub fn refuse(&self, accounts: &Accounts, id: u64, reason: String) -> Result<ContributionSummary, ReviewError> {
+        let (entry, _lock) = self.locked_submission(id)?;
+        let summary = self.summary(accounts, &entry)?;
+        self.queue.set_status(&entry, Status::Refused(reason), self.hub.now())?;
+        Ok(summary)
+    }
+
+    fn submission(&self, id: u64) -> Result<Entry, ReviewError> {
+        self.submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or(ReviewError::NotFound(id))
+    }
+
+    fn locked_submission(&self, id: u64) -> Result<(Entry, EventLock), ReviewError> {
+        let lock = self.try_lock(self.submission(id)?.contribution.event).ok_or(ReviewError::Locked)?;
+        // Its author may have changed it until now, and then nothing has this number.
+        Ok((self.submission(id)?, lock))
+    }
+
+    fn submitted_document(&self, entry: &Entry) -> Result<Vec<u8>, ReviewError> {
+        self.queue.document(entry).map_err(ContributionError::from)?.ok_or(ReviewError::NoDocument)
+    }
+
+    fn summary(&self, accounts: &Accounts, entry: &Entry) -> Result<ContributionSummary, ContributionError> {
+        let Contribution { event, version, title, organisation, account, since, .. } = &entry.contribution;
+        let accounts = accounts.snapshot();
+        let known = accounts.get(account);
+        Ok(ContributionSummary {
+            id: entry.number.0,
+            event: event.hyphenated(),
+            version: version.0,
+            title: title.clone(),
+            account: known.map_or_else(|| account.to_string(), |known| known.name.clone()),
+            organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
+            since: since.0,
+            taken: self.is_of_others(event, organisation)?,
+        })
+    }
+}

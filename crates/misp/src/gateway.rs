@@ -1,0 +1,161 @@
+//! Assembles the gateway.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cresset_gateway::limits::KeyedSemaphore;
+use cresset_gateway::{Gateway, GatewayContext};
+use futures::future::BoxFuture;
+use thiserror::Error;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::api::ApiState;
+use crate::connector::{Connector, ConnectorConfig, Connectors};
+use crate::contributions::Contributions;
+use crate::local_tags::{LocalTags, LocalTagsError};
+use crate::reader::Events;
+use crate::taxonomies::TaxonomyError;
+use crate::{api, taxonomies};
+
+/// Events that are taken in at a time, by the API and the connectors together: each is wholly in memory.
+pub const UPLOADS_MAX: usize = 2;
+
+/// MISP's REST API and the sync connectors.
+pub struct MispGateway {
+    api: Arc<ApiState>,
+    connectors: Connectors,
+}
+
+/// Why the gateway does not open.
+#[derive(Debug, Error)]
+pub enum OpenError {
+    /// The file of local tags cannot be read.
+    #[error(transparent)]
+    LocalTags(#[from] LocalTagsError),
+    /// The taxonomies cannot be read.
+    #[error(transparent)]
+    Taxonomies(#[from] TaxonomyError),
+}
+
+impl MispGateway {
+    /// Reads the local tags in `directory` and the `taxonomies`, and prepares a connector for each of `connectors`. Nothing is sent yet.
+    pub fn open(
+        context: &GatewayContext,
+        contributions: Arc<Contributions>,
+        directory: &Path,
+        taxonomies: Option<&Path>,
+        connectors: Vec<ConnectorConfig>,
+    ) -> Result<Self, OpenError> {
+        let events = Arc::new(Events::new(context, contributions.clone(), LocalTags::open(directory)?));
+        let uploads = Arc::new(Semaphore::new(UPLOADS_MAX));
+        let connector = |config| Connector::new(config, context, events.clone(), uploads.clone());
+        let connectors = Connectors::new(connectors.into_iter().map(connector));
+        let api = ApiState {
+            hub: context.hub.clone(),
+            publisher: context.publisher.clone(),
+            events,
+            contributions,
+            taxonomies: taxonomies.map(taxonomies::read).transpose()?.unwrap_or_default(),
+            uploads,
+            arriving: KeyedSemaphore::new(1),
+        };
+        Ok(Self { api: Arc::new(api), connectors })
+    }
+
+    /// The description of its routes, without a running hub.
+    pub fn describe() -> OpenApi {
+        api::routes().into_openapi()
+    }
+
+    /// The configured servers and feeds.
+    pub fn connectors(&self) -> &Connectors {
+        &self.connectors
+    }
+
+    /// Reads events as an account sees them.
+    pub fn events(&self) -> &Arc<Events> {
+        &self.api.events
+    }
+}
+
+impl Gateway for MispGateway {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        api::routes().with_state(self.api.clone())
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            stop.run_until_cancelled(self.connectors.run()).await;
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use axum::http::Method;
+    use cresset_gateway::RouteScopes;
+    use cresset_gateway::accounts::KeyScope;
+    use cresset_gateway::openapi::operations;
+    use cresset_policy::ClientKind;
+    use utoipa::openapi::RefOr;
+    use utoipa::openapi::path::Operation;
+
+    use super::*;
+
+    fn description() -> OpenApi {
+        cresset_gateway::describe([MispGateway::describe()])
+    }
+
+    #[test]
+    fn read_only_keys_and_auditors_get_their_routes_only() {
+        let scopes = RouteScopes::of(&description());
+        let check = |method: Method, route: &str, read_only: bool, auditor: bool| {
+            assert!(scopes.allows(&method, route, ClientKind::Person, KeyScope::Full), "{route}");
+            assert_eq!(
+                scopes.allows(&method, route, ClientKind::Person, KeyScope::Read),
+                read_only,
+                "{method} {route}"
+            );
+            assert_eq!(scopes.allows(&method, route, ClientKind::Auditor, KeyScope::Full), auditor, "{method} {route}");
+        };
+        check(Method::GET, "/servers/getVersion", true, true);
+        check(Method::POST, "/servers/postTest", true, true);
+        check(Method::HEAD, "/events/view/{event}/{*named}", true, false);
+        check(Method::POST, "/attributes/restSearch", true, false);
+        check(Method::POST, "/events/add/{*named}", false, false);
+        check(Method::POST, "/accounts", false, true);
+        check(Method::GET, "/access-log", true, true);
+        check(Method::GET, "/nowhere", false, false);
+    }
+
+    #[test]
+    fn every_operation_has_a_unique_id_and_a_summary() {
+        let mut ids = BTreeSet::new();
+        for (path, item) in &description().paths.paths {
+            for (_, operation) in operations(item) {
+                assert!(operation.summary.as_ref().is_some_and(|summary| !summary.is_empty()), "{path}");
+                assert!(operation.responses.responses.keys().any(|status| status.starts_with('2')), "{path}");
+                assert!(ids.insert(operation.operation_id.clone()), "{path}: {:?}", operation.operation_id);
+            }
+        }
+        assert!(ids.len() > 20);
+    }
+
+    #[test]
+    fn body_fields_of_a_search_are_also_query_parameters() {
+        let description = description();
+        let item = description.paths.paths.get("/attributes/restSearch").unwrap();
+        let names = |operation: &Operation| -> Vec<String> {
+            let parameters = operation.parameters.iter().flatten();
+            parameters.filter_map(|one| if let RefOr::T(one) = one { Some(one.name.clone()) } else { None }).collect()
+        };
+        let (get, post) = (item.get.as_ref().unwrap(), item.post.as_ref().unwrap());
+        assert!(names(get).contains(&"returnFormat".to_owned()) && get.request_body.is_none());
+        assert!(names(post).is_empty() && post.request_body.is_some());
+    }
+}

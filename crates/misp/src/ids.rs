@@ -1,0 +1,64 @@
+//! MISP's numeric ids. The store records which UUID has which, so that no two share one.
+
+use cresset_gateway::storage::IdRegistry;
+use cresset_hub::access::AuthorisedView;
+use cresset_interop::misp::server::{EventName, Numbering, candidate_number, first_uuid};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+/// The numeric ids of this hub.
+pub(crate) struct NumericIds {
+    registry: IdRegistry,
+    numbering: Numbering,
+}
+
+impl NumericIds {
+    pub(crate) fn new(registry: IdRegistry) -> Self {
+        Self { registry, numbering: Numbering::default() }
+    }
+
+    /// The ids of all registered UUIDs.
+    pub(crate) fn numbering(&self) -> &Numbering {
+        &self.numbering
+    }
+
+    /// The id of a UUID, registered if it is new.
+    pub(crate) fn number_of(&self, uuid: &ObjectUuid) -> u64 {
+        self.register(&[*uuid]);
+        self.numbering.number_of(uuid)
+    }
+
+    /// Registers an event and everything in it. This has to happen before any of it is served.
+    pub(crate) fn register_event(&self, event: &AuthorisedView) {
+        struct Registered;
+        event.grant().memoise(|| {
+            let mut uuids = vec![event.view().share().uuid];
+            uuids.extend(event.view().units().iter().filter_map(|unit| unit.uuid));
+            self.register(&uuids);
+            Registered
+        });
+    }
+
+    /// Registers UUIDs. Reads go on when the store cannot be written, for example on a full disk.
+    pub(crate) fn register(&self, uuids: &[ObjectUuid]) {
+        match self.registry.claim(uuids, candidate_number) {
+            Ok(displaced) => self.numbering.extend(displaced),
+            Err(error) => tracing::warn!(%error, "cannot store numeric ids: clients have to use UUIDs for this event"),
+        }
+    }
+
+    /// Replaces a registered id with its UUID. Any other number stays: it may be a legacy id, which is a UUID prefix.
+    pub(crate) fn resolve(&self, name: EventName) -> Result<EventName, StoreError> {
+        let EventName::Number(number) = name else { return Ok(name) };
+        let Ok(number) = u32::try_from(number) else { return Ok(name) };
+        Ok(self.registry.owner(number)?.map_or(name, EventName::Uuid))
+    }
+}
+
+/// The lowest UUID that a name may stand for.
+pub(crate) fn lowest_uuid(name: EventName) -> Option<ObjectUuid> {
+    match name {
+        EventName::Uuid(uuid) => Some(uuid),
+        EventName::Number(number) => first_uuid(number),
+    }
+}

@@ -1,0 +1,23 @@
+//! The MISP gateway: MISP's REST API for PyMISP and unmodified MISP servers, and connectors that sync with MISP servers and feeds.
+//!
+//! It reads objects only through the hub's policy-enforcing reader, and publishes under the same rules as an operator. The MISP code
+//! that needs no I/O is in `cresset_interop::misp`.
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod api;
+pub mod connector;
+pub mod contributions;
+mod gateway;
+mod ids;
+mod local_tags;
+mod organisations;
+mod pushed_clusters;
+pub mod reader;
+mod taxonomies;
+
+pub use gateway::{MispGateway, OpenError, UPLOADS_MAX};
+pub use organisations::hub_uuid;

@@ -1,0 +1,199 @@
+//! Local tags: what an organisation puts on events for its own work, such as `intelmq:done`. They stay on this hub, only that organisation
+//! sees them, and the event does not change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cresset_hub::state::data_dir;
+use cresset_hub::state::data_dir::DataDirError;
+use cresset_protocol::codec;
+use cresset_protocol::ids::ObjectUuid;
+use parking_lot::{Mutex, RwLock};
+use thiserror::Error;
+
+/// Tags of one organisation on one event.
+const TAGS_PER_EVENT_MAX: usize = 32;
+/// Events that one organisation has tags on.
+const EVENTS_MAX: usize = 20_000;
+/// Longest tag.
+const TAG_BYTES_MAX: usize = 255;
+/// All tags of one organisation: each change rewrites the file.
+const OWN_BYTES_MAX: usize = 1 << 20;
+/// The whole file.
+const FILE_BYTES_MAX: usize = 64 << 20;
+
+/// The tags of one organisation, by event.
+pub(crate) type OwnTags = BTreeMap<ObjectUuid, BTreeSet<String>>;
+
+/// A line of the file: organisation, event and tags.
+type Row = (ObjectUuid, ObjectUuid, BTreeSet<String>);
+
+/// All of them, in memory and in one file.
+#[derive(Debug)]
+pub(crate) struct LocalTags {
+    path: PathBuf,
+    tags: RwLock<BTreeMap<ObjectUuid, Arc<OwnTags>>>,
+    /// Serialises changes, so that none is lost.
+    write_lock: Mutex<()>,
+}
+
+impl LocalTags {
+    /// Reads the file in a directory. A missing file means no tags.
+    pub(crate) fn open(directory: &Path) -> Result<Self, LocalTagsError> {
+        let path = directory.join("local-tags.cbor");
+        let rows: Vec<Row> = match data_dir::read(&path, FILE_BYTES_MAX) {
+            Ok(bytes) => codec::decode(&bytes, FILE_BYTES_MAX)
+                .map_err(|_| DataDirError::Damaged { path: path.clone(), what: "local tags" })?,
+            Err(DataDirError::Missing { .. }) => Vec::new(),
+            Err(error) => return Err(error.into()),
+        };
+        let mut tags = BTreeMap::<ObjectUuid, Arc<OwnTags>>::new();
+        for (organisation, event, own) in rows {
+            Arc::make_mut(tags.entry(organisation).or_default()).insert(event, own);
+        }
+        Ok(Self { path, tags: RwLock::new(tags), write_lock: Mutex::new(()) })
+    }
+
+    /// All tags of an organisation.
+    pub(crate) fn of(&self, organisation: &ObjectUuid) -> Arc<OwnTags> {
+        self.tags.read().get(organisation).cloned().unwrap_or_default()
+    }
+
+    /// Adds a tag to an event, unless it is there already.
+    pub(crate) fn attach(&self, organisation: ObjectUuid, event: ObjectUuid, tag: &str) -> Result<(), LocalTagsError> {
+        let tag = tag.trim();
+        if tag.is_empty() || tag.len() > TAG_BYTES_MAX || tag.chars().any(char::is_control) {
+            return Err(LocalTagsError::Tag);
+        }
+        self.change(organisation, |own| {
+            let is_full = own.len() >= EVENTS_MAX && !own.contains_key(&event);
+            let tags = own.entry(event).or_default();
+            if is_full || (tags.len() >= TAGS_PER_EVENT_MAX && !tags.contains(tag)) {
+                return Err(LocalTagsError::TooMany);
+            }
+            tags.insert(tag.to_owned());
+            Ok(())
+        })
+    }
+
+    /// Removes a tag from an event; returns whether it was there.
+    pub(crate) fn remove(
+        &self,
+        organisation: ObjectUuid,
+        event: ObjectUuid,
+        tag: &str,
+    ) -> Result<bool, LocalTagsError> {
+        if !self.of(&organisation).get(&event).is_some_and(|tags| tags.contains(tag)) {
+            return Ok(false);
+        }
+        self.change(organisation, |own| {
+            let left = own.get_mut(&event).map_or(0, |tags| {
+                tags.remove(tag);
+                tags.len()
+            });
+            if left == 0 {
+                own.remove(&event);
+            }
+            Ok(true)
+        })
+    }
+
+    /// Writes the file first, so that no change takes effect without being durable.
+    fn change<T>(
+        &self,
+        organisation: ObjectUuid,
+        change: impl FnOnce(&mut OwnTags) -> Result<T, LocalTagsError>,
+    ) -> Result<T, LocalTagsError> {
+        let _guard = self.write_lock.lock();
+        let mut all = self.tags.read().clone();
+        let own = Arc::make_mut(all.entry(organisation).or_default());
+        let outcome = change(own)?;
+        if own.is_empty() {
+            all.remove(&organisation);
+        } else if codec::encode(&rows(&organisation, own).collect::<Vec<Row>>()).len() > OWN_BYTES_MAX {
+            return Err(LocalTagsError::TooMany);
+        }
+        let bytes = codec::encode(&all.iter().flat_map(|(of, own)| rows(of, own)).collect::<Vec<Row>>());
+        // A larger file could not be read at the next start.
+        if bytes.len() > FILE_BYTES_MAX {
+            return Err(LocalTagsError::TooMany);
+        }
+        data_dir::write(&self.path, &bytes)?;
+        *self.tags.write() = all;
+        Ok(outcome)
+    }
+}
+
+fn rows<'t>(organisation: &'t ObjectUuid, own: &'t OwnTags) -> impl Iterator<Item = Row> + 't {
+    own.iter().map(|(event, tags)| (*organisation, *event, tags.clone()))
+}
+
+/// Why local tags cannot be read or changed.
+#[derive(Debug, Error)]
+pub enum LocalTagsError {
+    /// The file.
+    #[error(transparent)]
+    File(#[from] DataDirError),
+    /// The tag is invalid.
+    #[error("a tag has 1 to {TAG_BYTES_MAX} bytes and no control characters")]
+    Tag,
+    /// A quota is exhausted.
+    #[error(
+        "an organisation has tags on {EVENTS_MAX} events of others at most, and {TAGS_PER_EVENT_MAX} on each: remove some"
+    )]
+    TooMany,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CERT: ObjectUuid = ObjectUuid([1; 16]);
+    const SOC: ObjectUuid = ObjectUuid([2; 16]);
+    const EVENT: ObjectUuid = ObjectUuid([3; 16]);
+
+    #[test]
+    fn each_organisation_has_its_own_tags_and_they_survive_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let tags = LocalTags::open(folder.path()).unwrap();
+        tags.attach(CERT, EVENT, "intelmq:todo").unwrap();
+        tags.attach(CERT, EVENT, "intelmq:done").unwrap();
+        assert!(tags.of(&SOC).is_empty());
+        assert!(!tags.remove(SOC, EVENT, "intelmq:todo").unwrap());
+        assert!(tags.remove(CERT, EVENT, "intelmq:todo").unwrap());
+        let reopened = LocalTags::open(folder.path()).unwrap();
+        assert_eq!(reopened.of(&CERT)[&EVENT], BTreeSet::from(["intelmq:done".to_owned()]));
+        assert!(reopened.remove(CERT, EVENT, "intelmq:done").unwrap());
+        assert!(reopened.of(&CERT).is_empty());
+    }
+
+    #[test]
+    fn tags_are_bounded() {
+        let folder = tempfile::tempdir().unwrap();
+        let tags = LocalTags::open(folder.path()).unwrap();
+        for tag in ["", " ", "a\nb", &"x".repeat(TAG_BYTES_MAX + 1)] {
+            assert!(matches!(tags.attach(CERT, EVENT, tag), Err(LocalTagsError::Tag)), "{tag:?}");
+        }
+        for n in 0..TAGS_PER_EVENT_MAX {
+            tags.attach(CERT, EVENT, &format!("work:{n}")).unwrap();
+        }
+        tags.attach(CERT, EVENT, "work:0").unwrap();
+        assert!(matches!(tags.attach(CERT, EVENT, "work:more"), Err(LocalTagsError::TooMany)));
+        // One organisation leaves room for the others.
+        let long = "x".repeat(TAG_BYTES_MAX);
+        let event = |n: usize| ObjectUuid([n.to_be_bytes(), [9; 8]].concat().try_into().unwrap());
+        let many =
+            |numbers: std::ops::Range<usize>| numbers.map(|n| (event(n), BTreeSet::from([long.clone()]))).collect();
+        let add = |more: OwnTags| {
+            tags.change(CERT, |own| {
+                own.extend(more);
+                Ok(())
+            })
+        };
+        add(many(0..3_000)).unwrap();
+        let more = add(many(3_000..6_000));
+        assert!(matches!(more, Err(LocalTagsError::TooMany)));
+        assert_eq!(tags.of(&CERT).len(), 3_001);
+    }
+}

@@ -1,0 +1,26 @@
+//! Hubs and accounts as MISP organisations.
+
+use cresset_gateway::HubInfo;
+use cresset_gateway::accounts::Account;
+use cresset_interop::misp::server::{Organisation, portable_uuid};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+
+/// The organisation that hosts this server.
+pub(crate) fn host(hub: &HubInfo) -> Organisation {
+    Organisation { uuid: hub_uuid(&hub.id()), name: hub.name() }
+}
+
+/// A hub of the roster.
+pub(crate) fn member(hub: &HubInfo, id: &HubId) -> Option<Organisation> {
+    Some(Organisation { uuid: hub_uuid(id), name: hub.name_of(id)? })
+}
+
+/// The organisation of an account.
+pub(crate) fn organisation_of(account: &Account) -> Organisation {
+    Organisation { uuid: account.organisation.uuid, name: account.organisation.name.clone() }
+}
+
+/// The UUID of a hub in MISP. A hub's id is a hash, which MISP mostly rejects as a UUID.
+pub fn hub_uuid(hub: &HubId) -> ObjectUuid {
+    portable_uuid(&ObjectUuid(hub.0))
+}

@@ -1,0 +1,76 @@
+//! Custom clusters that MISP servers have pushed, kept until the events that use them arrive.
+//!
+//! A cache in memory is enough: a server asks which of an event's clusters are here before each push, and sends the others again.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::AccountId;
+use cresset_interop::misp::server::CustomCluster;
+use cresset_protocol::ids::ObjectUuid;
+use parking_lot::Mutex;
+
+/// JSON text of one organisation's clusters: some thousands of them. Beyond it the oldest are dropped.
+const ORGANISATION_BYTES_MAX: usize = 4 << 20;
+
+/// By organisation: none can put a cluster into another's events.
+#[derive(Default)]
+pub(crate) struct PushedClusters(Mutex<HashMap<ObjectUuid, Cache>>);
+
+#[derive(Default)]
+struct Cache {
+    by_tag: HashMap<String, (AccountId, Arc<CustomCluster>)>,
+    /// Tags, oldest first.
+    order: VecDeque<String>,
+    bytes: usize,
+}
+
+impl PushedClusters {
+    /// Keeps a cluster; `false` if this version or a newer one is here.
+    pub(crate) fn keep(&self, account: &Account, cluster: Arc<CustomCluster>) -> bool {
+        let mut caches = self.0.lock();
+        let cache = caches.entry(account.organisation.uuid).or_default();
+        if cache.by_tag.get(&cluster.tag).is_some_and(|(_, known)| known.version >= cluster.version) {
+            return false;
+        }
+        cache.remove(&cluster.tag);
+        cache.bytes += cluster.bytes;
+        cache.order.push_back(cluster.tag.clone());
+        cache.by_tag.insert(cluster.tag.clone(), (account.id, cluster));
+        while cache.bytes > ORGANISATION_BYTES_MAX
+            && let Some(oldest) = cache.order.pop_front()
+        {
+            cache.bytes -= cache.by_tag.remove(&oldest).map_or(0, |(_, cluster)| cluster.bytes);
+        }
+        true
+    }
+
+    /// Drops a cluster, so that its server pushes it again.
+    pub(crate) fn forget(&self, account: &Account, tag: &str) {
+        if let Some(cache) = self.0.lock().get_mut(&account.organisation.uuid) {
+            cache.remove(tag);
+        }
+    }
+
+    /// The cluster that a tag stands for in an organisation's events.
+    pub(crate) fn get(&self, organisation: &ObjectUuid, tag: &str) -> Option<Arc<CustomCluster>> {
+        Some(self.0.lock().get(organisation)?.by_tag.get(tag)?.1.clone())
+    }
+
+    /// Those that an account has pushed itself. Nobody else is shown them: outside an event they have no marking.
+    pub(crate) fn of(&self, account: &Account) -> Vec<Arc<CustomCluster>> {
+        let caches = self.0.lock();
+        let all = caches.get(&account.organisation.uuid).into_iter().flat_map(|cache| cache.by_tag.values());
+        all.filter(|(sender, _)| *sender == account.id).map(|(_, cluster)| cluster.clone()).collect()
+    }
+}
+
+impl Cache {
+    fn remove(&mut self, tag: &str) {
+        if let Some((_, cluster)) = self.by_tag.remove(tag) {
+            self.bytes -= cluster.bytes;
+            self.order.retain(|other| other != tag);
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Drafts and submissions of the account's own organisation. Policy filters them like published events; only authors see more.
+//!
+//! A draft is *overtaken* when somebody else publishes its UUID. An account that sees that event is told so. For any other account there
+//! is no such event: its draft looks as before, and an operator decides about it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
+
+use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Visibility};
+use cresset_interop::misp::server::{EventName, IndexEntry, ServedEvent, first_uuid};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use serde_json::{Value, json};
+
+use super::{EventReader, EventView};
+use crate::contributions::{Contribution, ContributionError, Entry, Status};
+
+/// The reason given for an overtaken draft.
+pub(crate) const OVERTAKEN: &str = "Somebody else published an event with this UUID, so that yours cannot be shared. Delete yours here, and hand \
+                                    in what is new in it under another UUID.";
+
+/// The visible drafts of the account's organisation, by event.
+#[derive(Default)]
+pub(crate) struct Drafts {
+    /// Index lines of those that are listed.
+    pub(crate) lines: BTreeMap<ObjectUuid, IndexEntry>,
+    /// Status of those that are overtaken: the other event is listed in their place.
+    pub(crate) overtaken: BTreeMap<ObjectUuid, Value>,
+}
+
+impl EventReader<'_> {
+    /// The contribution of the account's organisation to an event, visible or not.
+    pub(crate) fn own_contribution(&self, name: EventName) -> Result<Option<Entry>, ContributionError> {
+        let (contributions, name) = (self.contributions(), self.events.ids.resolve(name)?);
+        let entry = match name {
+            EventName::Uuid(uuid) => contributions.queue.find(&uuid, &self.account.organisation.uuid)?,
+            EventName::Number(number) if first_uuid(number).is_none() => None,
+            EventName::Number(_) => {
+                contributions.queue.list(|one| name.is_of(&one.event) && self.is_own(one))?.into_iter().next()
+            }
+        };
+        let entry = entry.filter(|entry| self.is_own(&entry.contribution));
+        entry.map_or(Ok(None), |entry| contributions.refresh_with_document(entry))
+    }
+
+    /// All drafts of the account's organisation.
+    pub(crate) fn drafts(&self) -> Result<Drafts, ContributionError> {
+        let mut drafts = Drafts::default();
+        for entry in self.open_contributions(&ALL_OBJECTS)? {
+            let Some(line) = self.draft_line(&entry)? else { continue };
+            match self.is_overtaken(&entry)? {
+                true => drop(drafts.overtaken.insert(entry.contribution.event, overtaken_status(&entry))),
+                false => drop(drafts.lines.insert(entry.contribution.event, line)),
+            }
+        }
+        Ok(drafts)
+    }
+
+    /// The version of each event of the account's organisation, as its source server has it.
+    pub(crate) fn own_versions(&self) -> Result<HashMap<ObjectUuid, u64>, ContributionError> {
+        let (drafts, mut own) = (self.drafts()?.lines, HashMap::new());
+        for entry in self.contributions().queue.list(|one| self.is_own(one))? {
+            let Contribution { event, version, source_version, .. } = entry.contribution;
+            // The version of a colleague's hidden event is hidden, too.
+            if (drafts.contains_key(&event) || self.is_author(&entry) || self.sees(&event)?)
+                && !self.is_overtaken(&entry)?
+            {
+                own.insert(event, source_version.unwrap_or(version).0);
+            }
+        }
+        Ok(own)
+    }
+
+    /// The visible part of a draft. The account that changed it last gets its status even if policy hides all of it.
+    pub(crate) fn draft(&self, entry: &Entry) -> Result<Option<EventView>, StoreError> {
+        let authorised = match self.contributions().view(entry)? {
+            Some(whole) => self.for_document(entry).objects.open_draft(&self.draft_handle(entry), whole)?,
+            None => None,
+        };
+        let event = authorised.and_then(|authorised| self.render(authorised));
+        let event = event.map(|event| event.into_draft(entry.contribution.status_json()));
+        Ok(event.or_else(|| self.undisclosed(entry).map(EventView::from)))
+    }
+
+    /// An event as the account works with it: its organisation's draft if there is one, else the published version.
+    pub(crate) fn current(&self, name: EventName) -> Result<Option<EventView>, ContributionError> {
+        let entry = match self.own_contribution(name)? {
+            Some(entry) if entry.contribution.state == Status::Published => return Ok(self.own_published(&entry)?),
+            Some(entry) => entry,
+            None => return Ok(self.event(name)?),
+        };
+        let draft = self.draft(&entry)?;
+        if draft.is_some() && !self.is_overtaken(&entry)? {
+            return Ok(draft);
+        }
+        // A hidden draft does not hide the published version.
+        Ok(match (self.event(EventName::Uuid(entry.contribution.event))?, draft) {
+            (Some(event), Some(draft)) => Some(event.in_place_of(&draft, overtaken_status(&entry))),
+            (event, draft) => event.or(draft),
+        })
+    }
+
+    /// The published version of an event of the account's organisation.
+    pub(crate) fn own_published(&self, entry: &Entry) -> Result<Option<EventView>, StoreError> {
+        let handle = self.handle(&entry.contribution.event)?;
+        handle.map_or(Ok(None), |handle| self.for_version(entry, &handle).content(&handle))
+    }
+
+    /// Whether the account, which has just been shown a contribution, saw all of it. A clearance for TLP:RED makes nobody an author,
+    /// because it can be revoked.
+    pub(crate) fn saw_all(&self, entry: &Entry) -> Result<bool, StoreError> {
+        let (handle, is_author) = match entry.contribution.state {
+            Status::Published => {
+                let Some(handle) = self.handle(&entry.contribution.event)? else { return Ok(false) };
+                let is_author = self.is_author_of_version(entry, &handle);
+                (handle, is_author)
+            }
+            _ => (self.draft_handle(entry), self.is_author(entry)),
+        };
+        let grant = || self.objects.cached_visibility(&handle).and_then(Visibility::grant);
+        Ok(is_author || grant().is_some_and(|grant| grant.is_unrestricted()))
+    }
+
+    /// Whether the account sees somebody else's event in place of its organisation's draft.
+    pub(crate) fn is_overtaken(&self, entry: &Entry) -> Result<bool, StoreError> {
+        let Contribution { event, state, published, .. } = &entry.contribution;
+        // If the organisation has published it, or is about to, the published event is its own.
+        let is_unpublished = published.is_none() && !matches!(state, Status::OnHold | Status::Published);
+        Ok(is_unpublished && self.sees(event)?)
+    }
+
+    /// The organisation's entries that have a document, in the order in which they were saved.
+    pub(super) fn open_contributions(
+        &self,
+        range: &RangeInclusive<ObjectUuid>,
+    ) -> Result<Vec<Entry>, ContributionError> {
+        let (contributions, mut open) = (self.contributions(), Vec::new());
+        let is_open = |one: &Contribution| one.state != Status::Published;
+        for entry in contributions.queue.list(|one| is_open(one) && range.contains(&one.event) && self.is_own(one))? {
+            open.extend(contributions.refresh(entry)?.filter(|entry| is_open(&entry.contribution)));
+        }
+        open.sort_by_key(|entry| entry.number);
+        Ok(open)
+    }
+
+    pub(super) fn draft_line(&self, entry: &Entry) -> Result<Option<IndexEntry>, StoreError> {
+        let (load, make) = (|| self.contributions().view(entry), |authorised| self.render(authorised)?.index_line());
+        Ok(match self.for_document(entry).objects.draft_summary(&self.draft_handle(entry), load, make)? {
+            Some(line) => Some(line.to_draft(entry.contribution.status_json())),
+            None => self.undisclosed(entry).as_ref().map(IndexEntry::from),
+        })
+    }
+
+    pub(super) fn draft_handle(&self, entry: &Entry) -> ObjectHandle {
+        let Contribution { event, version, since, .. } = entry.contribution;
+        self.events.access.draft(event, version, entry.number.0, since)
+    }
+
+    /// The reader for one stored version of a contribution, and for nothing else: it shows an author all of it.
+    pub(super) fn for_version(&self, entry: &Entry, handle: &ObjectHandle) -> Self {
+        Self { objects: self.objects.as_author(self.is_author_of_version(entry, handle)), ..self.clone() }
+    }
+
+    /// The same for its unpublished document.
+    fn for_document(&self, entry: &Entry) -> Self {
+        Self { objects: self.objects.as_author(self.is_author(entry)), ..self.clone() }
+    }
+
+    /// Whether the account is an author and reads in order to edit. Exports get no more than policy serves.
+    fn is_author(&self, entry: &Entry) -> bool {
+        self.objects.surface() == Surface::Misp && entry.contribution.authors().contains(&self.account.id)
+    }
+
+    /// A version that an operator published later is not the author's.
+    fn is_author_of_version(&self, entry: &Entry, handle: &ObjectHandle) -> bool {
+        handle.origin == self.events.hub.id()
+            && entry.contribution.published == Some(handle.object.version)
+            && self.is_author(entry)
+    }
+
+    fn is_own(&self, contribution: &Contribution) -> bool {
+        contribution.organisation == self.account.organisation.uuid && self.covers(&contribution.event)
+    }
+
+    fn undisclosed(&self, entry: &Entry) -> Option<ServedEvent> {
+        let Contribution { event, version, account, .. } = entry.contribution;
+        let stub = || ServedEvent::undisclosed(event, version).with_id(self.events.ids.number_of(&event));
+        (account == self.account.id).then(|| stub().into_draft(entry.contribution.status_json()))
+    }
+}
+
+fn overtaken_status(entry: &Entry) -> Value {
+    json!({ "state": "overtaken", "since": entry.contribution.since.0.to_string(), "reason": OVERTAKEN })
+}

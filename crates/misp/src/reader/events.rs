@@ -1,0 +1,169 @@
+//! The state that event readers share, and how one is started.
+
+use std::sync::{Arc, Weak};
+
+use cresset_gateway::accounts::{Account, Accounts};
+use cresset_gateway::storage::KeyValues;
+use cresset_gateway::{Caller, GatewayContext, HubInfo};
+use cresset_hub::access::{Access, Action, Reader};
+use cresset_hub::sightings::Sightings;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::misp::server::{PORTABLE_PREFIX_BYTES, is_annotation_event, portable_uuid};
+use cresset_policy::Surface;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::history::RetiredCache;
+use crate::contributions::Contributions;
+use crate::ids::NumericIds;
+use crate::local_tags::{LocalTags, OwnTags};
+use crate::pushed_clusters::PushedClusters;
+
+/// Makes [`EventReader`]s.
+pub struct Events {
+    pub(crate) hub: HubInfo,
+    pub(super) access: Arc<Access>,
+    pub(super) sightings: Arc<Sightings>,
+    pub(super) accounts: Arc<Accounts>,
+    pub(crate) contributions: Arc<Contributions>,
+    pub(crate) local_tags: LocalTags,
+    pub(crate) ids: NumericIds,
+    pub(crate) clusters: PushedClusters,
+    /// The versions that each account has pulled.
+    pub(super) pulled: KeyValues,
+    pub(super) retired: RetiredCache,
+}
+
+/// Reads for one account, under one state of the policy. Every call blocks.
+#[derive(Clone)]
+pub struct EventReader<'a> {
+    pub(super) events: &'a Events,
+    pub(super) account: &'a Account,
+    pub(super) objects: Reader<'a>,
+    pub(super) local_tags: Arc<OwnTags>,
+    /// Reads annotation events in place of ordinary ones: see [`Self::for_event`].
+    pub(super) of_annotations: bool,
+}
+
+impl Events {
+    pub(crate) fn new(context: &GatewayContext, contributions: Arc<Contributions>, local_tags: LocalTags) -> Self {
+        let GatewayContext { hub, access, sightings, accounts, storage, .. } = context.clone();
+        Self {
+            hub,
+            access,
+            sightings,
+            accounts,
+            contributions,
+            local_tags,
+            ids: NumericIds::new(storage.ids()),
+            clusters: PushedClusters::default(),
+            pulled: storage.key_values("pulled/"),
+            retired: RetiredCache::default(),
+        }
+    }
+
+    /// Runs `work` on a blocking thread, which keeps `caller`; `None` if it panicked. Its scans stop when this future is dropped.
+    pub async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        caller: Caller,
+        surface: Surface,
+        work: impl FnOnce(&EventReader<'_>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (permit, request) = (self.permit().await?, Arc::new(()));
+        let (events, waiting) = (self.clone(), Arc::downgrade(&request));
+        let work = move || {
+            let _permit = permit;
+            work(&events.reader(&caller, surface, waiting))
+        };
+        tokio::task::spawn_blocking(work).await.ok()
+    }
+
+    /// Waits for a turn among the hub's readers.
+    pub(crate) async fn permit(&self) -> Option<OwnedSemaphorePermit> {
+        self.access.permit().await.ok()
+    }
+
+    /// A reader whose scans stop when `request` is dropped. Hold a [permit](Self::permit) while using it.
+    pub(crate) fn reader<'a>(&'a self, account: &'a Account, surface: Surface, request: Weak<()>) -> EventReader<'a> {
+        EventReader {
+            events: self,
+            account,
+            objects: self.access.reader(account.principal(), surface, request).of_format(MISP_MEDIA_TYPE),
+            local_tags: self.local_tags.of(&account.organisation.uuid),
+            of_annotations: false,
+        }
+    }
+
+    /// The UUID under which an event is stored that MISP servers know as `uuid`: the same, unless MISP rejects the stored one.
+    pub(crate) fn stored_uuid(&self, uuid: &ObjectUuid) -> Result<ObjectUuid, StoreError> {
+        /// Records with the same first bytes that are searched.
+        const SAME_PREFIX_MAX: usize = 4_096;
+        let mut first = [0; 16];
+        first.iter_mut().zip(uuid.0).take(PORTABLE_PREFIX_BYTES).for_each(|(byte, own)| *byte = own);
+        let mut found = None;
+        for stored in self.access.stored_ids(&ObjectUuid(first)).take(SAME_PREFIX_MAX) {
+            let stored = stored?;
+            if stored == *uuid {
+                return Ok(stored);
+            }
+            if stored.0.get(..PORTABLE_PREFIX_BYTES) != uuid.0.get(..PORTABLE_PREFIX_BYTES) {
+                break;
+            }
+            found = found.or((portable_uuid(&stored) == *uuid).then_some(stored));
+        }
+        Ok(found.unwrap_or(*uuid))
+    }
+}
+
+impl<'a> EventReader<'a> {
+    /// The same under the policy that is in force now.
+    pub(crate) fn refreshed(&self) -> Self {
+        let local_tags = self.events.local_tags.of(&self.account.organisation.uuid);
+        Self { objects: self.objects.refreshed(), local_tags, ..self.clone() }
+    }
+
+    /// See [`Reader::without_pap`]: its results must not be served.
+    pub(crate) fn without_pap(&self) -> Self {
+        Self { objects: self.objects.without_pap(), ..self.clone() }
+    }
+
+    /// A reader of annotation events if this is one, else of ordinary events.
+    pub(crate) fn for_event(&self, event: &ObjectUuid) -> Self {
+        Self { of_annotations: is_annotation_event(event), ..self.clone() }
+    }
+
+    /// Who reads.
+    pub(crate) fn account(&self) -> &Account {
+        self.account
+    }
+
+    /// The shared state.
+    pub(crate) fn events(&self) -> &'a Events {
+        self.events
+    }
+
+    /// Drafts and submissions, of all organisations.
+    pub(crate) fn contributions(&self) -> &'a Contributions {
+        &self.events.contributions
+    }
+
+    pub(crate) fn now(&self) -> UnixSeconds {
+        self.events.hub.now()
+    }
+
+    /// Whether nobody waits for the result any more.
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.objects.is_cancelled()
+    }
+
+    /// Writes what the account did to the access log.
+    pub(crate) fn record(&self, action: Action, event: &ObjectUuid) -> Result<(), StoreError> {
+        self.objects.record(action, event)
+    }
+
+    /// Whether an event is of the sort that this reader reads.
+    pub(super) fn covers(&self, event: &ObjectUuid) -> bool {
+        is_annotation_event(event) == self.of_annotations
+    }
+}

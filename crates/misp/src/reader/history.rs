@@ -1,0 +1,194 @@
+//! Tombstones for what an account could see in earlier versions: a MISP server that pulls keeps what it fetched until it is told otherwise.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+
+use cresset_hub::access::{ALL_OBJECTS, AccountId, Grant, ObjectHandle, Step, Visibility};
+use cresset_interop::misp::server::{EventName, History, ServedEvent, Shelf};
+use cresset_policy::Surface;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRef;
+
+use super::{EventReader, EventView};
+use crate::organisations::host;
+
+/// Units of earlier versions that are replayed for one response, newest first: ten versions of the largest event, or thousands of a usual one.
+const REPLAYED_UNITS_MAX: u64 = 4_000_000;
+/// Fetched versions that are remembered for each account and event.
+const FETCHED_MAX: usize = 256;
+/// Entries of [`RetiredCache`]; it is cleared when it is full.
+const CACHED_MAX: usize = 200_000;
+
+/// Whether an account that cannot see a version could see one before it. Each list would otherwise open all of them again.
+#[derive(Default)]
+pub(super) struct RetiredCache(parking_lot::Mutex<HashMap<(ObjectRef, AccountId, bool), bool>>);
+
+/// An event for a MISP server.
+pub(crate) struct Pulled {
+    /// The current version, or an empty stand-in if that is hidden.
+    event: EventView,
+    /// Whether sharing groups are described to the account.
+    has_groups: bool,
+    is_feed: bool,
+    /// How it differs from earlier versions.
+    pub(crate) history: History,
+}
+
+impl Pulled {
+    /// Its portions, prepared for a server.
+    pub(crate) fn portions(&self) -> impl Iterator<Item = Option<ServedEvent>> {
+        prepared(&self.event, self.has_groups, self.is_feed)
+    }
+
+    /// Whether everything in it is deleted or removed.
+    pub(crate) fn is_over(&self) -> bool {
+        match self.history.has_removals() {
+            true => !self.event.readable().any(|portion| portion.has_live_content()),
+            false => ServedEvent::is_over(self.event.readable()),
+        }
+    }
+}
+
+/// `None` for a portion that cannot be rebuilt.
+fn prepared(event: &EventView, has_groups: bool, is_feed: bool) -> impl Iterator<Item = Option<ServedEvent>> {
+    event.portions().map(move |portion| {
+        let mut portion = portion.ok()?.into_owned();
+        if is_feed {
+            portion.remove_deleted();
+        }
+        if has_groups {
+            portion.restore_sharing_groups();
+        }
+        portion.prepare_for_server();
+        Some(portion)
+    })
+}
+
+impl EventReader<'_> {
+    /// An event for a server that pulls or reads the feed; `None` if the account could see no version of it. Records that it was fetched.
+    pub(crate) fn pulled(&self, name: EventName) -> Result<Option<Pulled>, StoreError> {
+        let uuid = match name {
+            EventName::Uuid(uuid) => Some(self.events.stored_uuid(&uuid)?),
+            EventName::Number(_) => self.event(name)?.map(|event| *event.uuid()),
+        };
+        let Some(uuid) = uuid.filter(|uuid| self.covers(uuid)) else { return Ok(None) };
+        let mut versions = self.objects.versions(&uuid)?;
+        let Some(newest) = versions.pop().filter(|handle| !handle.is_withdrawn) else { return Ok(None) };
+        let grant = match self.objects.visibility(&newest)? {
+            Visibility::Visible(grant) => Some(grant),
+            Visibility::Hidden if self.was_visible(&newest)? => None,
+            Visibility::Hidden | Visibility::Unreadable => return Ok(None),
+        };
+        let (is_feed, fetched) = (self.objects.surface() == Surface::Feed, self.fetched(&uuid)?);
+        let mut history = History::default();
+        for handle in replayed(&versions) {
+            let (version, earlier) = (handle.object.version, self.earlier(handle)?);
+            let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
+            history.add(version, fetched.contains(&version), portions.flatten());
+        }
+        let event = match grant {
+            Some(_) => self.content(&newest)?,
+            None => Some(self.stand_in(&newest).into()),
+        };
+        let Some(event) = event else { return Ok(None) };
+        let has_groups = grant.is_some_and(|grant| self.gets_groups(&newest, &grant));
+        if !versions.is_empty() {
+            history.add(newest.object.version, false, prepared(&event, has_groups, is_feed).flatten());
+        }
+        self.record_fetch(&newest.object, fetched);
+        Ok(Some(Pulled { event, has_groups, is_feed, history }))
+    }
+
+    /// Visits an empty stand-in for each event that the account could see in an earlier version and cannot now, with whether the account
+    /// is known to have fetched it.
+    pub(crate) fn retired(&self, visit: &mut dyn FnMut(ServedEvent, bool) -> Step) -> Result<(), StoreError> {
+        self.scan(ALL_OBJECTS, &mut |handle| {
+            if !matches!(self.objects.visibility(&handle)?, Visibility::Hidden) || !self.was_visible(&handle)? {
+                return Ok(ControlFlow::Continue(()));
+            }
+            visit(self.stand_in(&handle), !self.fetched(&handle.object.uuid)?.is_empty())
+        })
+    }
+
+    fn stand_in(&self, handle: &ObjectHandle) -> ServedEvent {
+        let host = host(&self.events.hub);
+        let context = Shelf { host: &host, creator: &host, published: handle.stored };
+        ServedEvent::retired(handle.object.uuid, handle.object.version, context)
+    }
+
+    /// Whether the account can see a version before this one.
+    fn was_visible(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
+        let key = (newest.object, self.account.id, self.objects.surface() == Surface::Feed);
+        let cache = &self.events.retired.0;
+        if let Some(known) = cache.lock().get(&key) {
+            return Ok(*known);
+        }
+        let mut versions = self.objects.versions(&newest.object.uuid)?;
+        versions.retain(|handle| handle.object.version < newest.object.version);
+        let mut was_visible = false;
+        for handle in replayed(&versions).iter().rev() {
+            was_visible = self.earlier(handle)?.is_some();
+            if was_visible {
+                break;
+            }
+        }
+        let mut cache = cache.lock();
+        if cache.len() >= CACHED_MAX {
+            cache.clear();
+        }
+        cache.insert(key, was_visible);
+        Ok(was_visible)
+    }
+
+    /// The visible part of a superseded version, and whether it comes with sharing groups.
+    fn earlier(&self, handle: &ObjectHandle) -> Result<Option<(EventView, bool)>, StoreError> {
+        Ok(self.objects.open_superseded(handle)?.and_then(|authorised| {
+            let has_groups = self.gets_groups(handle, authorised.grant());
+            Some((self.render_unregistered(authorised)?, has_groups))
+        }))
+    }
+
+    /// A sharing group's description names its creator and members. A feed is read under a distribution of the reader's choice.
+    ///
+    /// MISP also updates a group of the same UUID from the description, members included. So only a member of a group may describe it.
+    fn gets_groups(&self, handle: &ObjectHandle, grant: &Grant) -> bool {
+        self.account.kind.is_own()
+            && self.objects.surface() == Surface::Misp
+            && !grant.is_anonymous()
+            && self.objects.is_from_group_member(handle, grant)
+    }
+
+    fn fetched_key(&self, event: &ObjectUuid) -> String {
+        format!("{}/{}", self.account.id, event.hyphenated())
+    }
+
+    /// The versions of an event that this account has fetched.
+    fn fetched(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
+        let bytes = self.events.pulled.get(&self.fetched_key(event))?.unwrap_or_default();
+        Ok(bytes.as_chunks().0.iter().map(|version| ObjectVersion(u64::from_be_bytes(*version))).collect())
+    }
+
+    fn record_fetch(&self, object: &ObjectRef, mut fetched: Vec<ObjectVersion>) {
+        if fetched.contains(&object.version) {
+            return;
+        }
+        fetched.push(object.version);
+        let kept = fetched.iter().skip(fetched.len().saturating_sub(FETCHED_MAX));
+        let bytes: Vec<u8> = kept.flat_map(|version| version.0.to_be_bytes()).collect();
+        if let Err(error) = self.events.pulled.set(&self.fetched_key(&object.uuid), &bytes) {
+            // A full disk must not stop reads.
+            tracing::warn!(%error, "cannot record a pull: tags that are removed from this version will stay on the server");
+        }
+    }
+}
+
+/// The newest of these versions, up to [`REPLAYED_UNITS_MAX`].
+fn replayed(versions: &[ObjectHandle]) -> &[ObjectHandle] {
+    let mut units = 0;
+    let too_old = versions.iter().rposition(|handle| {
+        units += handle.units;
+        units > REPLAYED_UNITS_MAX
+    });
+    too_old.and_then(|position| versions.get(position + 1..)).unwrap_or(versions)
+}

@@ -1,0 +1,20 @@
+//! MISP events as one account sees them.
+//!
+//! The hub's reader decides what is visible. [`EventReader`] turns the result into MISP's form, and adds what only this gateway knows:
+//! drafts, local tags, numeric ids, annotations of other organisations, and tombstones for servers that pull.
+
+mod annotations;
+mod drafts;
+mod events;
+mod history;
+mod listing;
+mod published;
+mod sightings;
+mod sync;
+mod view;
+
+pub(crate) use drafts::{Drafts, OVERTAKEN};
+pub use events::{EventReader, Events};
+pub(crate) use listing::Listing;
+pub(crate) use sync::{Fingerprint, KnownElements};
+pub(crate) use view::EventView;

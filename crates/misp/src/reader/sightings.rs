@@ -1,0 +1,215 @@
+//! Sightings in MISP's form, each with the reporter that the account may know of.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::ControlFlow;
+
+use cresset_hub::access::{ALL_OBJECTS, ObjectHandle};
+use cresset_hub::sightings::{Reporter, VisibleSighting};
+use cresset_interop::misp::server::{
+    ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, portable_uuid,
+};
+use cresset_interop::observable::{Sought, spellings};
+use cresset_interop::sightings::Sighting;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+use serde_json::Value;
+
+use super::{EventReader, EventView, Listing};
+use crate::contributions::ContributionError;
+use crate::ids::lowest_uuid;
+use crate::organisations::{host, hub_uuid, member};
+
+/// Attributes with one value that get a sighting.
+const ATTRIBUTES_MAX: usize = 1_000;
+
+/// An attribute in its event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AttributeRef {
+    pub(crate) event: ObjectUuid,
+    pub(crate) attribute: ObjectUuid,
+}
+
+impl EventReader<'_> {
+    /// The visible sightings of a published event.
+    pub(crate) fn sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
+        let Some(handle) = self.handle(event)? else { return Ok(Vec::new()) };
+        Ok(self.serve(self.events.sightings.visible(&self.objects, &handle)?))
+    }
+
+    /// The same, and those that the account's organisation has reported on attributes of its draft.
+    pub(crate) fn current_sightings(&self, event: &EventView) -> Result<Vec<ServedSighting>, ContributionError> {
+        let mut served = self.sightings(event.uuid())?;
+        if self.contributions().queue.find(event.uuid(), &self.account.organisation.uuid)?.is_none() {
+            return Ok(served);
+        }
+        // Only its own: those of others may be about a hidden event with the same UUID.
+        let known: HashSet<ObjectUuid> = served.iter().map(|served| served.sighting.uuid).collect();
+        let mut own = self.events.sightings.own(self.objects.principal(), event.uuid())?;
+        own.retain(|one| !known.contains(&one.sighting.uuid));
+        if !own.is_empty() {
+            let attributes = attribute_uuids(event);
+            own.retain(|one| attributes.contains(&one.sighting.attribute));
+            served.extend(self.serve(own.into_iter().map(Into::into).collect()));
+        }
+        Ok(served)
+    }
+
+    /// Whether an event is worth opening in search of sightings.
+    pub(crate) fn may_have_sightings(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
+        self.events.sightings.exist_for(event)
+    }
+
+    /// When the last visible sighting of an event arrived.
+    pub(crate) fn last_sighting(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
+        Ok(self.events.sightings.visible(&self.objects, handle)?.iter().map(|one| one.reported.stored).max())
+    }
+
+    /// The sightings of an event for a server that others read, too: without sources, and with hubs as the only reporters.
+    pub(crate) fn sightings_for_others(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
+        let (host, snapshot) = (host(&self.events.hub), self.events.hub.membership());
+        let hubs: HashSet<ObjectUuid> = snapshot.roster.body().hubs.iter().map(|hub| hub_uuid(&hub.id)).collect();
+        let mut seen = self.sightings(event)?;
+        for sighting in &mut seen {
+            sighting.source.clear();
+            if !hubs.contains(&sighting.reporter.uuid) {
+                sighting.reporter = host.clone();
+            }
+        }
+        Ok(seen)
+    }
+
+    /// Changes when a visible sighting of an event is added; 0 if there is none.
+    pub(super) fn sightings_digest(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
+        let number = |one: &VisibleSighting| {
+            one.reported.sighting.uuid.0.last_chunk().map_or(0, |last| u64::from_be_bytes(*last))
+        };
+        Ok(self.events.sightings.visible(&self.objects, handle)?.iter().map(number).fold(0, |all, one| all ^ one))
+    }
+
+    /// A visible attribute by its UUID or numeric id.
+    pub(crate) fn attribute(&self, name: EventName) -> Result<Option<AttributeRef>, ContributionError> {
+        let found = self.locate(Listing::AsAuthor, ElementKind::Attribute, name)?;
+        Ok(found.map(|found| AttributeRef { event: *found.event.uuid(), attribute: found.uuid }))
+    }
+
+    /// Visible attributes that have one of these values, alone or as half of a composite value.
+    pub(crate) fn attributes_with(&self, values: &[String]) -> Result<Vec<AttributeRef>, ContributionError> {
+        let spelled = values.iter().flat_map(|value| spellings("", value));
+        let mut found: HashMap<String, BTreeSet<AttributeRef>> =
+            spelled.map(|value| (value.to_lowercase(), BTreeSet::new())).collect();
+        let mut add = |event: Option<EventView>| {
+            for portion in event.iter().flat_map(EventView::readable) {
+                for (_, fields) in portion.attributes() {
+                    let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
+                    for part in spellings(text("type"), text("value")) {
+                        if let Some(found) =
+                            found.get_mut(&part.to_lowercase()).filter(|found| found.len() < ATTRIBUTES_MAX)
+                        {
+                            found.extend(
+                                uuid_of(fields).map(|attribute| AttributeRef { event: *portion.uuid(), attribute }),
+                            );
+                        }
+                    }
+                }
+            }
+        };
+        self.each_draft(&ALL_OBJECTS, &mut |draft| {
+            add(draft.open()?);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        let mut opened = HashSet::new();
+        for value in values.iter().take_while(|_| !self.is_cancelled()) {
+            for uuid in self.objects.candidates(&[Sought::read(value)])?.0 {
+                if opened.insert(uuid) {
+                    add(self.event(EventName::Uuid(uuid))?);
+                }
+            }
+        }
+        let all: BTreeSet<AttributeRef> = found.into_values().flatten().collect();
+        // A cancelled search is incomplete, and must not be acted on.
+        Ok(all.into_iter().filter(|_| !self.is_cancelled()).collect())
+    }
+
+    /// Adds a sighting of each attribute; returns those that were added.
+    pub(crate) fn report(
+        &self,
+        attributes: &[AttributeRef],
+        report: &SightingReport,
+    ) -> Result<Vec<ServedSighting>, StoreError> {
+        let sighting = |&AttributeRef { event, attribute }: &AttributeRef| {
+            let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+            (Sighting { uuid, event, attribute, seen: report.seen, kind: report.kind }, report.source.clone())
+        };
+        self.add(attributes.iter().map(sighting).collect())
+    }
+
+    /// Adds sightings that a server passes on, if their attributes are visible in this event; returns how many are new.
+    pub(crate) fn import_sightings(
+        &self,
+        event: &EventView,
+        mut pushed: Vec<(Sighting, String)>,
+    ) -> Result<usize, StoreError> {
+        // Servers may know an attribute by a mapped UUID.
+        let stored: HashMap<_, _> =
+            attribute_uuids(event).into_iter().map(|uuid| (portable_uuid(&uuid), uuid)).collect();
+        pushed.retain_mut(|(sighting, _)| {
+            stored.get(&portable_uuid(&sighting.attribute)).map(|stored| sighting.attribute = *stored).is_some()
+        });
+        Ok(self.add(pushed)?.len())
+    }
+
+    /// Removes a sighting that the account's organisation reported; returns whether there was one.
+    pub(crate) fn remove_sighting(&self, name: EventName) -> Result<bool, StoreError> {
+        let name = self.events.ids.resolve(name)?;
+        let Some(from) = lowest_uuid(name) else { return Ok(false) };
+        self.events.sightings.remove_own(self.objects.principal(), &from, |uuid| name.is_of(uuid))
+    }
+
+    fn add(&self, seen: Vec<(Sighting, String)>) -> Result<Vec<ServedSighting>, StoreError> {
+        let added = self.events.sightings.report(self.objects.principal(), seen)?;
+        Ok(self.serve(added.into_iter().map(Into::into).collect()))
+    }
+
+    /// Gives sightings their ids and reporters. This hub stands in for a reporter that the account may not know of.
+    fn serve(&self, visible: Vec<VisibleSighting>) -> Vec<ServedSighting> {
+        self.events.ids.register(&visible.iter().map(|one| one.reported.sighting.uuid).collect::<Vec<_>>());
+        let (host, mut names) = (host(&self.events.hub), HashMap::new());
+        let serve = |VisibleSighting { reported, is_attributable }| {
+            let (reporter, source) = match reported.reporter {
+                Reporter::Hub { hub, is_passed_on, .. } => {
+                    (member(&self.events.hub, &hub).filter(|_| is_attributable && !is_passed_on), String::new())
+                }
+                Reporter::Account { organisation: uuid, source, .. } => {
+                    match names.entry(uuid).or_insert_with(|| self.reporter_name(&uuid)).clone() {
+                        Some(name) => (Some(Organisation { uuid, name }), source),
+                        None => (None, String::new()),
+                    }
+                }
+            };
+            ServedSighting { sighting: reported.sighting, source, reporter: reporter.unwrap_or_else(|| host.clone()) }
+        };
+        visible.into_iter().map(serve).collect()
+    }
+
+    /// A constituent learns only its own name; the hub's own organisation knows whom it serves.
+    fn reporter_name(&self, organisation: &ObjectUuid) -> Option<String> {
+        if self.account.organisation.uuid == *organisation {
+            return Some(self.account.organisation.name.clone());
+        }
+        let accounts = self.account.kind.is_own().then(|| self.events.accounts.snapshot())?;
+        let known = accounts.all().find(|account| account.organisation.uuid == *organisation);
+        known.map(|account| account.organisation.name.clone())
+    }
+}
+
+fn attribute_uuids(event: &EventView) -> BTreeSet<ObjectUuid> {
+    let mut attributes = BTreeSet::new();
+    for portion in event.readable() {
+        attributes.extend(portion.attributes().filter_map(|(_, fields)| uuid_of(fields)));
+    }
+    attributes
+}
+
+fn uuid_of(element: &Fields) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(element.get("uuid")?.as_str()?).ok()
+}

@@ -1,0 +1,66 @@
+//! What a connector needs to know to keep a server's copies of events up to date.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use cresset_hub::access::{ALL_OBJECTS, Unavailable, UnitHistory};
+use cresset_interop::misp::server::portable_uuid;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::EventReader;
+
+/// Changes when what an account sees of an event changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Fingerprint {
+    /// The current version.
+    pub(crate) version: u64,
+    /// Digest of what policy shows of it.
+    pub(crate) view: u64,
+    /// Digest of its visible sightings; 0 for none.
+    pub(crate) sightings: u64,
+}
+
+/// Everything that any stored version of an event holds, by the UUIDs that MISP servers know.
+#[derive(Debug, Default)]
+pub(crate) struct KnownElements {
+    pub(crate) elements: BTreeSet<ObjectUuid>,
+    /// Tags in lower case, by the event or attribute that had them.
+    pub(crate) tags: BTreeSet<(ObjectUuid, String)>,
+    /// A version is erased or damaged, so there may have been more.
+    pub(crate) has_gaps: bool,
+}
+
+impl KnownElements {
+    /// Whether a server may have an element from this hub.
+    pub(crate) fn may_hold(&self, element: &ObjectUuid) -> bool {
+        self.has_gaps || self.elements.contains(element)
+    }
+}
+
+impl EventReader<'_> {
+    /// The fingerprint of every visible event.
+    pub(crate) fn fingerprints(&self) -> Result<BTreeMap<ObjectUuid, Fingerprint>, StoreError> {
+        let mut all = BTreeMap::new();
+        self.scan(ALL_OBJECTS, &mut |handle| {
+            if let Some(grant) = self.objects.visibility(&handle)?.grant() {
+                let (version, sightings) = (handle.object.version.0, self.sightings_digest(&handle)?);
+                all.insert(handle.object.uuid, Fingerprint { version, view: grant.digest(), sightings });
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(all)
+    }
+
+    /// See [`Reader::unavailable`](cresset_hub::access::Reader::unavailable).
+    pub(crate) fn unavailable(&self, event: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
+        self.objects.unavailable(event)
+    }
+
+    /// Includes hidden elements: for comparing with a server's copy, never to be served.
+    pub(crate) fn known_elements(&self, event: &ObjectUuid) -> Result<KnownElements, StoreError> {
+        let UnitHistory { units, tags, has_gaps } = self.objects.unit_history(event)?;
+        let tags = tags.into_iter().map(|(owner, tag)| (portable_uuid(&owner), tag)).collect();
+        Ok(KnownElements { elements: units.iter().map(portable_uuid).collect(), tags, has_gaps })
+    }
+}

@@ -1,0 +1,127 @@
+//! An event as one caller sees it.
+
+use std::borrow::Cow;
+
+use cresset_interop::RebuildError;
+use cresset_interop::misp::server::{IndexEntry, Portions, ServedEvent};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
+
+/// The visible part of an event, with the local tags of the caller's organisation. It comes in portions, so that only one portion of a
+/// large event is in memory at a time.
+pub(crate) enum EventView {
+    /// A single portion, already rebuilt.
+    Small(Box<ServedEvent>),
+    /// Portions that are rebuilt on each iteration.
+    Large(Box<Large>),
+}
+
+pub(crate) struct Large {
+    portions: Portions,
+    /// Tags of the caller's organisation.
+    local_tags: Vec<String>,
+    /// Its status, if it is a draft.
+    status: Option<Value>,
+    /// The organisation's overtaken draft with the same UUID, and its status.
+    own: Option<(ServedEvent, Value)>,
+}
+
+impl EventView {
+    pub(super) fn of(portions: Portions) -> Result<Self, RebuildError> {
+        let only = if portions.is_one() { portions.iter().next().transpose()? } else { None };
+        Ok(match only {
+            Some(event) => Self::from(event),
+            None => Self::Large(Box::new(Large { portions, local_tags: Vec::new(), status: None, own: None })),
+        })
+    }
+
+    pub(super) fn with_local_tags<'t>(mut self, tags: impl Iterator<Item = &'t str>) -> Self {
+        match &mut self {
+            Self::Small(event) => event.add_local_tags(tags),
+            Self::Large(event) => event.local_tags.extend(tags.map(str::to_owned)),
+        }
+        self
+    }
+
+    /// The same event as a draft with this status.
+    pub(crate) fn into_draft(self, status: Value) -> Self {
+        match self {
+            Self::Small(event) => event.into_draft(status).into(),
+            Self::Large(event) => Self::Large(Box::new(Large { status: Some(status), ..*event })),
+        }
+    }
+
+    /// This event, shown in place of the organisation's overtaken draft.
+    pub(crate) fn in_place_of(self, own: &Self, status: Value) -> Self {
+        let are_small = matches!((&self, own), (Self::Small(_), Self::Small(_)));
+        let Some(mut own) = own.readable().next().map(Cow::into_owned) else { return self };
+        if !are_small {
+            // It is attached to every portion.
+            own.retain_metadata();
+        }
+        match self {
+            Self::Small(event) => event.in_place_of(own, status).into(),
+            Self::Large(event) => Self::Large(Box::new(Large { own: Some((own, status)), ..*event })),
+        }
+    }
+
+    /// Its UUID.
+    pub(crate) fn uuid(&self) -> &ObjectUuid {
+        match self {
+            Self::Small(event) => event.uuid(),
+            Self::Large(event) => event.portions.uuid(),
+        }
+    }
+
+    /// Its portions, as [`Portions::iter`] makes them.
+    pub(crate) fn portions(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
+        let (small, large) = match self {
+            Self::Small(event) => (Some(Ok(Cow::Borrowed(event.as_ref()))), None),
+            Self::Large(event) => (None, Some(event.rebuilt())),
+        };
+        small.into_iter().chain(large.into_iter().flatten())
+    }
+
+    /// Its portions, up to the first that cannot be rebuilt.
+    pub(crate) fn readable(&self) -> impl Iterator<Item = Cow<'_, ServedEvent>> {
+        self.portions().map_while(Result::ok)
+    }
+
+    /// All of it at once, which takes much memory for a large event.
+    pub(crate) fn whole(&self) -> Option<ServedEvent> {
+        ServedEvent::joined(self.portions().map(|portion| portion.map(Cow::into_owned))).ok().flatten()
+    }
+
+    /// Its line in the index.
+    pub(super) fn index_line(&self) -> Option<IndexEntry> {
+        IndexEntry::of(self.portions()).ok()
+    }
+}
+
+impl From<ServedEvent> for EventView {
+    fn from(event: ServedEvent) -> Self {
+        Self::Small(Box::new(event))
+    }
+}
+
+impl Large {
+    fn rebuilt(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
+        self.portions.iter().map(|portion| {
+            let mut portion = portion.map_err(|error| log_rebuild_error(self.portions.uuid(), error))?;
+            portion.add_local_tags(self.local_tags.iter().map(String::as_str));
+            if let Some((own, status)) = &self.own {
+                portion = portion.in_place_of(own.clone(), status.clone());
+            }
+            Ok(Cow::Owned(match &self.status {
+                Some(status) => portion.into_draft(status.clone()),
+                None => portion,
+            }))
+        })
+    }
+}
+
+/// One event that cannot be rebuilt must not fail a whole list: it is logged and skipped.
+pub(super) fn log_rebuild_error(event: &ObjectUuid, error: RebuildError) -> RebuildError {
+    tracing::warn!(object = %event.hyphenated(), %error, "an object makes no MISP event: not served");
+    error
+}

@@ -1,0 +1,54 @@
+//! The list of gateways, and how they are built from the hub's services.
+
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_gateway::accounts::Accounts;
+use cresset_gateway::config::GatewayConfig;
+use cresset_gateway::oidc::TokenVerifier;
+use cresset_gateway::{Gateway, GatewayContext};
+use cresset_misp::connector::ConnectorConfig;
+use cresset_misp::{MispGateway, OpenError};
+use utoipa::openapi::OpenApi;
+
+use crate::startup::Node;
+
+/// The gateways of a running node. They keep its database open.
+pub(crate) struct Gateways {
+    pub(crate) context: GatewayContext,
+    pub(crate) misp: Arc<MispGateway>,
+}
+
+impl Gateways {
+    /// `directory` holds their files.
+    pub(crate) fn open(
+        node: &Node,
+        accounts: Arc<Accounts>,
+        directory: &Path,
+        config: &GatewayConfig,
+        connectors: Vec<ConnectorConfig>,
+    ) -> Result<Self, OpenError> {
+        let context = GatewayContext::new(&node.services, accounts, config.default_pap.clone());
+        let (contributions, taxonomies) = (node.contributions.clone(), config.taxonomies.as_deref());
+        let misp = Arc::new(MispGateway::open(&context, contributions, directory, taxonomies, connectors)?);
+        Ok(Self { context, misp })
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {
+        vec![self.misp.clone()]
+    }
+
+    /// Everything that the HTTPS listener serves.
+    pub(crate) fn router(&self, tokens: Option<TokenVerifier>) -> Router {
+        cresset_gateway::router(&self.context, tokens, &self.all())
+    }
+
+    /// The OpenAPI description of that, without a running node.
+    pub(crate) fn describe() -> OpenApi {
+        cresset_gateway::describe([MispGateway::describe()])
+    }
+}

@@ -1,0 +1,100 @@
+//! What is deleted on the server.
+
+use super::*;
+
+impl Bench {
+    /// The newest version of an event that this hub published, as text.
+    fn out(&self, number: u8) -> String {
+        let event = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
+        String::from_utf8(self.alone.node.contributions.published(&event).unwrap().unwrap().native.unwrap()).unwrap()
+    }
+
+    /// Deletes an event on the server, or makes it a draft again.
+    fn unlist(&self, number: u8, is_deleted: bool) {
+        let mut content = self.content();
+        content.list.retain(|(listed, _, _)| *listed != uuid(number));
+        if is_deleted {
+            content.events.remove(&uuid(number));
+        }
+    }
+}
+
+fn with_attribute(number: u8) -> Value {
+    let mut event = event(number, "tlp:green");
+    event["Event"]["Attribute"] = json!([{
+        "uuid": uuid(0x50), "type": "domain", "category": "Network activity", "value": "secret.example.org", "timestamp": "1790000000",
+    }]);
+    event
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_attribute_that_was_deleted_there_says_nothing_in_the_next_version() {
+    let bench = Bench::open(Kind::Server).await;
+    let mut event = with_attribute(1);
+    bench.list(1, 1_790_000_000, &event.to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    assert!(bench.out(1).contains("secret"));
+    event["Event"]["Attribute"][0]["deleted"] = json!(true);
+    bench.list(1, 1_790_000_009, &event.to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    let out = bench.out(1);
+    assert!(!out.contains("secret") && out.contains(&uuid(0x50)) && out.contains(r#""deleted":true"#), "{out}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it_back() {
+    let bench = Bench::open(Kind::Server).await;
+    for number in [1, 2] {
+        bench.list(number, 1_790_000_000, &with_attribute(number).to_string());
+    }
+    assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
+    // Somebody works on the second one.
+    bench.unlist(1, true);
+    bench.unlist(2, false);
+    let expected = [(uuid(1), "deleted".to_owned()), (uuid(2), "unlisted".to_owned())].into();
+    assert_eq!(bench.exchange(Direction::Pull).await, expected);
+    let status = bench.connector.status().unwrap();
+    let command = format!("`cresset misp withdraw national {}`", uuid(1));
+    assert!(status.events.len() == 1 && status.events[0].detail.contains(&command), "{:?}", status.events);
+    assert!(bench.exchange(Direction::Pull).await.is_empty());
+
+    assert!(bench.connector.withdraw(&uuid(2)).await.is_err() && bench.connector.withdraw("../x").await.is_err());
+    bench.alone.pass(5);
+    bench.connector.withdraw(&uuid(1)).await.unwrap();
+    assert!(!bench.out(1).contains("secret") && bench.out(2).contains("secret"));
+    assert!(bench.connector.withdraw(&uuid(1)).await.is_err());
+    assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.connector.status().unwrap().events.is_empty());
+
+    // What is published there again in the same version is no news for the others.
+    bench.list(2, 1_790_000_000, &with_attribute(2).to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "unchanged".to_owned())].into());
+}
+
+/// It was a mistake, and is TLP:RED now.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_that_nobody_may_have_says_who_has_the_one_before() {
+    let bench = Bench::open(Kind::Server).await;
+    bench.list(1, 1_790_000_000, &with_attribute(1).to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    bench.list(1, 1_790_000_009, &with_attribute(1).to_string().replace("tlp:green", "tlp:red"));
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "refused".to_owned())].into());
+    assert!(bench.connector.status().unwrap().events[0].detail.contains("told to stop serving the version before"));
+    bench.alone.pass(5);
+    let answer = bench.connector.withdraw(&uuid(1)).await.unwrap();
+    assert!(answer.objects[0].earlier.iter().all(|version| version.notified), "{answer:?}");
+    assert!(!bench.out(1).contains("secret"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connector_normalises_like_the_command_line() {
+    let bench = Bench::open(Kind::Server).await;
+    let mut event = event(1, "tlp:green");
+    event["Event"]["Attribute"] = json!([{ "type": "port", "value": 4444, "timestamp": "1790000000.5" }]);
+    bench.list(1, 1_790_000_000, &event.to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
+    let attribute = &serde_json::from_str::<Value>(&bench.out(1)).unwrap()["Event"]["Attribute"][0];
+    assert_eq!(
+        [&attribute["value"], &attribute["category"], &attribute["timestamp"]],
+        ["4444", "Network activity", "1790000000"]
+    );
+}

@@ -1,0 +1,235 @@
+//! What a server was given and may not have any more.
+
+use super::*;
+use crate::api::policy::AdoptRequest;
+
+/// An event with an attribute for each label, saved when the event was saved first.
+fn labelled(saved: u64, tag: &str, labels: &[&str]) -> Value {
+    let mut event = event(1, tag);
+    event["Event"]["timestamp"] = json!(saved.to_string());
+    let attribute = |(number, label): (usize, &&str)| {
+        json!({
+            "uuid": uuid(0x50 + number as u8), "type": "domain", "category": "Network activity", "timestamp": "1790000000",
+            "value": format!("secret{number}.example.org"), "Tag": [{ "name": label }],
+        })
+    };
+    event["Event"]["Attribute"] = labels.iter().enumerate().map(attribute).collect();
+    event
+}
+
+impl Bench {
+    /// The event as the server has it.
+    fn held(&self) -> Value {
+        serde_json::from_str(&self.content().events[&uuid(1)]).unwrap()
+    }
+
+    async fn push(&self) -> String {
+        let mut dealt = self.exchange(Direction::Push).await;
+        dealt.remove(&uuid(1)).unwrap_or_default()
+    }
+
+    /// What its owner does when an event is taken back, as far as this hub's disk shows it.
+    fn erase(&self) {
+        let store = &self.alone.node.parts.store;
+        for record in store.object_versions(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap() {
+            store.erase_object(&record.object).unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_later_version_marks_more_strictly_leaves_the_server() {
+    let bench = Bench::open(Kind::Server).await;
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.held().to_string().contains("secret1"));
+
+    bench.publish(&labelled(1_790_000_009, "tlp:amber", &["tlp:green", "tlp:red"])).await;
+    assert_eq!(bench.push().await, "given");
+    let held = bench.held();
+    assert!(held.to_string().contains("secret0") && !held.to_string().contains("secret1"), "{held}");
+    let gone = &held["Event"]["Attribute"][1];
+    assert_eq!((&gone["uuid"], &gone["deleted"]), (&json!(uuid(0x51)), &json!(true)));
+    // The wider label would go on saying that everybody may have it.
+    let tags = held["Event"]["Tag"].as_array().unwrap().iter().map(|tag| tag["name"].as_str().unwrap());
+    assert_eq!(tags.collect::<Vec<_>>(), ["tlp:amber"]);
+    assert!(bench.exchange(Direction::Push).await.is_empty());
+
+    // What may be there again comes back.
+    bench.publish(&labelled(1_790_000_019, "tlp:amber", &["tlp:green", "tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.held()["Event"]["Attribute"][1]["deleted"] == false && bench.held().to_string().contains("secret1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_policy_hides_is_emptied_there_and_comes_back_when_it_may() {
+    let bench = Bench::open(Kind::Server).await;
+    let adopt = async |tlp: &str| {
+        let policies = format!(
+            r#"@id("not-our-misp") @words("not for our MISP") forbid (principal, action in [Action::"serve", Action::"export"], resource)
+            when {{ principal.kind == "organisation" && resource.tlp == "{tlp}" }};"#
+        );
+        let order = AdoptRequest { name: "law".into(), version: None, policies, reason: "the act".into() };
+        bench.alone.node.hub.adopt_policy(Caller { uid: Some(1_001) }, order).await.unwrap();
+    };
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:amber"])).await;
+    assert_eq!(bench.push().await, "given");
+    adopt("AMBER").await;
+    assert_eq!(bench.push().await, "given");
+    let held = bench.held().to_string();
+    assert!(held.contains("secret0") && !held.contains("secret1"), "{held}");
+
+    adopt("GREEN").await;
+    assert_eq!(bench.push().await, "taken-back");
+    let held = bench.held();
+    assert!(!held.to_string().contains("secret") && held["Event"]["info"] == "deleted", "{held}");
+    assert_eq!(held["Event"]["Tag"], json!([]));
+    assert!(bench.exchange(Direction::Push).await.is_empty());
+
+    adopt("RED").await;
+    assert_eq!(bench.push().await, "given");
+    let held = bench.held();
+    assert!(
+        held["Event"]["info"] == "x" && held.to_string().contains("secret0") && held.to_string().contains("secret1")
+    );
+    assert!(bench.exchange(Direction::Push).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_its_owner_took_back_is_deleted_there_or_emptied() {
+    for deletes in [true, false] {
+        let bench = Bench::open(Kind::Server).await;
+        bench.content().deletes = deletes;
+        bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green"])).await;
+        assert_eq!(bench.push().await, "given");
+        bench.erase();
+        assert_eq!(bench.push().await, "taken-back");
+        assert_eq!(bench.content().events.contains_key(&uuid(1)), !deletes);
+        assert!(deletes || !bench.held().to_string().contains("secret"));
+    }
+}
+
+/// An operator has to see it until it is gone, whatever the server says.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_cannot_be_taken_back_is_named_until_it_is_gone() {
+    let bench = Bench::open(Kind::Server).await;
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:green", "tlp:red"])).await;
+    bench.content().refuses = Some(StatusCode::FORBIDDEN);
+    assert_eq!(bench.push().await, "still-there");
+    let status = bench.connector.status().unwrap();
+    assert!(status.events[0].detail.contains("delete it on the server"), "{:?}", status.events);
+
+    // It says yes now, and keeps what it has: it is not told again each time.
+    (bench.content().refuses, bench.content().keeps_all) = (None, true);
+    bench.content().edits = 0;
+    for _ in 0..8 {
+        assert_eq!(bench.push().await, "still-there");
+    }
+    assert!((2..=8).contains(&bench.content().edits), "{}", bench.content().edits);
+    assert!(bench.connector.status().unwrap().events[0].detail.starts_with("1 element"));
+    // Somebody deletes it there, and repairs the server.
+    bench.content().keeps_all = false;
+    let mut held = bench.held();
+    held["Event"]["Attribute"][1]["deleted"] = json!("1");
+    bench.content().events.insert(uuid(1), held.to_string());
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.connector.status().unwrap().events.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn taking_back_goes_on_after_a_failure_and_a_restart() {
+    let bench = Bench::open(Kind::Server).await;
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    bench.erase();
+    let whole = bench.content().events.insert(uuid(1), DOWN.to_owned()).unwrap();
+    assert_eq!(bench.push().await, "still-there");
+    bench.content().events.insert(uuid(1), whole);
+    let restarted = bench.reopen(bench.config.clone());
+    assert_eq!(restarted.sync(Direction::Push).await.outcomes, [("taken-back".to_owned(), 1)].into());
+}
+
+/// A hub that lost its notes, or never gave the event: the server has it from somebody else.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_server_has_from_others_stays() {
+    let bench = Bench::open(Kind::Server).await;
+    let given = labelled(1_790_000_000, "tlp:green", &["tlp:green"]);
+    bench.content().events.insert(uuid(1), given.to_string());
+    bench.content().knows_all = true;
+    bench.publish(&given).await;
+    assert_eq!(bench.push().await, "known");
+    bench.erase();
+    assert!(bench.exchange(Direction::Push).await.is_empty());
+    assert_eq!(bench.held(), given);
+}
+
+/// MISP deletes notes for nobody but its own people.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_note_that_has_to_go_is_named_until_somebody_deletes_it() {
+    let bench = Bench::open(Kind::Server).await;
+    let mut noted = labelled(1_790_000_000, "tlp:green", &["tlp:green"]);
+    noted["Event"]["Attribute"][0]["Note"] =
+        json!([{ "uuid": uuid(0x70), "note": "secret words", "distribution": "5" }]);
+    bench.publish(&noted).await;
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.held().to_string().contains("secret words"));
+    bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:green"])).await;
+    for _ in 0..3 {
+        assert_eq!(bench.push().await, "still-there");
+    }
+    let mut held = bench.held();
+    held["Event"]["Attribute"][0]["Note"] = json!([]);
+    bench.content().events.insert(uuid(1), held.to_string());
+    assert_eq!(bench.push().await, "given");
+}
+
+/// Where the server's list cannot be read, nothing new is given, and nothing forbidden stays.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_gives_no_new_events() {
+    let bench = Bench::open(Kind::Server).await;
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    bench.publish(&event(2, "tlp:green")).await;
+    bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:red"])).await;
+    assert_eq!(bench.exchange(Direction::Update).await, [(uuid(1), "given".to_owned())].into());
+    assert!(!bench.held().to_string().contains("secret"));
+    assert_eq!(bench.exchange(Direction::Push).await, [(uuid(2), "given".to_owned())].into());
+}
+
+/// A hostile hub publishes the UUID of an event that the server has from a partner, and withdraws it.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_event_is_deleted_that_the_server_had_before() {
+    let bench = Bench::open(Kind::Server).await;
+    bench.content().deletes = true;
+    bench.content().events.insert(uuid(1), labelled(1_790_000_000, "tlp:green", &["tlp:green"]).to_string());
+    bench.publish(&labelled(1_790_000_009, "tlp:green", &[])).await;
+    assert_eq!(bench.push().await, "given");
+    bench.erase();
+    assert_eq!(bench.push().await, "still-there");
+    assert!(bench.held().to_string().contains("secret0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_may_come_from_an_erased_version_is_named() {
+    let bench = Bench::open(Kind::Server).await;
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    bench.erase();
+    bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:green"])).await;
+    assert_eq!(bench.push().await, "still-there");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_that_always_fail_keep_no_other_from_the_server() {
+    let bench = Bench::open(Kind::Server).await;
+    for number in 2..5 {
+        bench.content().events.insert(uuid(number), DOWN.to_owned());
+        bench.publish(&event(number, "tlp:green")).await;
+    }
+    assert!(bench.connector.sync(Direction::Push).await.error.is_some());
+    bench.publish(&event(1, "tlp:green")).await;
+    assert!(bench.connector.sync(Direction::Push).await.error.is_some());
+    assert_eq!(bench.held()["Event"]["uuid"], uuid(1));
+}

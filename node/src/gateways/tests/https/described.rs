@@ -1,0 +1,82 @@
+//! Calls made from the description of the API, so that no test has to know its routes.
+
+use serde_json::{Value, json};
+
+use super::DESCRIPTION;
+
+/// One operation with its parameters filled in.
+pub(super) struct Call {
+    /// As in the description.
+    pub(super) operation: String,
+    pub(super) method: String,
+    pub(super) target: String,
+    pub(super) body: Value,
+    pub(super) only_reads: bool,
+}
+
+/// Every operation, about something.
+pub(super) fn calls(id: &str) -> Vec<Call> {
+    let document = serde_json::to_value(&*DESCRIPTION).unwrap();
+    let mut calls = Vec::new();
+    for (path, item) in document["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap() {
+            if !operation.is_object() || operation["security"].as_array().is_some() {
+                continue;
+            }
+            let method = method.to_uppercase();
+            let target = path.replace("{named}", &format!("uuid:{id}"));
+            let target = target.split('/').map(|part| if part.starts_with('{') { id } else { part });
+            let target = target.collect::<Vec<_>>().join("/");
+            let only_reads = method == "GET" || operation["x-only-reads"] == true;
+            // What stands in the path says the same as the body would.
+            let has_tail = path.contains("{named}") && only_reads;
+            let schema = if has_tail {
+                &Value::Null
+            } else {
+                &operation["requestBody"]["content"]["application/json"]["schema"]
+            };
+            for body in bodies(schema, &document, id, only_reads) {
+                let (operation, method, target) = (format!("{method} {path}"), method.clone(), target.clone());
+                calls.push(Call { operation, method, target, body, only_reads });
+            }
+        }
+    }
+    calls
+}
+
+/// Bodies that a schema allows: questions one field at a time, since fields narrow each other; orders with everything.
+fn bodies(schema: &Value, document: &Value, id: &str, only_reads: bool) -> Vec<Value> {
+    if schema.is_null() {
+        return vec![Value::Null];
+    }
+    match example(schema, document, id) {
+        Value::Object(fields) if only_reads => {
+            fields.into_iter().map(|(name, value)| Value::Object([(name, value)].into_iter().collect())).collect()
+        }
+        body => vec![body],
+    }
+}
+
+/// A value that a schema allows and that names something wherever it can.
+fn example(schema: &Value, document: &Value, id: &str) -> Value {
+    if let Some(target) = schema["$ref"].as_str() {
+        return example(document.pointer(target.trim_start_matches('#')).unwrap(), document, id);
+    }
+    if let Some(first) = ["oneOf", "anyOf", "allOf"].iter().find_map(|way| schema[*way].as_array()) {
+        let some = first.iter().find(|schema| schema["type"] != "null").unwrap();
+        return example(some, document, id);
+    }
+    let kind = schema["type"].as_str().or_else(|| schema["type"][0].as_str());
+    match kind {
+        Some("object") if schema["properties"].is_object() => {
+            let properties = schema["properties"].as_object().unwrap().iter();
+            properties.map(|(name, schema)| (name.clone(), example(schema, document, id))).collect()
+        }
+        Some("array") => json!([example(&schema["items"], document, id)]),
+        Some("integer" | "number") => json!(1),
+        Some("boolean") => json!(true),
+        Some("string") => json!(id),
+        // Anything: what MISP's clients send about an event.
+        _ => json!({ "uuid": id, "info": "x", "published": true, "Tag": [{ "name": "tlp:green" }] }),
+    }
+}

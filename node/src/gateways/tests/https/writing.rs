@@ -1,0 +1,575 @@
+//! Drafts, contributions and later versions: their organisation works on them, others learn of what is published.
+
+use cresset_gateway::storage::Storage;
+use cresset_hub::publish::hold;
+use cresset_misp::contributions::{ContributionQueue, Entry, PublishContribution, RefuseContribution, Status};
+use cresset_protocol::codec;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::desk::Desk;
+use cresset_provenance::queues::QueueNumber;
+
+use super::*;
+
+const DRAFT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000301";
+const UNKNOWN: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000399";
+const ATTRIBUTE: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000302";
+
+/// An event of which this organisation has an attribute for each layer.
+fn draft() -> Value {
+    let mut draft = layered();
+    draft["uuid"] = json!(DRAFT);
+    draft["published"] = json!(false);
+    draft
+}
+
+impl Bench {
+    /// The key of an account of another organisation.
+    pub(super) fn stranger(&self, rights: &[&str]) -> String {
+        self.add("Grid SOC", AccountKind::Constituent, rights, None).key.unwrap()
+    }
+
+    pub(super) async fn call(&self, key: &str, method: &str, target: &str, body: Value) -> (StatusCode, Value) {
+        let (parts, text) = self.ask(key, method, target, &body).await;
+        (parts.status, serde_json::from_str(&text).unwrap_or(Value::Null))
+    }
+
+    /// What a call that works answers.
+    pub(super) async fn done(&self, key: &str, target: &str, body: Value) -> Value {
+        let (status, answer) = self.call(key, "POST", target, body).await;
+        assert_eq!(status, StatusCode::OK, "{target}: {answer}");
+        answer
+    }
+
+    async fn view(&self, key: &str) -> Option<Value> {
+        let (status, mut answer) = self.call(key, "GET", &format!("/events/view/{DRAFT}"), Value::Null).await;
+        (status == StatusCode::OK).then(|| answer["Event"].take())
+    }
+}
+
+pub(super) fn values(event: &Value) -> Vec<&str> {
+    event["Attribute"].as_array().unwrap().iter().map(|attribute| attribute["value"].as_str().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_draft_is_for_its_organisation_and_there_for_those_whom_policy_serves() {
+    let bench = Bench::open().await;
+    let writer = bench.account(AccountKind::Person, &["publishes", "need to know", "cleared"]);
+    let colleague = bench.account(AccountKind::Person, &["need to know"]);
+    let server = bench.account(AccountKind::Organisation, &["need to know"]);
+    let stranger = bench.stranger(&["contributes", "need to know"]);
+    let added = bench.done(&writer, "/events/add", draft()).await;
+    assert_eq!(
+        (&added["Event"]["published"], &added["Event"]["Contribution"]["state"]),
+        (&json!(false), &json!("draft"))
+    );
+    assert_eq!(values(&added["Event"]).len(), 4, "{added}");
+    assert_eq!(values(&bench.view(&colleague).await.unwrap()), [value(0), value(1), value(2)]);
+    assert!(bench.view(&stranger).await.is_none());
+
+    let listed = async |key: &str, target: &str| {
+        let (status, list) = bench.call(key, "GET", target, Value::Null).await;
+        assert_eq!(status, StatusCode::OK, "{list}");
+        list.as_array().unwrap().iter().filter(|line| line["uuid"] == DRAFT).count()
+    };
+    assert_eq!((listed(&colleague, "/events").await, listed(&stranger, "/events").await), (1, 0));
+    // What servers ask that pull.
+    for target in ["/events/index/minimal:1", "/events/index/published:1"] {
+        assert_eq!(listed(&server, target).await, 0, "{target}");
+    }
+    let pulled = format!("/events/view/{DRAFT}/deleted[]:0/deleted[]:1/excludeLocalTags:1");
+    assert_eq!(bench.call(&server, "GET", &pulled, Value::Null).await.0, StatusCode::NOT_FOUND);
+}
+
+/// Every change that can be asked for, of an event and of an attribute.
+fn changes(event: &str, attribute: &str) -> Vec<(String, Value)> {
+    vec![
+        (format!("/events/edit/{event}"), json!({ "info": "mine" })),
+        (format!("/events/edit/{event}/metadata:1"), json!({ "Event": { "uuid": event, "info": "mine" } })),
+        (format!("/events/publish/{event}"), Value::Null),
+        (format!("/events/unpublish/{event}"), Value::Null),
+        (format!("/events/delete/{event}"), Value::Null),
+        (format!("/attributes/add/{event}"), json!({ "type": "domain", "value": "mine.example" })),
+        (format!("/objects/add/{event}"), json!({ "name": "file", "Attribute": [] })),
+        (format!("/attributes/edit/{attribute}"), json!({ "value": "mine.example" })),
+        (format!("/attributes/delete/{attribute}"), Value::Null),
+        ("/tags/attachTagToObject".to_owned(), json!({ "uuid": event, "tag": "tlp:clear" })),
+        ("/tags/attachTagToObject".to_owned(), json!({ "uuid": attribute, "tag": "tlp:clear" })),
+        ("/tags/removeTagFromObject".to_owned(), json!({ "uuid": attribute, "tag": "tlp:amber" })),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_changes_what_is_not_theirs_nor_hears_that_it_is_there() {
+    let bench = Bench::open().await;
+    let writer = bench.account(AccountKind::Person, &["publishes", "need to know", "cleared"]);
+    let reader = bench.account(AccountKind::Person, &["need to know"]);
+    let stranger = bench.stranger(&["contributes", "need to know"]);
+    bench.done(&writer, "/events/add", draft()).await;
+    // Published by an operator: nobody behind the hub owns it, and the stranger does not see it.
+    bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
+    for hidden in [DRAFT, SECRET] {
+        for ((target, body), (nowhere, nothing)) in changes(hidden, &uuid(1)).into_iter().zip(changes(UNKNOWN, UNKNOWN))
+        {
+            let (status, refused) = bench.call(&stranger, "POST", &target, body.clone()).await;
+            let expected = bench.call(&stranger, "POST", &nowhere, nothing).await;
+            assert_eq!((status, &refused["message"]), (expected.0, &expected.1["message"]), "{target}");
+            assert_eq!(status, StatusCode::NOT_FOUND, "{target}: {refused}");
+            if hidden == DRAFT {
+                let (status, refused) = bench.call(&reader, "POST", &target, body).await;
+                assert_eq!(status, StatusCode::FORBIDDEN, "{target}: {refused}");
+            }
+        }
+    }
+    let offers = json!([DRAFT, SECRET, UNKNOWN].map(|uuid| json!({ "Event": { "uuid": uuid, "timestamp": "1" } })));
+    assert_eq!(bench.done(&stranger, "/events/filterEventIdsForPush", offers).await, json!([DRAFT, SECRET, UNKNOWN]));
+    // A visible one is refused by name: only its owner changes it.
+    bench.publish(layered()).await;
+    let (status, refused) =
+        bench.call(&stranger, "POST", &format!("/events/edit/{LAYERED}"), json!({ "info": "mine" })).await;
+    assert_eq!(status, StatusCode::FORBIDDEN, "{refused}");
+    assert!(refused["message"].as_str().unwrap().contains("handed this event in"), "{refused}");
+    assert_eq!(values(&bench.view(&writer).await.unwrap()).len(), 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_goes_from_draft_to_draft_and_others_see_what_is_published() {
+    let bench = Bench::open().await;
+    let writer = bench.account(AccountKind::Person, &["publishes", "need to know"]);
+    let reader = bench.stranger(&[]);
+    let mut event = event(DRAFT, "First", "tlp:green");
+    event["published"] = json!(false);
+    event["Attribute"] =
+        json!([{ "uuid": ATTRIBUTE, "type": "domain", "category": "Network activity", "value": "a.example" }]);
+    bench.done(&writer, "/events/add", event).await;
+    bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
+    let added = bench
+        .done(&writer, &format!("/attributes/add/{DRAFT}"), json!({ "type": "url", "value": "https://b.example/" }))
+        .await;
+    let url = added["Attribute"]["uuid"].as_str().unwrap().to_owned();
+    let object = json!({ "name": "file", "Attribute": [{ "type": "md5", "object_relation": "md5", "value": "c" }] });
+    bench.done(&writer, &format!("/objects/add/{DRAFT}"), object).await;
+    let number = added["Attribute"]["id"].as_str().unwrap();
+    bench.done(&writer, &format!("/attributes/edit/{number}"), json!({ "comment": "panel" })).await;
+    bench.done(&writer, "/tags/attachTagToObject", json!({ "uuid": url, "tag": "x" })).await;
+    let tagged = bench.view(&writer).await.unwrap();
+    assert_eq!((&tagged["info"], &tagged["attribute_count"]), (&json!("Second"), &json!("3")));
+    assert_eq!(
+        (&tagged["Attribute"][1]["comment"], &tagged["Attribute"][1]["Tag"][0]["name"]),
+        (&json!("panel"), &json!("x"))
+    );
+    bench.done(&writer, "/tags/removeTagFromObject", json!({ "uuid": url, "tag": "x" })).await;
+    let untagged = bench.view(&writer).await.unwrap()["Attribute"][1].take();
+    assert!(untagged["Tag"].as_array().is_none_or(Vec::is_empty), "{untagged}");
+    assert!(bench.view(&reader).await.is_none());
+
+    let published = bench.done(&writer, &format!("/events/publish/{DRAFT}"), Value::Null).await;
+    assert_eq!(published["Release"]["to"], json!(["EE", "LU"]), "{published}");
+    assert_eq!(values(&bench.view(&reader).await.unwrap()), ["a.example", "https://b.example/"]);
+    assert_eq!(bench.view(&writer).await.unwrap()["published"], true);
+
+    // The next version is a draft beside what is out.
+    bench.done(&writer, &format!("/attributes/delete/{ATTRIBUTE}"), json!({})).await;
+    assert_eq!(values(&bench.view(&writer).await.unwrap()), ["https://b.example/"]);
+    assert_eq!(values(&bench.view(&reader).await.unwrap()).len(), 2);
+    let deleted = bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
+    assert!(deleted["message"].as_str().unwrap().contains("What is out stays out"), "{deleted}");
+    let (status, refused) = bench.call(&writer, "POST", &format!("/events/delete/{DRAFT}"), Value::Null).await;
+    assert_eq!(status, StatusCode::FORBIDDEN, "{refused}");
+    let third =
+        bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Third", "published": true })).await;
+    assert_eq!((&third["Event"]["published"], &third["Event"]["info"]), (&json!(true), &json!("Third")));
+    assert_eq!(bench.view(&reader).await.unwrap()["info"], "Third");
+    let unpublished = bench.done(&writer, &format!("/events/unpublish/{DRAFT}"), Value::Null).await;
+    assert!(unpublished["message"].as_str().unwrap().contains("What is out stays out"), "{unpublished}");
+    assert_eq!(bench.view(&writer).await.unwrap()["published"], false);
+    assert_eq!(bench.view(&reader).await.unwrap()["published"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
+    let bench = Bench::open().await;
+    let hub = &bench.alone.node.hub;
+    let constituent = bench.stranger(&["contributes", "need to know"]);
+    let reader = bench.account(AccountKind::Person, &["need to know"]);
+    let waiting = || hub.contributions(&bench.accounts).unwrap().contributions;
+    let added = bench.done(&constituent, "/events/add", event(DRAFT, "From the grid", "tlp:green")).await;
+    assert_eq!(added["Event"]["Contribution"]["state"], "submitted", "{added}");
+    let first = waiting().remove(0);
+    assert_eq!((first.title.as_str(), first.organisation.as_str()), ("From the grid", "Grid SOC"));
+    assert!(bench.view(&reader).await.is_none());
+
+    let refuse = RefuseContribution { id: first.id, reason: "say since when".into() };
+    hub.refuse_contribution(&bench.accounts, OPERATOR, refuse).unwrap();
+    let refused = bench.view(&constituent).await.unwrap()["Contribution"].take();
+    assert_eq!((&refused["state"], &refused["reason"]), (&json!("refused"), &json!("say since when")));
+    assert!(waiting().is_empty());
+
+    let changed = json!({ "info": "From the grid, since Monday", "published": true });
+    bench.done(&constituent, &format!("/events/edit/{DRAFT}"), changed).await;
+    let second = waiting().remove(0);
+    let order = |id: u64| PublishContribution { id, group: None, to: None, dry_run: false };
+    // What an operator looked at is what goes out: the text before the change has another number.
+    assert_eq!(
+        hub.publish_contribution(OPERATOR, order(first.id)).await.unwrap_err().kind,
+        cresset_hub::error::ErrorKind::NotFound
+    );
+    let shown = hub.contribution(&bench.accounts, second.id).unwrap();
+    assert!(shown.native.contains("since Monday") && !shown.units.is_empty());
+    let published = hub.publish_contribution(OPERATOR, order(second.id)).await.unwrap();
+    assert!(!published.objects[0].views.is_empty(), "{published:?}");
+    assert_eq!(bench.view(&reader).await.unwrap()["Orgc"]["name"], "Grid SOC");
+    assert_eq!(bench.view(&constituent).await.unwrap()["published"], true);
+    assert!(waiting().is_empty());
+    // A restart reads whose it is.
+    let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(DRAFT).unwrap();
+    let store = &bench.alone.node.parts.store;
+    let known = ContributionQueue::new(Storage::new(store.clone()).contributions()).about(&uuid).unwrap().remove(0);
+    assert_eq!(
+        (known.contribution.state, known.contribution.title.as_str()),
+        (Status::Published, "From the grid, since Monday")
+    );
+}
+
+/// Labels of the hub's own organisation are not for those whom it serves: only the event's author sees it.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_author_sees_what_policy_shows_to_others_only() {
+    let bench = Bench::open().await;
+    let (author, colleague) = (bench.stranger(&["contributes"]), bench.stranger(&["contributes"]));
+    let added = bench.done(&author, "/events/add", event(DRAFT, SECRET_TITLE, "tlp:amber+strict")).await;
+    assert_eq!(
+        (&added["Event"]["Contribution"]["state"], &added["Event"]["info"]),
+        (&json!("submitted"), &json!(SECRET_TITLE))
+    );
+    assert!(bench.view(&colleague).await.is_none());
+    assert_eq!(bench.call(&colleague, "GET", "/events", Value::Null).await.1, json!([]));
+    assert_eq!(bench.call(&author, "GET", "/events", Value::Null).await.1[0]["info"], SECRET_TITLE);
+    let relabelled =
+        json!({ "info": "x", "Tag": [{ "name": "tlp:amber+strict", "deleted": true }, { "name": "tlp:green" }] });
+    assert_eq!(bench.done(&author, &format!("/events/edit/{DRAFT}"), relabelled).await["Event"]["info"], "x");
+    assert!(bench.view(&colleague).await.is_some());
+    bench.done(&author, &format!("/events/delete/{DRAFT}"), Value::Null).await;
+    assert!(bench.view(&author).await.is_none());
+}
+
+/// A MISP server offers, adds, and sends the next version of what it pushed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_pushes_new_events_and_newer_versions_of_its_own() {
+    let bench = Bench::open().await;
+    let server = bench.account(AccountKind::Organisation, &["publishes"]);
+    let push = async |target: &str, event: &Value| {
+        let request = Request::post(target).header("authorization", &server).header("user-agent", "MISP 2.5.1");
+        let request = request.body(Body::from(json!({ "Event": event }).to_string())).unwrap();
+        let response = bench.router.clone().oneshot(request).await.unwrap();
+        let status = response.status();
+        let body = axum::body::to_bytes(response.into_body(), 1 << 24).await.unwrap();
+        (status, serde_json::from_slice::<Value>(&body).unwrap())
+    };
+    let mut event = event(DRAFT, "Pushed", "tlp:green");
+    event["Orgc"] = json!({ "name": "Somebody else", "uuid": UNKNOWN });
+    event["Attribute"] = json!([{ "uuid": ATTRIBUTE, "timestamp": "1790000000", "type": "domain", "category": "Network activity", "value": "a.example" }]);
+    let offer = |time: &str| json!([{ "Event": { "uuid": DRAFT, "timestamp": time } }]);
+    let wanted = async |time: &str| bench.done(&server, "/events/filterEventIdsForPush", offer(time)).await;
+    assert_eq!(wanted("1790000000").await, json!([DRAFT]));
+    let (status, added) = push("/events/add/metadata:1", &event).await;
+    assert_eq!((status, &added["Event"]["Orgc"]["name"]), (StatusCode::OK, &json!("Somebody else")), "{added}");
+    assert!(added["Event"]["Attribute"].is_null());
+    assert_eq!(wanted("1790000000").await, json!([]));
+
+    let edit = format!("/events/edit/{DRAFT}/metadata:1");
+    let (status, refused) = push(&edit, &event).await;
+    assert_eq!(
+        (status, refused["errors"].as_str().unwrap().contains("not newer")),
+        (StatusCode::FORBIDDEN, true),
+        "{refused}"
+    );
+    event["timestamp"] = json!("1790000100");
+    event["Attribute"][0]["timestamp"] = json!("1790000100");
+    event["Attribute"][0]["deleted"] = json!(true);
+    assert_eq!(wanted("1790000100").await, json!([DRAFT]));
+    assert_eq!(push(&edit, &event).await.0, StatusCode::OK);
+    assert_eq!(wanted("1790000100").await, json!([]));
+    // Another server would refuse an event in which nothing lives, and keep the attribute.
+    let pulled = format!("/events/view/{DRAFT}/deleted[]:0/deleted[]:1/excludeLocalTags:1");
+    let pulled = bench.call(&server, "GET", &pulled, Value::Null).await.1;
+    assert_eq!(values(&pulled["Event"]), ["a.example", "All that was shared here until 2026-09-21 was deleted."]);
+    let event = bench.view(&server).await.unwrap();
+    assert_eq!(
+        (&event["timestamp"], values(&event).len(), &event["published"]),
+        (&json!("1790000100"), 0, &json!(true))
+    );
+}
+
+impl Bench {
+    /// What an organisation's own book says of the draft.
+    fn known(&self) -> Vec<Entry> {
+        let parts = &self.alone.node.parts;
+        parts.contributions.queue.about(&uuid_of(DRAFT)).unwrap()
+    }
+
+    /// Titles of the versions that are out.
+    fn out(&self) -> Vec<String> {
+        let versions = self.alone.node.parts.store.object_versions(&uuid_of(DRAFT)).unwrap();
+        versions.into_iter().map(|record| record.title).collect()
+    }
+
+    fn holds(&self) -> Vec<QueueNumber> {
+        hold::list(&self.alone.node.parts.publisher).unwrap().into_iter().map(|(number, _)| number).collect()
+    }
+}
+
+fn uuid_of(text: &str) -> ObjectUuid {
+    ObjectUuid::parse_hyphenated(text).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_its_author_corrects_while_it_is_on_hold_does_not_go_out() {
+    let bench = Bench::configured(|config| config.publish.hold = 600).await;
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
+    let added = bench.done(&writer, "/events/add", event(DRAFT, "Names a victim", "tlp:green")).await;
+    assert_eq!(added["Event"]["Contribution"]["state"], "on-hold", "{added}");
+    let edit = format!("/events/edit/{DRAFT}");
+    let corrected = bench.done(&writer, &edit, json!({ "info": "Names nobody", "published": true })).await;
+    assert_eq!((&corrected["Event"]["Contribution"]["state"], bench.holds().len()), (&json!("on-hold"), 1));
+    bench.done(&writer, &format!("/events/unpublish/{DRAFT}"), Value::Null).await;
+    assert_eq!(bench.view(&writer).await.unwrap()["Contribution"]["state"], "draft");
+    assert!(bench.holds().is_empty());
+    bench.done(&writer, &format!("/events/publish/{DRAFT}"), Value::Null).await;
+    bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
+    assert!(bench.holds().is_empty() && bench.view(&writer).await.is_none());
+    bench.alone.pass(601);
+    hold::pass(&bench.alone.node.parts.publisher).unwrap();
+    assert!(bench.out().is_empty());
+}
+
+/// Only values on warning lists are held: what an operator takes back as a false positive is the author's again.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_held_for_a_listed_value_keeps_its_document() {
+    let folder = tempfile::tempdir().unwrap();
+    let list =
+        json!({ "name": "Resolvers", "type": "cidr", "list": ["8.8.8.0/24"], "matching_attributes": ["ip-dst"] });
+    std::fs::write(folder.path().join("resolvers.json"), list.to_string()).unwrap();
+    let bench = Bench::configured(|config| {
+        config.publish.warninglists = Some(folder.path().to_owned());
+        config.publish.hold_listed = 3_600;
+    });
+    let bench = bench.await;
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
+    let mut event = event(DRAFT, "Beacons", "tlp:green");
+    event["Attribute"] =
+        json!([{ "uuid": ATTRIBUTE, "type": "ip-dst", "category": "Network activity", "value": "8.8.8.8" }]);
+    let added = bench.done(&writer, "/events/add", event).await;
+    assert_eq!(added["Event"]["Contribution"]["state"], "on-hold", "{added}");
+    hold::undo(&bench.alone.node.parts.publisher, bench.holds()[0]).unwrap();
+    assert_eq!(values(&bench.view(&writer).await.unwrap()), ["8.8.8.8"]);
+    bench.done(&writer, &format!("/attributes/delete/{ATTRIBUTE}"), json!({})).await;
+    bench.done(&writer, &format!("/events/publish/{DRAFT}"), Value::Null).await;
+    assert_eq!(bench.out(), ["Beacons"]);
+}
+
+/// Lists look at copies, one after the other, while authors go on.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
+    let bench = Bench::configured(|config| config.publish.hold = 600).await;
+    let (parts, writer) = (&bench.alone.node.parts, bench.account(AccountKind::Person, &["publishes"]));
+    bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
+    let copy = bench.known().remove(0);
+    bench.alone.pass(601);
+    hold::pass(&parts.publisher).unwrap();
+    assert_eq!(bench.out(), ["First"]);
+    bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
+    let settled = parts.contributions.refresh(copy).unwrap().unwrap();
+    assert_eq!((&settled.contribution.state, settled.contribution.title.as_str()), (&Status::Draft, "Second"));
+    assert_eq!(bench.view(&writer).await.unwrap()["info"], "Second");
+}
+
+/// The keys of documents are in no backup.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_draft_that_came_back_without_its_document_locks_no_event() {
+    let bench = Bench::open().await;
+    let (store, writer) = (&bench.alone.node.parts.store, bench.account(AccountKind::Person, &["publishes"]));
+    let lose_document = || {
+        let known = bench.known().remove(0);
+        store.close_desk_entry(Desk::Contribution, known.number, &codec::encode(&known.contribution)).unwrap();
+    };
+    let mut event = event(DRAFT, "First", "tlp:green");
+    event["published"] = json!(false);
+    bench.done(&writer, "/events/add", event.clone()).await;
+    lose_document();
+    assert!(bench.view(&writer).await.is_none());
+    event["published"] = json!(true);
+    bench.done(&writer, "/events/add", event).await;
+    let edit = format!("/events/edit/{DRAFT}");
+    bench.done(&writer, &edit, json!({ "info": "Lost" })).await;
+    lose_document();
+    bench.done(&writer, &edit, json!({ "info": "Second", "published": true })).await;
+    assert_eq!(bench.out(), ["First", "Second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_after_publishing_leaves_no_event_without_an_owner() {
+    let bench = Bench::open().await;
+    let (parts, writer) = (&bench.alone.node.parts, bench.account(AccountKind::Person, &["publishes"]));
+    let mut second = event(DRAFT, "Second", "tlp:green");
+    second["published"] = json!(false);
+    bench.done(&writer, "/events/add", second.clone()).await;
+    let draft = bench.known().remove(0).contribution;
+    // A claim that comes to nothing changes nothing.
+    let before = parts.contributions.queue.claim(&draft).unwrap();
+    parts.contributions.queue.disclaim(&draft, before).unwrap();
+    assert_eq!(bench.known()[0].contribution, draft);
+    parts.contributions.queue.claim(&draft).unwrap();
+    bench.publish(second).await;
+    assert_eq!(bench.view(&writer).await.unwrap()["published"], true);
+    bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Third", "published": true })).await;
+    assert_eq!(bench.out(), ["Second", "Third"]);
+}
+
+/// Constituents get national events before the hub does.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_draft_reserves_nothing_against_other_organisations() {
+    let bench = Bench::open().await;
+    let (owner, squatter) =
+        (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&["contributes"]));
+    let hub = &bench.alone.node.hub;
+    let squat = |uuid: &str| {
+        let tags = json!([{ "name": "tlp:green" }]);
+        json!({ "uuid": uuid, "timestamp": "7", "info": "Mine", "published": false, "Tag": tags })
+    };
+    for (key, uuid) in [(&squatter, DRAFT), (&squatter, SECRET), (&owner, SECRET)] {
+        bench.done(key, "/events/add", squat(uuid)).await;
+    }
+    bench.done(&owner, "/events/add", event(DRAFT, "Official", "tlp:green")).await;
+    // Hidden from both, whose drafts must not tell.
+    bench.publish(event(SECRET, SECRET_TITLE, "tlp:red")).await;
+    for author in [&squatter, &owner] {
+        let handed_in = bench.done(author, &format!("/events/publish/{SECRET}"), Value::Null).await;
+        assert!(handed_in["message"].as_str().unwrap().starts_with("Event submitted"), "{handed_in}");
+        let waiting = hub.contributions(&bench.accounts).unwrap().contributions.remove(0);
+        assert!(waiting.taken, "{waiting:?}");
+        let order = PublishContribution { id: waiting.id, group: None, to: None, dry_run: false };
+        let refused = hub.publish_contribution(OPERATOR, order).await.unwrap_err();
+        assert!(refused.message.contains("somebody else publishes"), "{refused}");
+        let deleted = bench.done(author, &format!("/events/delete/{SECRET}"), Value::Null).await;
+        assert_eq!(deleted["message"], "Event deleted.");
+    }
+    bench.done(&owner, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
+    assert_eq!(bench.out(), ["Official", "Second"]);
+}
+
+/// The same UUID in two organisations: the one that published counts, for those who see it.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_of_others_stands_in_the_place_of_a_draft() {
+    let bench = Bench::open().await;
+    let (owner, author) =
+        (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&["contributes", "need to know"]));
+    let colleague = bench.stranger(&["contributes"]);
+    let (mut mine, attribute) = (event(DRAFT, "Mine", "tlp:amber"), json!({ "type": "domain", "value": "a.example" }));
+    mine["published"] = json!(false);
+    mine["Attribute"] = json!([{ "uuid": ATTRIBUTE, "type": "domain", "category": "Other", "value": "mine.example" }]);
+    bench.done(&author, "/events/add", mine).await;
+    bench.done(&owner, "/events/add", event(DRAFT, "Official", "tlp:green")).await;
+
+    let seen = bench.view(&author).await.unwrap();
+    let own = &seen["Contribution"];
+    assert_eq!(
+        (&seen["info"], &seen["published"], &own["state"]),
+        (&json!("Official"), &json!(true), &json!("overtaken"))
+    );
+    assert!(own["reason"].as_str().unwrap().contains("another UUID"), "{own}");
+    // Nothing of their work is lost.
+    assert_eq!((&own["Event"]["info"], values(&own["Event"])), (&json!("Mine"), vec!["mine.example"]));
+    let listed = bench.call(&author, "GET", "/events", Value::Null).await.1;
+    let [line] = listed.as_array().unwrap().as_slice() else { panic!("{listed}") };
+    assert_eq!((&line["info"], &line["Contribution"]["state"]), (&json!("Official"), &json!("overtaken")));
+    // Who does not see the draft hears nothing of it.
+    assert!(bench.view(&colleague).await.unwrap()["Contribution"].is_null());
+    let listed = bench.call(&colleague, "GET", "/events", Value::Null).await.1;
+    assert!(listed[0]["info"] == "Official" && listed[0]["Contribution"].is_null(), "{listed}");
+
+    for (target, body) in [
+        (format!("/events/edit/{DRAFT}"), json!({ "info": "Mine still" })),
+        (format!("/events/publish/{DRAFT}"), Value::Null),
+        (format!("/attributes/add/{DRAFT}"), attribute),
+    ] {
+        let (status, refused) = bench.call(&author, "POST", &target, body).await;
+        assert!(
+            status == StatusCode::FORBIDDEN && refused["message"].as_str().unwrap().contains("another UUID"),
+            "{refused}"
+        );
+    }
+    let offer = json!([{ "Event": { "uuid": DRAFT, "timestamp": "99999999999" } }]);
+    assert_eq!(bench.done(&author, "/events/filterEventIdsForPush", offer).await, json!([]));
+    // A tag is a note on the event that they see.
+    let tag = json!({ "uuid": DRAFT, "tag": "case:7" });
+    assert!(
+        bench.done(&author, "/tags/attachTagToObject", tag).await["message"].as_str().unwrap().starts_with("Local")
+    );
+    bench.done(&author, &format!("/events/delete/{DRAFT}"), Value::Null).await;
+    let seen = bench.view(&author).await.unwrap();
+    assert_eq!((&seen["info"], &seen["Contribution"]), (&json!("Official"), &Value::Null));
+}
+
+/// Whoever knows a UUID from elsewhere must not find out that this hub has the event.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hidden_event_keeps_nobody_from_its_uuid() {
+    let bench = Bench::open().await;
+    bench.publish(event(SECRET, SECRET_TITLE, "tlp:red")).await;
+    let (contributor, publisher) =
+        (bench.stranger(&["contributes", "need to know"]), bench.account(AccountKind::Organisation, &["publishes"]));
+    let told = async |key: &str, uuid: &str, is_published: bool| {
+        let mut event = event(uuid, "Mine", "tlp:green");
+        event["published"] = json!(is_published);
+        let (added, text) = bench.ask(key, "POST", "/events/add", &event).await;
+        let seen = bench.ask(key, "GET", &format!("/events/view/{uuid}"), &Value::Null).await.1;
+        let listed = bench.ask(key, "GET", "/events", &Value::Null).await.1;
+        let deleted = bench.ask(key, "POST", &format!("/events/delete/{uuid}"), &Value::Null).await.1;
+        let id = cresset_interop::misp::server::number_of(&uuid_of(uuid)).to_string();
+        let told =
+            [text, seen, listed, deleted].map(|text| without_moments(&text.replace(uuid, "UUID").replace(&id, "ID")));
+        (added.status, told)
+    };
+    for (key, is_published) in [(&contributor, false), (&contributor, true), (&publisher, false)] {
+        let (status, hidden) = told(key, SECRET, is_published).await;
+        assert_eq!((status, &hidden), (StatusCode::OK, &told(key, UNKNOWN, is_published).await.1));
+    }
+    // It cannot go out. Its author hears that an operator decides, and the operator why.
+    let added = bench.done(&publisher, "/events/add", event(SECRET, "Mine", "tlp:green")).await;
+    assert_eq!(
+        (&added["Event"]["info"], &added["Event"]["Contribution"]["state"]),
+        (&json!("Mine"), &json!("submitted"))
+    );
+    let waiting = bench.alone.node.hub.contributions(&bench.accounts).unwrap().contributions;
+    assert!(waiting.len() == 1 && waiting[0].taken, "{waiting:?}");
+}
+
+/// An answer without the second in which it was made.
+fn without_moments(text: &str) -> String {
+    fn clear(value: &mut Value) {
+        match value {
+            Value::Object(fields) => {
+                fields.remove("since");
+                fields.values_mut().for_each(clear);
+            }
+            Value::Array(members) => members.iter_mut().for_each(clear),
+            _ => {}
+        }
+    }
+    let mut answer = serde_json::from_str(text).unwrap();
+    clear(&mut answer);
+    answer.to_string()
+}
+
+/// By halving the time that it offers, a server would find out when a colleague's event was changed.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_caller_does_not_see_is_wanted_whatever_its_time() {
+    let bench = Bench::open().await;
+    let writer = bench.account(AccountKind::Person, &["publishes", "need to know", "cleared"]);
+    let colleague = bench.account(AccountKind::Organisation, &["contributes"]);
+    let mut event = event(DRAFT, "Between two", "tlp:red");
+    event["published"] = json!(false);
+    bench.done(&writer, "/events/add", event).await;
+    for time in ["1", "99999999999"] {
+        let offer = json!([{ "Event": { "uuid": DRAFT, "timestamp": time } }]);
+        assert_eq!(bench.done(&colleague, "/events/filterEventIdsForPush", offer).await, json!([DRAFT]));
+    }
+}
