@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build softtoken demo test test-long test-clients guides lint fuzz-check docs deny bench bench-large oracle
+.PHONY: help setup build softtoken demo test test-long test-clients guides lint fuzz-check docs deny bench bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
@@ -52,8 +52,12 @@ docs: setup ## API documentation, warnings are errors
 deny: setup ## bans, licences, sources, advisories
 	@./.ci/deny
 
-bench: build softtoken ## benchmarks; ratios against limits measured in the same run
-	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench
+bench: build softtoken ## real hubs beside peers and limits of the same run; LOAD="--only reads --events 100000" selects
+	@./.ci/setup mosquitto mosquitto-clients
+	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench $(LOAD)
+
+bench-micro: build ## single components, with criterion
+	cargo bench --profile release --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
 
 bench-large: build ## growth of the store up to ten million leaves (minutes, and 8 GiB of disk)
 	CRESSET_BENCH_LARGE=1 cargo bench --profile release --bench growth

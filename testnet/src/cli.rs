@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::founding;
 use crate::hub::Hub;
-use crate::load::{self, Amount};
+use crate::load;
 use crate::network::Network;
 use crate::process::{self, Lifetime, Programs};
 use crate::release::{self, ReleaseCommand};
@@ -108,20 +108,10 @@ enum Command {
         #[arg(long)]
         keep: bool,
     },
-    /// Measure what three real hubs do in a second, beside limits measured in the same run.
+    /// Benchmark real hubs, beside peers and limits measured in the same run.
     Load {
-        /// Urgent objects, published one by one.
-        #[arg(long, default_value_t = 200)]
-        urgent: usize,
-        /// Objects published in bulk.
-        #[arg(long, default_value_t = 20_000)]
-        bulk: usize,
-        /// Events that a MISP client pulls.
-        #[arg(long, default_value_t = 1_000)]
-        pulled: usize,
-        /// Attributes of one large event.
-        #[arg(long, default_value_t = 20_000)]
-        large: usize,
+        #[command(flatten)]
+        options: load::Options,
         /// Write the figures as JSON into a file.
         #[arg(long, value_name = "FILE")]
         figures: Option<PathBuf>,
@@ -240,14 +230,12 @@ fn run(command: Command) -> Result<()> {
                 }
             })
         }
-        Command::Load { urgent, bulk, pulled, large, figures, dir, keep } => {
-            in_directory(dir, "load", keep, |directory| {
-                let measured = load::run(directory, Amount { urgent, bulk, pulled, large })?;
-                let Some(file) = figures else { return Ok(()) };
-                let json = serde_json::to_vec_pretty(&measured)?;
-                std::fs::write(&file, json).with_context(|| format!("cannot write `{}`", file.display()))
-            })
-        }
+        Command::Load { options, figures, dir, keep } => in_directory(dir, "load", keep, |directory| {
+            let measured = load::run(directory, &options)?;
+            let Some(file) = figures else { return Ok(()) };
+            let json = serde_json::to_vec_pretty(&measured)?;
+            std::fs::write(&file, json).with_context(|| format!("cannot write `{}`", file.display()))
+        }),
         Command::Simulate(arguments) => simulate::run(&arguments),
         Command::Release(command) => in_directory(None, "release", false, |scratch| release::run(&command, scratch)),
     }

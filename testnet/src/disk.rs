@@ -1,6 +1,7 @@
 //! Copies of a stopped hub's directory: backups as an administrator makes them, and what goes wrong with them.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -20,6 +21,18 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Bytes that the files below a directory take on the disk.
+pub(crate) fn size(directory: &Path) -> Result<u64> {
+    const BLOCK_BYTES: u64 = 512;
+    let mut total = 0;
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let metadata = entry.metadata()?;
+        total += if metadata.is_dir() { size(&entry.path())? } else { metadata.blocks() * BLOCK_BYTES };
+    }
+    Ok(total)
 }
 
 /// Replaces a directory by a copy of another.

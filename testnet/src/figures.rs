@@ -30,6 +30,16 @@ pub(crate) fn peak_mib(pid: u32) -> Option<u64> {
     memory_mib(pid, "VmHWM:")
 }
 
+/// Processor time that a process has used, in user and kernel mode.
+pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+    // The unit of `/proc` on Linux, whatever the kernel's own tick.
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // Fields 14 and 15 of proc(5); the name in field 2 may contain spaces.
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    times.map(|ticks| Some(ticks.parse::<f64>().ok()? / TICKS_PER_SECOND)).sum()
+}
+
 fn memory_mib(pid: u32, line: &str) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|text| text.strip_prefix(line))?;

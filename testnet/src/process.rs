@@ -208,6 +208,12 @@ impl Daemon {
     }
 }
 
+impl From<Child> for Daemon {
+    fn from(child: Child) -> Self {
+        Self { child }
+    }
+}
+
 impl Drop for Daemon {
     fn drop(&mut self) {
         // Nothing can be done about a failure here; the process is gone or not ours any more.

@@ -1,143 +1,174 @@
-//! Load: what real hubs do in a second, and how long an urgent object takes to the next Member State.
+//! Benchmarks of real hubs: searches, throughput, disk space and latency.
 //!
-//! Every figure stands beside a limit measured in the same run, because machines differ and are shared.
+//! Every figure stands beside a peer or limit measured in the same run, because machines differ and are shared.
 
+mod events;
 mod hostile;
+mod large;
 mod latency;
 mod limits;
+mod mosquitto;
 mod national;
+mod reads;
+mod table;
 mod throughput;
+mod transfer;
 
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use clap::{Args, ValueEnum};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
 pub(crate) use self::latency::percentile;
 use crate::founding;
+use crate::misp::client::Client;
 use crate::network::Network;
 use crate::process::{Lifetime, Programs};
 use crate::story::Story;
 use crate::topology::Topology;
 
-const HUBS: usize = 3;
 const OFFICERS: usize = 3;
 const PUBLISHER: usize = 0;
 const AWAY: usize = 1;
 const READER: usize = 2;
 
-/// How much load.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Amount {
-    /// Urgent objects published one by one.
-    pub(crate) urgent: usize,
-    /// Objects published in bulk.
-    pub(crate) bulk: usize,
+/// What to measure, and with how much load.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// Parts, separated by commas; all if absent.
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    only: Vec<Part>,
+    /// Events that the hub holds for the second round of searches.
+    #[arg(long, default_value_t = 1_000_000)]
+    events: usize,
+    /// Events that it holds for the first round.
+    #[arg(long, default_value_t = 10_000)]
+    baseline: usize,
+    /// Attributes of each of those events.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    attributes: u16,
+    /// Urgent objects, published one by one.
+    #[arg(long, default_value_t = 200)]
+    urgent: usize,
+    /// Objects of the parts `transfer` and `bulk`.
+    #[arg(long, default_value_t = 20_000)]
+    bulk: usize,
     /// Events that a MISP client pulls.
-    pub(crate) pulled: usize,
+    #[arg(long, default_value_t = 1_000)]
+    pulled: usize,
     /// Attributes of one large event.
-    pub(crate) large: usize,
+    #[arg(long, default_value_t = 20_000)]
+    large: usize,
 }
 
-/// What a run measured.
+/// A part that can run alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Events of 1 kB until two other hubs have stored them, beside mosquitto; disk space.
+    Transfer,
+    /// Urgent objects, one by one.
+    Urgent,
+    /// Publishing a feed, and a hub that catches up after an outage.
+    Bulk,
+    /// One large event, beside parsing and writing its JSON.
+    Large,
+    /// MISP clients add, pull and search events, and send invalid ones.
+    Misp,
+    /// Searches at two sizes; memory and start time.
+    Reads,
+}
+
+impl Options {
+    fn wants(&self, part: Part) -> bool {
+        self.only.is_empty() || self.only.contains(&part)
+    }
+}
+
+/// What a run measured. Parts that did not run are null or empty.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Figures {
-    pub(crate) latency: latency::Latency,
-    pub(crate) throughput: throughput::Throughput,
-    pub(crate) national: national::National,
-    pub(crate) limits: limits::Limits,
+    latency: Option<latency::Latency>,
+    throughput: Option<throughput::Throughput>,
+    national: Option<national::National>,
+    transfer: Option<transfer::Transfer>,
+    large: Option<large::Large>,
+    reads: Vec<reads::Reads>,
+    limits: limits::Limits,
 }
 
-/// Measures in a new directory.
-pub(crate) fn run(directory: &Path, amount: Amount) -> Result<Figures> {
+/// Measures in a new directory and prints the table.
+pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
     let programs = Programs::locate()?;
-    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let topology = Topology::create(directory, 3, OFFICERS)?;
     let story = Story::new();
-    founding::found(&story, &programs, &topology, None)?;
-    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
-    network.wait_until_connected()?;
     let runtime = Runtime::new().context("no threads for the clients")?;
     let limits = story.step("Measure this machine's limits", || limits::measure(directory))?;
-    let national = story.step("MISP clients hand in, pull and search events", || {
-        national::measure(&runtime, &mut network, (PUBLISHER, READER), amount)
-    })?;
-    let title = format!("Publish {} urgent objects one by one", amount.urgent);
-    let latency = story.step(&title, || latency::measure(&runtime, &network, PUBLISHER, amount.urgent))?;
-    let title = format!("Publish {} objects in bulk while one hub is away, then bring it back", amount.bulk);
-    let throughput =
-        story.step(&title, || throughput::measure(&runtime, &mut network, PUBLISHER, AWAY, amount.bulk))?;
-    network.stop_all()?;
-    let figures = Figures { latency, throughput, national, limits };
-    tell(&story, &figures);
-    Ok(figures)
+    let mut figures =
+        Figures { latency: None, throughput: None, national: None, transfer: None, large: None, reads: vec![], limits };
+    let mut measure = || {
+        if options.only != [Part::Reads] {
+            let mut network = start(&story, &programs, &topology)?;
+            writes(&story, &runtime, &mut network, directory, options, &mut figures)?;
+            network.stop_all()?;
+        }
+        if options.wants(Part::Reads) {
+            // A network of its own, so that the hub holds exactly these events.
+            let topology = Topology::create(&directory.join("reads"), 2, OFFICERS)?;
+            let mut network = start(&story, &programs, &topology)?;
+            let load = ([options.baseline, options.events], usize::from(options.attributes));
+            figures.reads = reads::measure(&story, &runtime, &mut network, (PUBLISHER, AWAY), load)?;
+            network.stop_all()?;
+        }
+        Ok(())
+    };
+    // The parts before one that failed are still worth their table.
+    let outcome = measure();
+    println!("\nFigures");
+    story.table(&table::rows(&figures));
+    outcome.map(|()| figures)
 }
 
-fn tell(story: &Story, figures: &Figures) {
-    let Figures { latency, throughput, national, limits } = figures;
-    let row = |cells: [String; 4]| cells.to_vec();
-    let per_second = |rate: f64| format!("{rate:.0}/s");
-    let ms = |ms: f64| format!("{ms:.1} ms");
-    println!("\nFigures");
-    let rows = [
-        row(["what".into(), "figure".into(), "limit in this run".into(), "ratio".into()]),
-        row([
-            "urgent: call to stored elsewhere, p50".into(),
-            ms(latency.stored_p50_ms),
-            format!("{} on the token", ms(latency.sign_p50_ms)),
-            format!("{:.1}", latency.stored_p50_ms / latency.sign_p50_ms),
-        ]),
-        row(["the same, p99".into(), ms(latency.stored_p99_ms), String::new(), String::new()]),
-        row([
-            "urgent: call to acknowledged, p50".into(),
-            ms(latency.acknowledged_p50_ms),
-            String::new(),
-            String::new(),
-        ]),
-        row([
-            "bulk: publish, to acknowledged".into(),
-            per_second(throughput.published_per_s),
-            format!("{} hybrid signatures on a CPU", per_second(limits.signatures_per_s)),
-            format!("{:.1}", throughput.published_per_s / limits.signatures_per_s),
-        ]),
-        row([
-            "bulk: receive, open, store after an outage".into(),
-            per_second(throughput.received_per_s),
-            format!("{} hybrid verifications on a CPU", per_second(limits.verifications_per_s)),
-            format!("{:.1}", throughput.received_per_s / limits.verifications_per_s),
-        ]),
-        row([
-            "MISP client: search all attributes".into(),
-            format!("{:.0} attributes/s", national.searched_per_s),
-            format!("{:.0} parsed and written as JSON", national.json_per_s),
-            format!("{:.2}", national.searched_per_s / national.json_per_s),
-        ]),
-        row([
-            format!("MISP server: pull {} such events", national.pulled),
-            format!("{:.1} s", national.pull_s),
-            String::new(),
-            String::new(),
-        ]),
-        row([
-            "MISP client: one large event, to signed and answered".into(),
-            format!("{:.0} ms/MiB", national.large_ms_per_mib),
-            format!("{:.0} ms/MiB for good JSON", national.json_ms_per_mib),
-            format!("{:.1}", national.large_ms_per_mib / national.json_ms_per_mib),
-        ]),
-        row([
-            "hostile documents: the slowest refusal".into(),
-            format!("{:.0} ms/MiB", national.refused_ms_per_mib),
-            format!("{:.0} ms/MiB for good JSON", national.json_ms_per_mib),
-            format!("{:.1}", national.refused_ms_per_mib / national.json_ms_per_mib),
-        ]),
-    ];
-    let added = national.added_per_s.iter().map(|(way, rate)| {
-        row([
-            format!("MISP client: hand in events of {} attributes, {} at a time", way.attributes, way.at_a_time),
-            format!("{rate:.0} attributes/s"),
-            format!("{:.0} parsed and written as JSON", national.json_per_s),
-            format!("{:.2}", rate / national.json_per_s),
-        ])
-    });
-    story.table(&rows.into_iter().chain(added).collect::<Vec<_>>());
+fn start<'a>(story: &Story, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+    founding::found(story, programs, topology, None)?;
+    let mut network = Network::start(programs, topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+    Ok(network)
+}
+
+fn writes(
+    story: &Story,
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    directory: &Path,
+    options: &Options,
+    figures: &mut Figures,
+) -> Result<()> {
+    if options.wants(Part::Transfer) {
+        let title = format!("Pass {} events of 1 kB through mosquitto, then to two hubs", options.bulk);
+        let measure = || transfer::measure(runtime, network, directory, (PUBLISHER, READER), options.bulk);
+        figures.transfer = Some(story.step(&title, measure)?);
+    }
+    if options.wants(Part::Urgent) {
+        let title = format!("Publish {} urgent objects one by one", options.urgent);
+        figures.latency = Some(story.step(&title, || latency::measure(runtime, network, PUBLISHER, options.urgent))?);
+    }
+    if options.wants(Part::Misp) {
+        let measure = || national::measure(runtime, network, (PUBLISHER, READER), options);
+        figures.national = Some(story.step("MISP clients add, pull and search events", measure)?);
+    }
+    if options.wants(Part::Bulk) {
+        let title = format!("Publish {} objects in bulk while one hub is away, then bring it back", options.bulk);
+        let measure = || throughput::measure(runtime, network, PUBLISHER, AWAY, options.bulk);
+        figures.throughput = Some(story.step(&title, measure)?);
+    }
+    if options.wants(Part::Large) {
+        // In a consortium the recipients have processors of their own.
+        [AWAY, READER].into_iter().try_for_each(|hub| network.stop(hub))?;
+        let client = Client::with(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
+        let title = format!("Submit events of {} attributes", options.large);
+        figures.large = Some(story.step(&title, || runtime.block_on(large::measure(&client, options.large)))?);
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::{Amount, hostile};
+use super::{Options, hostile};
 use crate::answers::Published;
 use crate::control::Control;
 use crate::eventually::eventually;
@@ -62,9 +62,10 @@ pub(super) fn measure(
     runtime: &Runtime,
     network: &mut Network<'_>,
     (writer, reader): (usize, usize),
-    amount: Amount,
+    amount: &Options,
 ) -> Result<National> {
     let (here, there) = (Client::of(&network.hub(writer))?, Client::of(&network.hub(reader))?);
+    let before = network.hub(reader).status()?.objects as usize;
     runtime.block_on(async {
         here.push(event("national warm-up", 1).to_string()).await?;
         // In a consortium the recipients have processors of their own.
@@ -88,7 +89,7 @@ pub(super) fn measure(
         let all = amount.pulled + WAYS_IN.iter().map(|way| way.events).sum::<usize>() + 2;
         tokio::task::block_in_place(|| {
             eventually("every event", ARRIVAL_DEADLINE, || {
-                Ok((network.hub(reader).status()?.objects >= all as u64).then_some(()))
+                Ok((network.hub(reader).status()?.objects >= (before + all) as u64).then_some(()))
             })
         })?;
         let began = Instant::now();

@@ -1,0 +1,97 @@
+//! Synthetic events for the benchmarks, and publishing them as a feed would.
+
+use std::fmt::Write;
+use std::ops::Range;
+
+use anyhow::{Result, ensure};
+use data_encoding::HEXLOWER;
+use futures::future::try_join_all;
+use serde::Deserialize;
+use sha2::{Digest, Sha256};
+
+use crate::control::Control;
+use crate::topology::HubSite;
+
+/// Timestamp of event 0. Each later event is one second newer.
+pub(super) const FIRST_TIMESTAMP: u64 = 1_700_000_000;
+/// Attributes that make an event of about 1 kB.
+pub(super) const KILOBYTE_ATTRIBUTES: usize = 3;
+/// Events of one request. Each is two leaves, and all requests in flight must fit into the log writer's queue.
+const EVENTS_PER_DOCUMENT: usize = 1_000;
+const DOCUMENTS_IN_FLIGHT: usize = 3;
+
+/// An event with the fields that PyMISP writes. UUIDs and values are as random as real ones, so they compress no better.
+pub(super) fn event(number: usize, attributes: usize, tag: Option<&str>) -> String {
+    let time = FIRST_TIMESTAMP + number as u64;
+    let (uuid, name) = identity(number, usize::MAX);
+    let tag = tag.map(|tag| format!(r#",{{"name":"{tag}"}}"#)).unwrap_or_default();
+    let mut text = format!(
+        r#"{{"Event":{{"uuid":"{uuid}","info":"Phishing campaign {name} (fictional)","date":"2023-11-14","timestamp":"{time}","publish_timestamp":"{time}","analysis":"2","threat_level_id":"3","distribution":"3","published":true,"Tag":[{{"name":"tlp:green"}}{tag}],"Attribute":["#
+    );
+    for attribute in 0..attributes {
+        let (uuid, name) = identity(number, attribute);
+        let comma = if attribute == 0 { "" } else { "," };
+        // Writing to a String cannot fail.
+        let _ = write!(
+            text,
+            r#"{comma}{{"uuid":"{uuid}","type":"domain","category":"Network activity","to_ids":true,"timestamp":"{time}","distribution":"5","comment":"landing page","deleted":false,"disable_correlation":false,"value":"{name}.example.org"}}"#
+        );
+    }
+    text + "]}}"
+}
+
+/// The value of the first attribute of an event.
+pub(super) fn value(number: usize) -> String {
+    format!("{}.example.org", identity(number, 0).1)
+}
+
+/// A UUID and a name for one element of an event.
+fn identity(event: usize, element: usize) -> (String, String) {
+    let digest = Sha256::new_with_prefix(event.to_be_bytes()).chain_update(element.to_be_bytes()).finalize();
+    let hex = HEXLOWER.encode(&digest);
+    let uuid = format!("{}-{}-4{}-9{}-{}", &hex[..8], &hex[8..12], &hex[12..15], &hex[15..18], &hex[18..30]);
+    (uuid, hex[32..48].to_owned())
+}
+
+/// Publishes `make(n)` for each number, several documents at a time, and waits until all are signed.
+pub(super) async fn publish(site: &HubSite, numbers: Range<usize>, make: impl Fn(usize) -> String) -> Result<()> {
+    let (numbers, make) = (&numbers, &make);
+    let connection = |lane: usize| async move {
+        let mut client = Control::connect(site).await?;
+        for first in numbers.clone().step_by(EVENTS_PER_DOCUMENT).skip(lane).step_by(DOCUMENTS_IN_FLIGHT) {
+            let events: Vec<String> = (first..numbers.end.min(first + EVENTS_PER_DOCUMENT)).map(make).collect();
+            let response: Response = client.post("/v1/publish", format!("[{}]", events.join(",")).into()).await?;
+            let released = response.objects.iter().filter(|object| object.release.is_some()).count();
+            let reason = response.objects.into_iter().find_map(|object| object.refused).unwrap_or_default();
+            ensure!(released == events.len(), "{released} of {} events were published: {reason}", events.len());
+        }
+        Ok(())
+    };
+    try_join_all((0..DOCUMENTS_IN_FLIGHT).map(connection)).await.map(drop)
+}
+
+#[derive(Deserialize)]
+struct Response {
+    objects: Vec<Object>,
+}
+
+#[derive(Deserialize)]
+struct Object {
+    release: Option<serde::de::IgnoredAny>,
+    refused: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_is_json_of_about_a_kilobyte_with_its_value() {
+        let text = event(7, KILOBYTE_ATTRIBUTES, Some("rare"));
+        assert!((1_000..1_200).contains(&text.len()), "{}", text.len());
+        let parsed: serde_json::Value = serde_json::from_str(&text).unwrap();
+        assert_eq!(parsed["Event"]["Attribute"][0]["value"], value(7));
+        assert_eq!(parsed["Event"]["Tag"][1]["name"], "rare");
+        assert_ne!(value(7), value(8));
+    }
+}

@@ -1,0 +1,37 @@
+//! One event with many attributes, submitted over HTTPS, beside parsing and writing the same JSON.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{events, percentile};
+use crate::misp::client::Client;
+
+const ROUNDS: usize = 3;
+/// Far above the numbers of the other parts' events.
+const FIRST_EVENT: usize = 10_000_000;
+
+/// Medians.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Large {
+    pub(crate) attributes: usize,
+    /// Until the hub has signed it and responded.
+    pub(crate) published_ms: f64,
+    pub(crate) json_ms: f64,
+}
+
+pub(super) async fn measure(client: &Client, attributes: usize) -> Result<Large> {
+    let (mut published, mut json) = (Vec::<Duration>::new(), Vec::new());
+    for round in 0..ROUNDS {
+        let event = events::event(FIRST_EVENT + round, attributes, None);
+        let began = Instant::now();
+        std::hint::black_box(serde_json::to_vec(&serde_json::from_str::<Value>(&event)?)?);
+        json.push(began.elapsed());
+        let began = Instant::now();
+        client.push(event).await?;
+        published.push(began.elapsed());
+    }
+    Ok(Large { attributes, published_ms: percentile(&mut published, 50)?, json_ms: percentile(&mut json, 50)? })
+}

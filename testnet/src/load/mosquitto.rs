@@ -1,0 +1,85 @@
+//! The peer of the transfer benchmark: mosquitto passes the same messages to two subscribers, over TLS with QoS 1 on loopback.
+//! It does not sign, decide or store.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{Sender, channel};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use rcgen::generate_simple_self_signed;
+
+use crate::eventually::eventually;
+use crate::process::{Daemon, mortal_command, run};
+use crate::topology::free_ports;
+
+const SUBSCRIBERS: usize = 2;
+const DEADLINE: Duration = Duration::from_secs(120);
+const TOPIC: &str = "events";
+
+/// Messages a second from one publisher until both subscribers have them all. `None` if mosquitto is not installed.
+pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f64>> {
+    let [Some(broker), Some(publisher), Some(subscriber)] = ["mosquitto", "mosquitto_pub", "mosquitto_sub"].map(find)
+    else {
+        return Ok(None);
+    };
+    let [port] = free_ports()?;
+    let [certificate, key, config, input, log] =
+        ["pem", "key", "conf", "txt", "log"].map(|extension| directory.join(format!("mosquitto.{extension}")));
+    let certified = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    std::fs::write(&certificate, certified.cert.pem())?;
+    std::fs::write(&key, certified.signing_key.serialize_pem())?;
+    std::fs::write(&input, messages.join("\n") + "\n")?;
+    // `user root` keeps a broker that root started from switching to a user who cannot read this directory.
+    let settings = format!(
+        "user root\nmax_queued_messages 0\nset_tcp_nodelay true\nlistener {port} 127.0.0.1\nallow_anonymous true\ncertfile {}\nkeyfile {}\n",
+        certificate.display(),
+        key.display()
+    );
+    std::fs::write(&config, settings)?;
+    let _broker = Daemon::start(mortal_command(&broker).arg("-c").arg(&config), &log)?;
+    let client = |program: &Path| {
+        let mut command = mortal_command(program);
+        command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-t", TOPIC, "-q", "1", "--nodelay"]);
+        command.arg("--cafile").arg(&certificate);
+        command
+    };
+
+    // A subscriber gets the retained message as soon as it is subscribed.
+    eventually("mosquitto", DEADLINE, || run(client(&publisher).args(["-r", "-m", "ready"]), &[0]).map(Some))?;
+    let (progress, reports) = channel();
+    let mut subscribers = Vec::new();
+    for _ in 0..SUBSCRIBERS {
+        subscribers.push(subscribe(client(&subscriber), messages.len(), progress.clone())?);
+    }
+    let wait = || (0..SUBSCRIBERS).try_for_each(|_| reports.recv_timeout(DEADLINE));
+    wait().context("the subscribers of mosquitto do not connect")?;
+    let began = Instant::now();
+    let _publisher = Daemon::start(client(&publisher).arg("-l").stdin(File::open(&input)?), &log)?;
+    wait().context("mosquitto does not deliver every message")?;
+    Ok(Some(messages.len() as f64 / began.elapsed().as_secs_f64()))
+}
+
+/// Reports when it is subscribed, and again after `count` further messages.
+fn subscribe(mut command: Command, count: usize, progress: Sender<()>) -> Result<Daemon> {
+    let mut child = command.stdout(Stdio::piped()).spawn()?;
+    let output = child.stdout.take().context("mosquitto_sub has no output")?;
+    std::thread::spawn(move || {
+        let mut lines = BufReader::new(output).split(b'\n').map_while(Result::ok);
+        for skipped in [0, count.saturating_sub(1)] {
+            if lines.nth(skipped).is_none() || progress.send(()).is_err() {
+                return;
+            }
+        }
+    });
+    Ok(child.into())
+}
+
+/// Debian installs the broker in `/usr/sbin`, which is not on every user's path.
+fn find(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
+    directories.map(|directory| directory.join(program)).find(|file| file.is_file())
+}

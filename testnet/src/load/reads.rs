@@ -1,0 +1,165 @@
+//! Searches over HTTPS at a small and at a large number of events, and the hub's memory and start time at each.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use super::{events, percentile};
+use crate::figures;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::story::Story;
+
+/// Each search is repeated this often, or until [`SEARCH_TIME_MAX`] is over.
+const ROUNDS: usize = 21;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(3);
+const LIMIT: usize = 100;
+const VALUES: usize = 1_000;
+/// Events with [`RARE_TAG`] in each size's share, evenly spread: a scan cannot find [`LIMIT`] of them early.
+const TAGGED: usize = 200;
+const RARE_TAG: &str = "campaign:rare";
+
+/// The figures at one size.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Reads {
+    pub(crate) events: usize,
+    pub(crate) searches: Vec<Timing>,
+    /// From starting the process until it has served a search.
+    pub(crate) start_s: f64,
+    /// The most resident memory from that start to the last search.
+    pub(crate) peak_mib: u64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Timing {
+    pub(crate) name: &'static str,
+    pub(crate) median_ms: f64,
+    /// The first request of this kind after the start.
+    pub(crate) first_ms: f64,
+}
+
+/// A kind of request.
+struct Search {
+    name: &'static str,
+    target: &'static str,
+    /// The request, from the round and the number of events held.
+    body: fn(usize, usize) -> Value,
+    /// Results that it must have.
+    results: usize,
+}
+
+const ATTRIBUTES: &str = "attributes/restSearch";
+const EVENTS: &str = "events/restSearch";
+const SEARCHES: [Search; 8] = [
+    Search { name: "one value", target: ATTRIBUTES, body: |round, held| values(round, held, 1, 1), results: 1 },
+    Search { name: "one unknown value", target: EVENTS, body: |round, held| values(round, held, 1, 0), results: 0 },
+    Search { name: "empty poll", target: EVENTS, body: newer, results: 0 },
+    Search { name: "empty poll, index", target: "events/index", body: newer, results: 0 },
+    Search {
+        name: "rare tag, limit 100",
+        target: EVENTS,
+        body: |_, _| json!({ "tags": RARE_TAG, "limit": LIMIT }),
+        results: LIMIT,
+    },
+    Search {
+        name: "common type, limit 100",
+        target: ATTRIBUTES,
+        body: |_, _| json!({ "type": "domain", "limit": LIMIT }),
+        results: LIMIT,
+    },
+    Search {
+        name: "1,000 values, 100 found",
+        target: ATTRIBUTES,
+        body: |round, held| values(round, held, VALUES, LIMIT),
+        results: LIMIT,
+    },
+    Search {
+        name: "1,000 values, all found",
+        target: ATTRIBUTES,
+        body: |round, held| values(round, held, VALUES, VALUES),
+        results: VALUES,
+    },
+];
+
+/// Fills a hub up to each size in turn, while its only peer is stopped.
+pub(super) fn measure(
+    story: &Story,
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    (hub, peer): (usize, usize),
+    (sizes, attributes): ([usize; 2], usize),
+) -> Result<Vec<Reads>> {
+    ensure!(VALUES <= sizes[0] && sizes[0] < sizes[1], "the sizes must ascend, from {VALUES} events or more");
+    let client = Client::of(&network.hub(hub))?;
+    let (mut held, mut measured) = (0, Vec::new());
+    for size in sizes {
+        if held > 0 {
+            // After a start the log opens once a peer has confirmed its head.
+            network.restart(peer)?;
+            network.wait_until_connected()?;
+        }
+        network.stop(peer)?;
+        story.step(&format!("Publish events until the hub holds {size}"), || {
+            runtime.block_on(fill(network, hub, held..size, attributes))
+        })?;
+        held = size;
+        measured
+            .push(story.step("Restart it and search", || restart_and_search(runtime, network, hub, &client, held))?);
+    }
+    Ok(measured)
+}
+
+async fn fill(network: &Network<'_>, hub: usize, numbers: Range<usize>, attributes: usize) -> Result<()> {
+    let stride = (numbers.len() / TAGGED).max(1);
+    let event = |n: usize| events::event(n, attributes, n.is_multiple_of(stride).then_some(RARE_TAG));
+    events::publish(network.hub(hub).site, numbers, event).await
+}
+
+fn restart_and_search(
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    hub: usize,
+    client: &Client,
+    held: usize,
+) -> Result<Reads> {
+    network.stop(hub)?;
+    let began = Instant::now();
+    network.restart(hub)?;
+    runtime.block_on(client.post(EVENTS, newer(0, held).to_string()))?;
+    let start_s = began.elapsed().as_secs_f64();
+    let searches = SEARCHES.iter().map(|search| runtime.block_on(time(client, search, held)));
+    let searches = searches.collect::<Result<_>>()?;
+    let peak_mib = network.pid(hub).and_then(figures::peak_mib).context("cannot read the hub's memory")?;
+    Ok(Reads { events: held, searches, start_s, peak_mib })
+}
+
+async fn time(client: &Client, search: &Search, held: usize) -> Result<Timing> {
+    let mut samples: Vec<Duration> = Vec::new();
+    while samples.len() < ROUNDS && samples.iter().sum::<Duration>() < SEARCH_TIME_MAX {
+        let body = (search.body)(samples.len(), held).to_string();
+        let began = Instant::now();
+        let response = client.post(search.target, body).await?;
+        samples.push(began.elapsed());
+        let response: Value = serde_json::from_slice(&response)?;
+        let lists = [&response, &response["response"], &response["response"]["Attribute"]];
+        let found = lists.into_iter().find_map(Value::as_array).map(Vec::len);
+        ensure!(found == Some(search.results), "{}: {found:?} results, not {}", search.name, search.results);
+    }
+    let first_ms = samples[0].as_secs_f64() * 1e3;
+    Ok(Timing { name: search.name, median_ms: percentile(&mut samples, 50)?, first_ms })
+}
+
+/// Asks for `count` values of which `known` are held, spread over all events and different in each round.
+fn values(round: usize, held: usize, count: usize, known: usize) -> Value {
+    let offset = (round + 1) * 7_919 + known;
+    let number = |n: usize| if n < known { (offset + n * (held / known)) % held } else { held + round * count + n };
+    json!({ "value": (0..count).map(|n| events::value(number(n))).collect::<Vec<_>>() })
+}
+
+fn newer(round: usize, held: usize) -> Value {
+    json!({ "timestamp": events::FIRST_TIMESTAMP + (held + round) as u64, "published": 1 })
+}

@@ -1,0 +1,111 @@
+//! The table of a run: each figure beside its peer or limit.
+
+use super::Figures;
+use super::large::Large;
+use super::latency::Latency;
+use super::limits::Limits;
+use super::national::National;
+use super::reads::Reads;
+use super::throughput::Throughput;
+use super::transfer::Transfer;
+
+type Row = Vec<String>;
+
+pub(super) fn rows(figures: &Figures) -> Vec<Row> {
+    let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
+    if let [small, large] = figures.reads.as_slice() {
+        rows.extend(reads(small, large));
+    }
+    rows.extend(figures.transfer.iter().flat_map(transfer));
+    rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
+    rows.extend(figures.large.iter().map(large));
+    rows.extend(figures.latency.iter().flat_map(latency));
+    rows.extend(figures.national.iter().flat_map(national));
+    rows
+}
+
+/// A figure beside another one in the same unit.
+fn beside(what: &str, figure: f64, unit: &str, other: f64, other_is: &str) -> Row {
+    let ratio = format!("{:.2}", figure / other);
+    vec![what.to_owned(), amount(figure, unit), ratio, format!("{} {other_is}", amount(other, unit))]
+}
+
+fn alone(what: &str, figure: f64, unit: &str, note: &str) -> Row {
+    vec![what.to_owned(), amount(figure, unit), String::new(), note.to_owned()]
+}
+
+fn amount(figure: f64, unit: &str) -> String {
+    let decimals = usize::from(figure < 100.0);
+    format!("{figure:.decimals$}{unit}")
+}
+
+fn reads(small: &Reads, large: &Reads) -> Vec<Row> {
+    let at_small = format!("at {}", small.events);
+    let heading = vec![format!("holding {} events:", large.events), String::new(), String::new(), String::new()];
+    let searches = large.searches.iter().zip(&small.searches).map(|(large, small)| {
+        let note = format!("{at_small}; cold {}", amount(large.first_ms, " ms"));
+        beside(&format!("  {}", large.name), large.median_ms, " ms", small.median_ms, &note)
+    });
+    let process = [
+        beside("  peak memory while serving", large.peak_mib as f64, " MiB", small.peak_mib as f64, &at_small),
+        beside("  start to first search", large.start_s, " s", small.start_s, &at_small),
+    ];
+    std::iter::once(heading).chain(searches).chain(process).collect()
+}
+
+fn transfer(measured: &Transfer) -> Vec<Row> {
+    let what = format!("{} events, stored at two hubs", measured.events);
+    let event = measured.bytes_per_event as f64;
+    vec![
+        match measured.mosquitto_per_s {
+            Some(peer) => beside(&what, measured.stored_per_s, "/s", peer, "mosquitto, TLS, QoS 1"),
+            None => alone(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
+        },
+        alone("  processor time, publisher", measured.cpu_us[0], " us", "per event"),
+        alone("  processor time, recipient", measured.cpu_us[1], " us", "per event"),
+        beside("  disk, publisher", measured.disk_bytes[0], " B", event, "the event"),
+        beside("  disk, recipient", measured.disk_bytes[1], " B", event, "the event"),
+    ]
+}
+
+fn throughput(measured: &Throughput, limits: &Limits) -> [Row; 2] {
+    [
+        beside("bulk publish", measured.published_per_s, "/s", limits.signatures_per_s, "hybrid signatures"),
+        beside(
+            "receive after an outage",
+            measured.received_per_s,
+            "/s",
+            limits.verifications_per_s,
+            "hybrid verifications",
+        ),
+    ]
+}
+
+fn large(measured: &Large) -> Row {
+    let what = format!("one event of {} attributes", measured.attributes);
+    beside(&what, measured.published_ms, " ms", measured.json_ms, "JSON parse and write")
+}
+
+fn latency(measured: &Latency) -> [Row; 3] {
+    let row = |what, ms| beside(what, ms, " ms", measured.sign_p50_ms, "signing on the token");
+    [
+        row("urgent: stored elsewhere, p50", measured.stored_p50_ms),
+        row("urgent: stored elsewhere, p99", measured.stored_p99_ms),
+        row("urgent: acknowledged, p50", measured.acknowledged_p50_ms),
+    ]
+}
+
+fn national(measured: &National) -> Vec<Row> {
+    let attributes = |what: &str, rate| beside(what, rate, "/s", measured.json_per_s, "JSON parse and write");
+    let added = measured.added_per_s.iter().map(|(way, rate)| {
+        attributes(&format!("MISP: attributes added, {} x {}", way.at_a_time, way.attributes), *rate)
+    });
+    let per_mib = |what, ms| beside(what, ms, " ms/MiB", measured.json_ms_per_mib, "JSON parse and write");
+    let others = [
+        attributes("MISP: attributes searched", measured.searched_per_s),
+        alone(&format!("MISP: pull {} events", measured.pulled), measured.pull_s, " s", ""),
+        per_mib("MISP: first large event", measured.large_ms_per_mib),
+        per_mib("MISP: slowest invalid document", measured.refused_ms_per_mib),
+    ];
+    added.chain(others).collect()
+}

@@ -1,0 +1,85 @@
+//! Events of 1 kB from one hub until two others have stored them, beside mosquitto; and the disk space that they take.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use serde::Serialize;
+use tokio::runtime::Runtime;
+
+use super::events::{self, KILOBYTE_ATTRIBUTES};
+use super::mosquitto;
+use crate::network::Network;
+use crate::{disk, figures};
+
+const DEADLINE: Duration = Duration::from_secs(300);
+
+/// Pairs hold the figure of the publisher, then that of a recipient.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Transfer {
+    pub(crate) events: usize,
+    pub(crate) bytes_per_event: usize,
+    /// From the first request until the last recipient has stored the last event.
+    pub(crate) stored_per_s: f64,
+    /// Absent if mosquitto is not installed.
+    pub(crate) mosquitto_per_s: Option<f64>,
+    /// Processor time for each event, in microseconds.
+    pub(crate) cpu_us: [f64; 2],
+    /// Growth of the data directory, in bytes for each event.
+    pub(crate) disk_bytes: [f64; 2],
+}
+
+/// The hubs must not have received anything since their start.
+pub(super) fn measure(
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    directory: &Path,
+    (publisher, recipient): (usize, usize),
+    count: usize,
+) -> Result<Transfer> {
+    let messages: Vec<String> = (0..count).map(|n| events::event(n, KILOBYTE_ATTRIBUTES, None)).collect();
+    let mosquitto_per_s = mosquitto::measure(directory, &messages)?;
+    let pair = [publisher, recipient];
+    let disk_before = sizes(network, pair)?;
+    let cpu_before = cpu_seconds(network, pair)?;
+
+    let began = Instant::now();
+    runtime.block_on(events::publish(network.hub(publisher).site, 0..count, |n| messages[n].clone()))?;
+    for n in network.running().into_iter().filter(|n| *n != publisher) {
+        network.wait(n, "every event", DEADLINE, |hub| {
+            Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
+        })?;
+    }
+    let stored_per_s = count as f64 / began.elapsed().as_secs_f64();
+
+    let per_event = |before: [f64; 2], after: [f64; 2]| [0, 1].map(|n| (after[n] - before[n]) / count as f64);
+    let cpu_us = per_event(cpu_before, cpu_seconds(network, pair)?).map(|seconds| seconds * 1e6);
+    Ok(Transfer {
+        events: count,
+        bytes_per_event: messages.iter().map(String::len).sum::<usize>() / count.max(1),
+        stored_per_s,
+        mosquitto_per_s,
+        cpu_us,
+        disk_bytes: per_event(disk_before, sizes(network, pair)?),
+    })
+}
+
+fn cpu_seconds(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
+    let of = |n| network.pid(n).and_then(figures::cpu_seconds).context("cannot read a hub's processor time");
+    Ok([of(hubs[0])?, of(hubs[1])?])
+}
+
+/// Sizes of data directories after a restart, which moves the write-ahead log into tables. That log has a fixed maximum, so it is
+/// no part of the cost of an event.
+fn sizes(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
+    let mut sizes = [0.0; 2];
+    for (n, size) in hubs.into_iter().zip(&mut sizes) {
+        network.stop(n)?;
+        network.restart(n)?;
+        network.stop(n)?;
+        *size = disk::size(&network.hub(n).site.data())? as f64;
+        network.restart(n)?;
+    }
+    network.wait_until_connected()?;
+    Ok(sizes)
+}
