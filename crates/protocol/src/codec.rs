@@ -61,8 +61,9 @@ impl<T: Encode<()> + for<'b> Decode<'b, ()>> Canonical<T> {
 
 /// Encodes a value. Types of this crate encode deterministically by construction (derived maps ascend by key).
 pub fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
-    let mut out = Vec::new();
-    minicbor::encode(value, &mut out).expect("writing to a Vec cannot fail");
+    // Most rows and records fit; growing from nothing would reallocate five times on the way.
+    let mut out = Vec::with_capacity(128);
+    minicbor::encode(value, Appended(&mut out)).expect("writing to a Vec cannot fail");
     out
 }
 

@@ -3,6 +3,8 @@
 //! The origin builds it once; every view of the version discloses a part of the same tree, under the same root. Nodes are
 //! not kept: the root needs each leaf once, and a view only the leaves that it hides.
 
+use std::{panic, thread};
+
 use crate::ids::{NodeHash, ObjectRoot};
 use crate::object::cti::{Attribute, CtiObject, Unit};
 use crate::object::layout::{Layout, ObjectError, SYSTEM_LEAVES};
@@ -12,6 +14,9 @@ pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
 use crate::object::units::Units;
 use crate::object::view::{View, ViewError};
+
+/// From this many leaves on, a second thread hashes the padding while the first hashes the units.
+const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
 
 /// The tree over an object, with what is needed to disclose any part of it.
 pub struct AttributeTree<'a> {
@@ -40,12 +45,16 @@ impl<'a> AttributeTree<'a> {
     /// As [`AttributeTree::build`].
     pub fn from_units(units: &'a Units, native_digest: [u8; 32], seed: AttributeSeed) -> Result<Self, ObjectError> {
         let (layout, salts) = (Layout::of(units)?, Salts::new(&seed));
-        let frame = frame(&layout, &salts, &native_digest);
-        let mut tree = Self { units, native_digest, seed, salts, layout, frame, root: ObjectRoot([0; 32]) };
-        let nodes = tree.subtrees(&mut || true);
-        let root = nodes.as_slice().first().expect("a tree has at least the system leaves");
-        tree.root = ObjectRoot(root.hash.0);
-        Ok(tree)
+        let hash_frame = || frame(&layout, &salts, &native_digest);
+        let (nodes, frame) = thread::scope(|scope| {
+            let is_large = layout.leaves >= TWO_THREADS_LEAVES_MIN;
+            let helper = is_large.then(|| thread::Builder::new().spawn_scoped(scope, hash_frame).ok()).flatten();
+            let nodes = unit_nodes(units, &layout, &salts, &mut || true);
+            let frame = helper.map(|helper| helper.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
+            (nodes, frame.unwrap_or_else(hash_frame))
+        });
+        let root = join(nodes, &frame).as_slice().first().expect("a tree has at least the system leaves").hash;
+        Ok(Self { units, native_digest, seed, salts, layout, frame, root: ObjectRoot(root.0) })
     }
 
     /// The root that a PUBLISH commits to.
@@ -93,40 +102,45 @@ impl<'a> AttributeTree<'a> {
     /// attributes, whether it is disclosed.
     pub(super) fn hidden(&self, shown: &[bool]) -> Vec<NodeHash> {
         let mut shown = shown.iter();
-        let hidden = self.subtrees(&mut || !shown.next().copied().unwrap_or_default());
-        hidden.into_nodes().into_iter().map(|node| node.hash).collect()
+        let hidden =
+            unit_nodes(self.units, &self.layout, &self.salts, &mut || !shown.next().copied().unwrap_or_default());
+        join(hidden, &self.frame).into_nodes().into_iter().map(|node| node.hash).collect()
     }
+}
 
-    /// Joins all leaves but those of units and attributes that are not wanted; asks in document order.
-    fn subtrees(&self, is_wanted: &mut dyn FnMut() -> bool) -> Subtrees {
-        let (mut hasher, salts, layout) = (LeafHasher::default(), &self.salts, &self.layout);
-        // Units of one region come in the order of its leaves, those of different regions mixed.
-        let mut regions: Vec<(Subtrees, u64)> =
-            layout.regions.iter().map(|region| (Subtrees::default(), region.start)).collect();
-        for (unit, number) in self.units.iter().zip(&layout.of_units) {
-            let number = *number as usize;
-            let (Some((nodes, next)), Some(region)) = (regions.get_mut(number), layout.regions.get(number)) else {
-                continue;
-            };
-            let mut put = |content: &LeafContent<'_>| {
-                if is_wanted() {
-                    nodes.push_leaf(*next, hasher.hash(&salts.at(*next), *next, content));
-                }
-                *next += 1;
-            };
-            let marking = region.encoded.as_slice();
-            put(&unit_leaf(&unit, marking));
-            for Attribute { path, value } in &unit.attributes {
-                put(&LeafContent::Attribute { marking, prefix: path, tail: &[], value });
+/// Hashes the leaves of the units and attributes that are wanted; asks in document order.
+fn unit_nodes(units: &Units, layout: &Layout, salts: &Salts, is_wanted: &mut dyn FnMut() -> bool) -> Vec<Node> {
+    let mut hasher = LeafHasher::default();
+    // Units of one region come in the order of its leaves, those of different regions mixed.
+    let mut regions: Vec<(Subtrees, u64)> =
+        layout.regions.iter().map(|region| (Subtrees::default(), region.start)).collect();
+    for (unit, number) in units.iter().zip(&layout.of_units) {
+        let number = *number as usize;
+        let (Some((nodes, next)), Some(region)) = (regions.get_mut(number), layout.regions.get(number)) else {
+            continue;
+        };
+        let mut put = |content: &LeafContent<'_>| {
+            if is_wanted() {
+                nodes.push_leaf(*next, hasher.hash(&salts.at(*next), *next, content));
             }
+            *next += 1;
+        };
+        let marking = region.encoded.as_slice();
+        put(&unit_leaf(&unit, marking));
+        for Attribute { path, value } in &unit.attributes {
+            put(&LeafContent::Attribute { marking, prefix: path, tail: &[], value });
         }
-        let mut nodes: Vec<Node> = regions.into_iter().flat_map(|(nodes, _)| nodes.into_nodes()).collect();
-        nodes.extend(&self.frame);
-        nodes.sort_unstable_by_key(Node::start);
-        let mut all = Subtrees::default();
-        nodes.into_iter().for_each(|node| all.push(node));
-        all
     }
+    regions.into_iter().flat_map(|(nodes, _)| nodes.into_nodes()).collect()
+}
+
+/// Joins the nodes of units with those around them, as far as both children of a parent are known.
+fn join(mut nodes: Vec<Node>, frame: &[Node]) -> Subtrees {
+    nodes.extend(frame);
+    nodes.sort_unstable_by_key(Node::start);
+    let mut all = Subtrees::default();
+    nodes.into_iter().for_each(|node| all.push(node));
+    all
 }
 
 /// Joins the system leaves and all padding.

@@ -78,9 +78,14 @@ const PLACE_UNIT: u8 = 2;
 const PLACE_PADDING: u8 = 3;
 
 /// Hashes leaves through one reused buffer.
-#[derive(Default)]
 pub(crate) struct LeafHasher {
     buffer: Vec<u8>,
+}
+
+impl Default for LeafHasher {
+    fn default() -> Self {
+        Self { buffer: Vec::with_capacity(256) }
+    }
 }
 
 impl LeafHasher {

@@ -10,6 +10,8 @@ use crate::limits::OBJECT_BYTES_MAX;
 
 /// Octets read at a time; more where one item is longer.
 const READ_BYTES: usize = 64 << 10;
+/// Initial size of the buffer, so that a small payload takes one read.
+const FIRST_READ_BYTES: usize = 4 << 10;
 
 /// Reads a stream item by item. Only the item under way is in memory.
 pub(super) struct Items<R> {
@@ -24,7 +26,7 @@ pub(super) struct Items<R> {
 
 impl<R: Read> Items<R> {
     pub(super) fn new(source: R) -> Self {
-        Self { source, buffer: Vec::new(), at: 0, passed: 0, is_over: false }
+        Self { source, buffer: Vec::with_capacity(FIRST_READ_BYTES), at: 0, passed: 0, is_over: false }
     }
 
     /// Number of entries of a map that begins here.
