@@ -144,6 +144,10 @@ impl Executor {
     fn handle(&mut self, message: Message) {
         match message {
             Message::Append { leaves, lane, reply } => self.append(leaves, lane, reply),
+            Message::FlushSoon => {
+                let now = self.now();
+                self.todo.extend(self.writer.flush_soon(now));
+            }
             Message::PeerHead { hub, view } => self.step(Input::PeerHead { hub, view }),
             Message::PeersAsked => self.step(Input::PeersAsked),
             Message::RosterChanged { keys, active_hubs } => {
@@ -229,8 +233,12 @@ impl Executor {
     }
 
     fn step(&mut self, input: Input) {
-        let now = Moment { wall: (self.clock)(), millis: self.millis() };
+        let now = self.now();
         self.todo.extend(self.writer.step(now, input));
+    }
+
+    fn now(&self) -> Moment {
+        Moment { wall: (self.clock)(), millis: self.millis() }
     }
 
     /// Carries out commands until none is left.

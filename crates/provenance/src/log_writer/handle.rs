@@ -47,6 +47,7 @@ const MESSAGES_MAX: usize = 4_096;
 
 pub(crate) enum Message {
     Append { leaves: Vec<PreparedLeaf>, lane: Lane, reply: Reply },
+    FlushSoon,
     PeerHead { hub: HubId, view: PeerView },
     PeersAsked,
     RosterChanged { keys: Vec<SigningPeriod>, active_hubs: usize },
@@ -179,6 +180,11 @@ impl LogWriter {
         let (sender, receiver) = sync_channel(1);
         self.append(leaves, lane, Box::new(move |answer| drop(sender.send(answer))));
         receiver.recv().unwrap_or(AppendAnswer::Unavailable)
+    }
+
+    /// Has what was appended so far signed without the interval of the normal lane: for a caller who now waits for its answers.
+    pub fn flush_soon(&self) {
+        self.send(Message::FlushSoon);
     }
 
     /// Reports what a peer holds of this log.

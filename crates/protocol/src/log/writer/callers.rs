@@ -54,6 +54,9 @@ impl Writer {
         };
         let answered = durability == Durability::Queued;
         self.waiting.insert(ticket, Waiting { since: now.millis, leaves, state, answered });
+        if !answered {
+            self.unanswered_since = Some(self.unanswered_since.map_or(now.millis, |since| since.min(now.millis)));
+        }
         self.outstanding += leaves;
         self.lanes.push(now, append);
     }

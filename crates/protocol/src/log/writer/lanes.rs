@@ -24,6 +24,8 @@ pub(super) struct Lanes {
     normal_leaves: usize,
     normal_bytes: usize,
     normal_interval_ms: u64,
+    /// Appends at the front of the normal lane that are flushed as soon as the token bucket allows.
+    expedited: usize,
     bucket: Bucket,
 }
 
@@ -35,6 +37,7 @@ impl Lanes {
             normal_leaves: 0,
             normal_bytes: 0,
             normal_interval_ms: pace.normal_interval_ms,
+            expedited: 0,
             bucket: Bucket::new(pace.urgent_burst, pace.urgent_per_second, now.millis),
         }
     }
@@ -49,15 +52,20 @@ impl Lanes {
             }
             Lane::Barrier => {
                 self.urgent.extend(self.normal.drain(..).map(|(_, append)| append));
-                (self.normal_leaves, self.normal_bytes) = (0, 0);
+                (self.normal_leaves, self.normal_bytes, self.expedited) = (0, 0, 0);
                 self.urgent.push_back(append);
             }
         }
     }
 
+    /// Ends the wait of everything in the normal lane. Urgent appends still go first.
+    pub(super) fn expedite(&mut self) {
+        self.expedited = self.normal.len();
+    }
+
     /// When [`Lanes::take_if_due`] will next give something, as far as is known now.
     pub(super) fn due_at(&self) -> Option<u64> {
-        let urgent = (!self.urgent.is_empty()).then(|| self.bucket.next_at());
+        let urgent = self.wants_token().then(|| self.bucket.next_at());
         let normal = self.normal.front().map(|(since, _)| {
             if self.normal_is_full() { *since } else { since.saturating_add(self.normal_interval_ms) }
         });
@@ -66,7 +74,7 @@ impl Lanes {
 
     /// Everything queued, URGENT first, up to the limits of one flush; `None` while nothing is due.
     pub(super) fn take_if_due(&mut self, now: Moment) -> Option<Vec<Append>> {
-        let urgent_due = !self.urgent.is_empty() && self.bucket.take(now.millis);
+        let urgent_due = self.wants_token() && self.bucket.take(now.millis);
         let waited = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
         let normal_due = self.normal_is_full() || self.normal.front().is_some_and(|(since, _)| waited(since));
         if !urgent_due && !normal_due {
@@ -81,11 +89,16 @@ impl Lanes {
         while self.urgent.is_empty()
             && let Some((_, append)) = self.normal.pop_front_if(|(_, append)| room.fits(append))
         {
+            self.expedited = self.expedited.saturating_sub(1);
             self.normal_leaves -= append.leaves.len();
             self.normal_bytes -= append.announced_bytes;
             taken.push(append);
         }
         Some(taken)
+    }
+
+    fn wants_token(&self) -> bool {
+        !self.urgent.is_empty() || self.expedited > 0
     }
 
     fn normal_is_full(&self) -> bool {

@@ -41,6 +41,8 @@ pub struct Writer {
     fence: Option<FenceValue>,
     stage: Stage,
     waiting: BTreeMap<Ticket, Waiting>,
+    /// Since when the oldest caller without an answer waits. Cached, because every append asks for the next wake-up.
+    unanswered_since: Option<u64>,
     outstanding: usize,
 }
 
@@ -69,6 +71,7 @@ impl Writer {
             fence: resume.fence,
             stage,
             waiting: BTreeMap::new(),
+            unanswered_since: None,
             outstanding: 0,
             config,
         };
@@ -84,7 +87,7 @@ impl Writer {
 
     /// Takes one event and returns the commands that follow, in the order in which they are to be carried out.
     pub fn step(&mut self, now: Moment, input: Input) -> Vec<Output> {
-        let mut out = Vec::new();
+        let (mut out, is_append) = (Vec::new(), matches!(input, Input::Append { .. }));
         match input {
             Input::Append { ticket, lane, leaves, announced_bytes, durability } => {
                 self.append(now, Append { ticket, lane, leaves, announced_bytes }, durability, &mut out);
@@ -106,6 +109,18 @@ impl Writer {
             Input::Tick => self.tick(now, &mut out),
         }
         self.start_flush_if_due(now, &mut out);
+        if !is_append {
+            self.unanswered_since = self.waiting.values().filter(|w| !w.answered).map(|w| w.since).min();
+        }
+        out
+    }
+
+    /// Flushes what waits in the normal lane without its interval, under the token bucket of urgent flushes: for a caller who has
+    /// handed in a whole batch and now waits for it. Returns commands like [`Writer::step`].
+    pub fn flush_soon(&mut self, now: Moment) -> Vec<Output> {
+        let mut out = Vec::new();
+        self.lanes.expedite();
+        self.start_flush_if_due(now, &mut out);
         out
     }
 
@@ -116,8 +131,7 @@ impl Writer {
             Stage::Idle if self.gate.is_open() => self.lanes.due_at(),
             _ => None,
         };
-        let pending = self.waiting.values().filter(|w| !w.answered).map(|w| w.since).min();
-        let answers = pending.map(|since| since.saturating_add(self.config.pace.sign_wait_ms));
+        let answers = self.unanswered_since.map(|since| since.saturating_add(self.config.pace.sign_wait_ms));
         [retry, flush, answers, self.gate.wakeup()].into_iter().flatten().min()
     }
 

@@ -181,6 +181,35 @@ fn normal_leaves_wait_for_the_interval_or_a_full_flush() {
 }
 
 #[test]
+fn a_caller_who_waits_gets_its_batch_flushed_behind_urgent_leaves() {
+    let mut writer = open_writer();
+    assert!(writer.flush_soon(at(0)).is_empty());
+    writer.step(at(0), append(1, Lane::Normal, 1));
+    let first = writer.flush_soon(at(0));
+    assert_eq!(names(&first), ["persist"]);
+    writer.step(at(0), append(2, Lane::Normal, 1));
+    assert!(writer.flush_soon(at(0)).is_empty());
+    writer.step(at(0), append(3, Lane::Urgent, 1));
+    let signed: Vec<u64> = answers(&run(&mut writer, at(0), first)).iter().map(|(ticket, _)| *ticket).collect();
+    assert_eq!(signed, [1, 3, 2]);
+    // The request does not outlast what it was made for.
+    assert!(writer.step(at(5), append(4, Lane::Normal, 1)).is_empty());
+    assert_eq!(writer.next_wakeup(), Some(1_005));
+}
+
+#[test]
+fn early_flushes_run_under_the_token_bucket() {
+    let mut writer = open_writer();
+    for ticket in 0..=20 {
+        writer.step(at(0), append(ticket, Lane::Normal, 1));
+        let out = writer.flush_soon(at(0));
+        assert_eq!(out.is_empty(), ticket == 20);
+        run(&mut writer, at(0), out);
+    }
+    assert_eq!(writer.next_wakeup(), Some(20));
+}
+
+#[test]
 fn an_urgent_leaf_takes_what_waits_with_it_and_goes_first() {
     let mut writer = open_writer();
     writer.step(at(0), append(1, Lane::Normal, 3));
