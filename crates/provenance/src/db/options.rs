@@ -1,7 +1,8 @@
 //! How RocksDB is set up: memory, write-ahead log, checksums, blobs.
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ChecksumType, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode, Options,
+    BlockBasedOptions, Cache, ChecksumType, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode, LruCacheOptions,
+    Options,
 };
 
 use crate::schema::Cf;
@@ -12,6 +13,12 @@ const BLOB_BYTES_MIN: u64 = 512;
 const BLOB_FILE_BYTES: u64 = 64 << 20;
 /// Tables of pieces that may wait for being merged.
 const PIECE_TABLES_MAX: i32 = 10_000;
+/// A block larger than its shard never stays in the cache, and the filter of a full table has about 2 MB.
+const CACHE_SHARD_BITS: i32 = 1;
+/// Memtables of all families share one budget, and each takes memory in blocks of this size however little it holds.
+const ARENA_BLOCK_BYTES: usize = 64 << 10;
+/// Share of a memtable for its filter. Nearly every lookup on the write path is for a key that is not there.
+const MEMTABLE_FILTER_RATIO: f64 = 0.01;
 /// The newest format whose block checksums are those of the blocks alone, which `crate::rot` relies on.
 const TABLE_FORMAT: i32 = 5;
 
@@ -46,7 +53,10 @@ fn common(options: &StoreOptions) -> Options {
 
 /// Every family, sharing one cache.
 pub(super) fn families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
-    let cache = Cache::new_lru_cache(options.cache_bytes);
+    let mut cache = LruCacheOptions::default();
+    cache.set_capacity(options.cache_bytes);
+    cache.set_num_shard_bits(CACHE_SHARD_BITS);
+    let cache = Cache::new_lru_cache_opts(&cache);
     let descriptor = |cf: &Cf| ColumnFamilyDescriptor::new(cf.name(), family(*cf, options, &cache));
     Cf::ALL.iter().map(descriptor).collect()
 }
@@ -64,6 +74,11 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     let mut family = Options::default();
     family.set_block_based_table_factory(&block);
     family.set_write_buffer_size(options.memtable_bytes / 4);
+    family.set_arena_block_size(ARENA_BLOCK_BYTES);
+    family.set_memtable_whole_key_filtering(true);
+    family.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
+    // Most keys are random, so each compaction of level 0 rewrites the whole next level: that must not be much larger than level 0.
+    family.set_max_bytes_for_level_base(options.memtable_bytes as u64);
     if cf == Cf::Piece {
         // Whoever writes large values flushes them, and its tables are few and small: nothing here is a reason to slow others down.
         family.set_write_buffer_size(options.memtable_bytes);
