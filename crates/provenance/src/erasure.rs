@@ -21,6 +21,7 @@ use zeroize::Zeroizing;
 use crate::error::{Result, StoreError};
 
 mod attached;
+mod compression;
 mod context;
 mod piece_cipher;
 pub(crate) mod segments;

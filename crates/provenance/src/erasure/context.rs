@@ -13,11 +13,27 @@ impl Context {
 
     /// Of a secret in one row.
     pub(crate) fn whole(&self) -> Vec<u8> {
-        AT_REST.message(&[&self.0])
+        self.associated_data(Layout::Whole, Encoding::Plain)
     }
 
-    /// Of one in pieces: no piece can pass for the whole.
-    pub(crate) fn pieces(&self) -> Vec<u8> {
-        AT_REST.message(&[b"pieces", &self.0])
+    /// No piece can pass for the whole, and no compressed plaintext for an uncompressed one.
+    pub(super) fn associated_data(&self, layout: Layout, encoding: Encoding) -> Vec<u8> {
+        let layout: &[u8] = if layout == Layout::Pieces { b"pieces" } else { b"" };
+        let encoding: &[u8] = if encoding == Encoding::Lz4 { b"lz4" } else { b"" };
+        AT_REST.message(&[encoding, layout, &self.0])
     }
+}
+
+/// Whether a ciphertext is all of a secret.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Layout {
+    Whole,
+    Pieces,
+}
+
+/// What was done to a plaintext before it was encrypted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Plain,
+    Lz4,
 }

@@ -1,32 +1,75 @@
-//! AES-256-GCM over the pieces of one secret, numbered as in STREAM: none can be left out, moved or taken for the last.
+//! AES-256-GCM over one secret, whole or in pieces. Pieces are numbered as in STREAM: none can be left out, moved or taken for the last.
 
 use std::path::PathBuf;
 
-use aws_lc_rs::aead::LessSafeKey;
+use aws_lc_rs::aead::{LessSafeKey, NONCE_LEN};
 use cresset_protocol::envelope::segment_nonce;
 use zeroize::Zeroizing;
 
-use super::{Context, DataKey, DataKeyId, DataKeys, damaged, gcm, open, seal};
+use super::compression::{compress, decompress};
+use super::context::{Encoding, Layout};
+use super::{Context, DataKey, DataKeyId, DataKeys, TAG_BYTES, damaged, gcm, open, seal};
 use crate::error::Result;
 
-/// Encrypts or opens the pieces of one secret. Its key serves no other.
+/// A key encrypts one secret, so the nonce of a whole one may be constant.
+const WHOLE_NONCE: [u8; NONCE_LEN] = [0; NONCE_LEN];
+
+/// Encrypts or opens one secret. Its key serves no other.
 pub(crate) struct PieceCipher {
     key: LessSafeKey,
-    context: Vec<u8>,
+    context: Context,
     keys: PathBuf,
 }
 
 impl PieceCipher {
     pub(crate) fn seal(&self, number: u32, is_last: bool, plain: &[u8]) -> Result<Vec<u8>> {
-        let sealed = seal(&self.key, segment_nonce(number, is_last), &self.context, plain);
+        self.seal_as(Layout::Pieces, segment_nonce(number, is_last), plain)
+    }
+
+    /// Encrypts a secret that has no pieces. Consumes the cipher, because the nonce is that of a first piece.
+    pub(crate) fn seal_whole(self, plain: &[u8]) -> Result<Vec<u8>> {
+        self.seal_as(Layout::Whole, WHOLE_NONCE, plain)
+    }
+
+    /// Opens a piece of `len` bytes.
+    ///
+    /// # Errors
+    /// [`crate::StoreError::DataKeys`] unless it is this piece of this secret.
+    pub(crate) fn open(&self, number: u32, is_last: bool, len: usize, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
+        let encoding = if sealed.len() < len + TAG_BYTES { Encoding::Lz4 } else { Encoding::Plain };
+        let plain = self.open_as(Layout::Pieces, encoding, segment_nonce(number, is_last), sealed);
+        plain.ok_or_else(|| damaged(&self.keys))
+    }
+
+    /// Undoes [`PieceCipher::seal_whole`]. No row says whether it is compressed: only one of the two tries authenticates.
+    pub(crate) fn open_whole(&self, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
+        let open = |encoding, sealed| self.open_as(Layout::Whole, encoding, WHOLE_NONCE, sealed);
+        let plain = open(Encoding::Lz4, sealed.clone()).or_else(|| open(Encoding::Plain, sealed));
+        plain.ok_or_else(|| damaged(&self.keys))
+    }
+
+    fn seal_as(&self, layout: Layout, nonce: [u8; NONCE_LEN], plain: &[u8]) -> Result<Vec<u8>> {
+        let seal = |encoding, bytes| seal(&self.key, nonce, &self.context.associated_data(layout, encoding), bytes);
+        let compressed = compress(plain);
+        let sealed = match &compressed {
+            Some(compressed) => seal(Encoding::Lz4, compressed.as_slice()),
+            None => seal(Encoding::Plain, plain),
+        };
         sealed.ok_or_else(|| damaged(&self.keys))
     }
 
-    /// # Errors
-    /// [`crate::StoreError::DataKeys`] unless it is this piece of this secret.
-    pub(crate) fn open(&self, number: u32, is_last: bool, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
-        let plain = open(&self.key, segment_nonce(number, is_last), &self.context, sealed);
-        plain.ok_or_else(|| damaged(&self.keys))
+    fn open_as(
+        &self,
+        layout: Layout,
+        encoding: Encoding,
+        nonce: [u8; NONCE_LEN],
+        sealed: Vec<u8>,
+    ) -> Option<Zeroizing<Vec<u8>>> {
+        let opened = open(&self.key, nonce, &self.context.associated_data(layout, encoding), sealed)?;
+        match encoding {
+            Encoding::Plain => Some(opened),
+            Encoding::Lz4 => decompress(&opened),
+        }
     }
 }
 
@@ -34,7 +77,7 @@ impl DataKeys {
     /// For writing, under a key that is kept later.
     pub(crate) fn piece_cipher(&self, key: &DataKey, context: &Context) -> Result<PieceCipher> {
         let cipher = gcm(&*key.0).ok_or_else(|| damaged(&self.dir))?;
-        Ok(PieceCipher { key: cipher, context: context.pieces(), keys: self.dir.clone() })
+        Ok(PieceCipher { key: cipher, context: context.clone(), keys: self.dir.clone() })
     }
 
     /// For reading.
@@ -42,6 +85,6 @@ impl DataKeys {
     /// # Errors
     /// As [`DataKeys::decrypt`].
     pub(crate) fn stored_piece_cipher(&self, id: DataKeyId, context: &Context) -> Result<PieceCipher> {
-        Ok(PieceCipher { key: self.cipher(id)?, context: context.pieces(), keys: self.dir.clone() })
+        Ok(PieceCipher { key: self.cipher(id)?, context: context.clone(), keys: self.dir.clone() })
     }
 }

@@ -1,12 +1,12 @@
-//! Payloads and documents on their way into the store: short ones in memory, long ones encrypted at rest piece by piece.
+//! Payloads and documents on their way into the store: compressed and encrypted at rest, long ones piece by piece.
 
 use std::io::{self, Write};
 
 use zeroize::Zeroizing;
 
+use super::Held;
 use super::cut::Cutter;
 use super::pieces::PieceWriter;
-use super::{Held, MEMORY_BYTES_MAX};
 use crate::catalog::CatalogEntry;
 use crate::desk::Desk;
 use crate::erasure::{Context, DataKey, PieceCipher};
@@ -19,7 +19,7 @@ pub struct NewPayload(Content, Option<CatalogEntry>);
 
 enum Content {
     Plain(Zeroizing<Vec<u8>>),
-    Encrypted { key: DataKey, context: Context, held: Held },
+    Encrypted { key: DataKey, context: Context, len: u64, held: Held },
 }
 
 impl NewPayload {
@@ -37,7 +37,7 @@ impl NewPayload {
     pub fn len(&self) -> u64 {
         match &self.0 {
             Content::Plain(bytes) => bytes.len() as u64,
-            Content::Encrypted { held, .. } => held.len(),
+            Content::Encrypted { len, .. } => *len,
         }
     }
 
@@ -59,7 +59,7 @@ impl std::fmt::Debug for NewPayload {
     }
 }
 
-/// Takes a payload or document in the clear and keeps at most [`MEMORY_BYTES_MAX`] of it in memory. What goes to the disk is encrypted.
+/// Takes a payload or document in the clear and keeps at most [`MEMORY_BYTES_MAX`](super::MEMORY_BYTES_MAX) of it in memory. What goes to the disk is encrypted.
 ///
 /// An error of [`io::Write`] is one for [`StoreError::of_stream`]; what was not taken can be written again.
 pub struct PayloadWriter {
@@ -78,12 +78,15 @@ impl PayloadWriter {
     pub fn finish(self) -> Result<NewPayload> {
         let Self { cutter, mut pieces, key, cipher, context } = self;
         let rest = cutter.rest(|piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))?;
-        if pieces.count() == 0 {
-            return Ok(rest.into());
-        }
-        pieces.put(rest.len(), &cipher.seal(pieces.count(), true, &rest)?)?;
-        let held = Held::Pieces(pieces.finish()?);
-        Ok(NewPayload(Content::Encrypted { key, context, held }, None))
+        // Encrypted here and not with the batch: writers run in parallel, and batches one at a time.
+        let (len, held) = if pieces.count() == 0 {
+            (rest.len() as u64, Held::Whole(cipher.seal_whole(&rest)?))
+        } else {
+            pieces.put(rest.len(), &cipher.seal(pieces.count(), true, &rest)?)?;
+            let pieces = pieces.finish()?;
+            (pieces.len, Held::Pieces(pieces))
+        };
+        Ok(NewPayload(Content::Encrypted { key, context, len, held }, None))
     }
 
     fn take(&mut self, bytes: &[u8]) -> Result<usize> {
@@ -140,10 +143,6 @@ impl Store {
     /// A secret as it is stored, with the key that is to be kept before.
     pub(crate) fn encrypted(&self, context: &Context, payload: NewPayload) -> Result<(DataKey, Held)> {
         match payload.0 {
-            Content::Plain(bytes) if bytes.len() <= MEMORY_BYTES_MAX => {
-                let (key, ciphertext) = self.data_keys()?.seal(&context.whole(), &bytes)?;
-                Ok((key, Held::Whole(ciphertext)))
-            }
             Content::Plain(bytes) => {
                 let (mut writer, mut rest) = (self.writer_for(context.clone())?, bytes.as_slice());
                 while !rest.is_empty() {
@@ -152,7 +151,7 @@ impl Store {
                 }
                 self.encrypted(context, writer.finish()?)
             }
-            Content::Encrypted { key, context: of, held } if of == *context => Ok((key, held)),
+            Content::Encrypted { key, context: of, held, .. } if of == *context => Ok((key, held)),
             Content::Encrypted { .. } => Err(StoreError::Inconsistent { what: "payload that belongs elsewhere" }),
         }
     }

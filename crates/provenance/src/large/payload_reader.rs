@@ -104,8 +104,9 @@ impl Following {
             return Ok(None);
         }
         let sealed = self.pieces.piece(&self.db, number)?.ok_or(StoreError::PayloadLost)?;
-        let plain = self.cipher.open(number, u64::from(number) + 1 == count, sealed)?;
-        if plain.len() != self.pieces.len_of(number) {
+        let len = self.pieces.len_of(number);
+        let plain = self.cipher.open(number, u64::from(number) + 1 == count, len, sealed)?;
+        if plain.len() != len {
             return Err(StoreError::PayloadLost);
         }
         self.next += 1;
@@ -162,15 +163,13 @@ impl Store {
 
     /// Opens a secret wherever it is.
     pub(crate) fn open_held(&self, id: DataKeyId, context: &Context, held: Held) -> Result<PayloadReader> {
+        let cipher = self.data_keys()?.stored_piece_cipher(id, context)?;
         match held {
             Held::Whole(ciphertext) => {
-                let plain = self.data_keys()?.decrypt(id, &context.whole(), &ciphertext)?;
+                let plain = cipher.open_whole(ciphertext)?;
                 Ok(PayloadReader { len: plain.len() as u64, plain, read: 0, following: None })
             }
-            Held::Pieces(pieces) => {
-                let cipher = self.data_keys()?.stored_piece_cipher(id, context)?;
-                PayloadReader::in_pieces(Arc::clone(&self.db), pieces, cipher)
-            }
+            Held::Pieces(pieces) => PayloadReader::in_pieces(Arc::clone(&self.db), pieces, cipher),
         }
     }
 }

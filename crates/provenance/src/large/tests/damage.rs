@@ -38,9 +38,13 @@ fn is_refused(store: &Store, whole: &[u8]) -> bool {
 
 #[test]
 fn no_changed_payload_is_opened() {
+    refuses_changes(bytes(1, LARGE));
+    refuses_changes(bytes(1, 5_003).repeat(LARGE / 5_003));
+}
+
+fn refuses_changes(whole: Vec<u8>) {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    let whole = bytes(1, LARGE);
     store.receive(vec![with_object(1, written(&store, 1, &whole))]).unwrap();
     let stored = pieces(&store);
     let [(a, first), (b, second), .., (z, last)] = &stored[..] else { panic!("{} pieces", stored.len()) };

@@ -35,7 +35,17 @@ fn open(dir: &Path) -> Store {
 
 /// No two pieces of it are the same.
 fn bytes(seed: u8, len: usize) -> Vec<u8> {
-    (0..len).map(|at| (at as u8) ^ ((at / PIECE_BYTES) as u8).wrapping_mul(37) ^ seed).collect()
+    // Xorshift: it does not compress, so the tests know how much room it takes.
+    let mut state = 0x9e37_79b9_7f4a_7c15 ^ u64::from(seed);
+    let mut out = Vec::with_capacity(len + 8);
+    while out.len() < len {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        out.extend_from_slice(&state.to_le_bytes());
+    }
+    out.truncate(len);
+    out
 }
 
 fn digest(n: u8) -> HeaderDigest {
@@ -184,4 +194,20 @@ fn an_older_data_directory_goes_on() {
     assert_eq!(range, (LARGE as u64, bytes(1, LARGE)[PIECE_BYTES..PIECE_BYTES + 9].to_vec()));
     store.receive(vec![with_envelope(2, spooled(&store, &bytes(2, LARGE)))]).unwrap();
     assert!(store.envelope(&digest(2)).unwrap().unwrap() == bytes(2, LARGE));
+}
+
+#[test]
+fn payloads_are_stored_compressed_where_that_is_shorter() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let text = |len: usize| bytes(1, 100).repeat(len / 100);
+    // The large one has pieces of both encodings.
+    let payloads = [text(2_000), bytes(2, 2_000), [text(LARGE), bytes(3, 2 * PIECE_BYTES)].concat()];
+    for (n, payload) in (1..).zip(&payloads) {
+        store.receive(vec![with_object(n, written(&store, n, payload))]).unwrap();
+        assert!(*store.payload(&object(n)).unwrap().unwrap() == *payload, "{n}");
+    }
+    let lengths = |cf| store.db.scan(cf, &[], None).map(|row| row.unwrap().1.len()).collect::<Vec<_>>();
+    assert!(matches!(lengths(Cf::Payload)[..], [..200, 2_016]), "{:?}", lengths(Cf::Payload));
+    assert!(lengths(Cf::Piece).iter().sum::<usize>() < 3 * PIECE_BYTES);
 }

@@ -1,0 +1,52 @@
+//! LZ4 before encryption at rest: ciphertext does not compress, and views repeat the same field names in every unit.
+//!
+//! Compressed and uncompressed plaintexts are encrypted with different associated data, so neither can pass for the other and
+//! nothing is decompressed before it is authenticated.
+
+use lz4_flex::block::{compress_into, decompress_into, get_maximum_output_size};
+use zeroize::Zeroizing;
+
+use crate::large::MEMORY_BYTES_MAX;
+
+const LENGTH_BYTES: usize = size_of::<u32>();
+
+/// The length of `plain` and its LZ4 block. `None` unless that is shorter.
+pub(super) fn compress(plain: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let length = u32::try_from(plain.len()).ok().filter(|_| plain.len() <= MEMORY_BYTES_MAX)?;
+    // Allocated once: growing would leave copies of a secret behind.
+    let mut out = Zeroizing::new(vec![0; LENGTH_BYTES + get_maximum_output_size(plain.len())]);
+    let (head, block) = out.split_first_chunk_mut::<LENGTH_BYTES>()?;
+    *head = length.to_be_bytes();
+    let used = LENGTH_BYTES + compress_into(plain, block).ok()?;
+    out.truncate(used);
+    (used < plain.len()).then_some(out)
+}
+
+/// Undoes [`compress`].
+pub(super) fn decompress(compressed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let (head, block) = compressed.split_first_chunk::<LENGTH_BYTES>()?;
+    let length = usize::try_from(u32::from_be_bytes(*head)).ok().filter(|length| *length <= MEMORY_BYTES_MAX)?;
+    let mut out = Zeroizing::new(vec![0; length]);
+    (decompress_into(block, &mut out).ok()? == length).then_some(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_gets_shorter_is_compressed() {
+        let text = b"category: Network activity; ".repeat(100);
+        assert_eq!(*decompress(&compress(&text).unwrap()).unwrap(), text);
+        assert!(compress(b"").is_none() && compress(b"too short to repeat").is_none());
+    }
+
+    #[test]
+    fn a_wrong_length_is_refused() {
+        let mut compressed = compress(&[7; 1_000]).unwrap();
+        for length in [999, 1_001, u32::MAX] {
+            compressed[..LENGTH_BYTES].copy_from_slice(&u32::to_be_bytes(length));
+            assert!(decompress(&compressed).is_none(), "{length}");
+        }
+    }
+}
