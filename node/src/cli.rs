@@ -11,11 +11,11 @@ use cresset_hub::duration;
 use cresset_protocol::membership::roster::Endpoint;
 
 use self::policy::PolicyCommand;
-use crate::api::leaving::Hold;
-use crate::api::renewal::KeyKind;
-use crate::api::types::GenerationReason;
 use crate::commands;
 use crate::config::DEFAULT_PATH;
+use crate::control::leaving::Hold;
+use crate::control::recovery::GenerationReason;
+use crate::control::renewal::KeyKind;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::telemetry::{self, LogFormat};

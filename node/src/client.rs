@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::net::UnixStream;
 
-use crate::api::types::ErrorAnswer;
+use crate::control::http::ErrorAnswer;
 use crate::exit_code::ExitCode;
 
 /// Largest answer; an object comes back whole.

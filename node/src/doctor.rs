@@ -10,10 +10,10 @@ use std::path::Path;
 use cresset_hub::state::data_dir::DataDir;
 use serde::Serialize;
 
-use crate::api::types::StatusAnswer;
 use crate::client::{Client, Query};
 use crate::commands::{Outcome, block_on};
 use crate::config::Config;
+use crate::control::status::StatusAnswer;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;

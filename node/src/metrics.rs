@@ -18,7 +18,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::hub::{Figures, Hub};
+use crate::control::status::Status;
+use crate::control::status::figures::Figures;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -26,12 +27,12 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 
 /// The one route.
-pub(crate) fn router(hub: Arc<Hub>) -> Router {
-    Router::new().route("/metrics", get(scrape)).with_state(hub)
+pub(crate) fn router(status: Status) -> Router {
+    Router::new().route("/metrics", get(scrape)).with_state(status)
 }
 
-async fn scrape(State(hub): State<Arc<Hub>>) -> Response {
-    match render(&hub.figures()) {
+async fn scrape(State(status): State<Status>) -> Response {
+    match render(&status.figures()) {
         Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
         Err(fmt::Error) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }

@@ -15,16 +15,12 @@ use cresset_token::KeyStore;
 use thiserror::Error;
 
 use crate::config::{Config, ConfigError};
-use crate::hub::Hub;
-
-use crate::parts::Parts;
+use crate::control::Control;
 
 /// A running node.
 pub(crate) struct Node {
-    /// What the API calls.
-    pub(crate) hub: Arc<Hub>,
-    /// The services, for the API.
-    pub(crate) parts: Arc<Parts>,
+    /// The state of the control API.
+    pub(crate) control: Control,
     /// What accounts draft and submit.
     pub(crate) contributions: Arc<Contributions>,
     /// The services of the hub.
@@ -47,14 +43,13 @@ impl Node {
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);
-        let parts = Arc::new(Parts::of(&services, contributions.clone()));
-        let hub = Arc::new(Hub::new(parts.clone(), services.replication.clone(), services.sign_us.clone()));
-        Ok(Self { hub, parts, contributions, services })
+        let control = Control::new(&services, &contributions);
+        Ok(Self { control, contributions, services })
     }
 
     /// Stops every task and waits until the database is closed.
     pub(crate) async fn stop(self) {
-        drop((self.hub, self.parts, self.contributions));
+        drop((self.control, self.contributions));
         self.services.stop().await;
     }
 }

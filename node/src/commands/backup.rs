@@ -9,11 +9,11 @@ use cresset_provenance::backup::{Staged, latest};
 use cresset_provenance::{Store, StoreOptions};
 
 use super::{CommandError, Outcome, block_on, init};
-use crate::api::disk::{BackupAnswer, BackupRequest};
-use crate::backup::{answer, back_up, restore_warnings};
 use crate::cli::{BackupArguments, RestoreArguments};
 use crate::client::{Client, ClientError, Query};
 use crate::config::Config;
+use crate::control::disk::backup::{answer, back_up, restore_warnings};
+use crate::control::disk::{BackupAnswer, BackupRequest};
 use crate::exit_code::ExitCode;
 use crate::output::{Output, disk};
 

@@ -3,10 +3,9 @@
 use cresset_hub::text::{clean, time};
 
 use super::{CommandError, Outcome, block_on};
-use crate::api::brake::{BrakeAnswer, BrakeOrder, OrdersAnswer};
-use crate::api::types::GateWord;
 use crate::cli::{PeerCommand, ReleaseCommand};
 use crate::client::{Client, Query};
+use crate::control::orders::{BrakeAnswer, BrakeOrder, GateWord, OrdersAnswer};
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;

@@ -5,9 +5,9 @@ use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::consent::ConsentAnswer;
 use crate::cli::RosterConsentArguments;
 use crate::client::{Client, Query};
+use crate::control::consent::ConsentAnswer;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 

@@ -8,9 +8,9 @@ use data_encoding::HEXLOWER;
 use serde::Deserialize;
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
 use crate::cli::{ContactsArguments, ContactsCommand, ContactsCopyArguments};
 use crate::client::{Client, Query};
+use crate::control::contacts::{ContactEntry, ContactsAnswer, ContactsOrder, CopyAnswer, HubContacts};
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;

@@ -4,9 +4,9 @@ use cresset_hub::publish::response::PublishAnswer;
 use cresset_misp::contributions::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::contributions::ContributionAnswer;
 use crate::cli::ContributionCommand;
 use crate::client::{Client, Query};
+use crate::control::contributions::ContributionAnswer;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, contributions, publish};
 

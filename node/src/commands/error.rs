@@ -8,6 +8,7 @@ use cresset_gateway::accounts::AccountError;
 use cresset_gateway::listener::ListenerError;
 use cresset_gateway::oidc::OidcError;
 use cresset_hub::lifecycle::enrol::EnrolError;
+use cresset_hub::startup::StartError as HubStartError;
 use cresset_hub::state::data_dir::DataDirError;
 use cresset_hub::text::clean;
 use cresset_interop::ParseError;
@@ -20,14 +21,12 @@ use cresset_token::KeyStoreError;
 use cresset_token::isolated::ServeError;
 use thiserror::Error;
 
-use crate::api::socket::SocketError;
 use crate::case_file::CaseFileError;
 use crate::client::ClientError;
 use crate::config::ConfigError;
+use crate::control::socket::SocketError;
 use crate::exit_code::ExitCode;
-
 use crate::startup::StartError;
-use cresset_hub::startup::StartError as HubStartError;
 
 /// A command failed.
 #[derive(Debug, Error)]

@@ -3,9 +3,9 @@
 use data_encoding::BASE64;
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::types::{EvidenceAnswer, EvidenceItem};
 use crate::cli::EvidenceArguments;
 use crate::client::{Client, Query};
+use crate::control::log::{EvidenceAnswer, EvidenceItem};
 use crate::exit_code::ExitCode;
 use crate::output::{Output, views};
 

@@ -14,12 +14,12 @@ use cresset_provenance::{Store, StoreError, StoreOptions};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CommandError, Outcome, block_on};
-use crate::api::disk::{FsckAnswer, FsckState};
 use crate::cli::FsckArguments;
 use crate::client::{Client, ClientError, Query};
 use crate::config::Config;
+use crate::control::disk::inspection::{Scope, answer, repair_answer};
+use crate::control::disk::{FsckAnswer, FsckState};
 use crate::exit_code::ExitCode;
-use crate::inspection::{Scope, answer, repair_answer};
 use crate::key_stores;
 use crate::output::{Output, disk};
 

@@ -3,9 +3,10 @@
 use cresset_hub::text::{clean, time};
 
 use super::{CommandError, Outcome, block_on};
-use crate::api::types::{GateAnswer, GateRequest};
 use crate::cli::GateOpenArguments;
 use crate::client::{Client, Query};
+use crate::control::orders::GateAnswer;
+use crate::control::recovery::GateRequest;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 

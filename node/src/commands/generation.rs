@@ -3,9 +3,9 @@
 use data_encoding::HEXLOWER;
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::types::{GenerationAnswer, GenerationRequest};
 use crate::cli::NextGenerationArguments;
 use crate::client::{Client, Query};
+use crate::control::recovery::{GenerationAnswer, GenerationRequest};
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;

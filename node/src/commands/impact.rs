@@ -6,9 +6,9 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
 use super::{CommandError, Outcome, block_on};
-use crate::api::impact::ImpactAnswer;
 use crate::cli::ImpactArguments;
 use crate::client::{Client, Query};
+use crate::control::impact::ImpactAnswer;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;

@@ -6,9 +6,9 @@ use cresset_hub::text::clean;
 use data_encoding::HEXLOWER;
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::leaving::{Hold, LeavingAnswer, LeavingRequest};
 use crate::cli::LeaveArguments;
 use crate::client::{Client, ClientError, Query};
+use crate::control::leaving::{Hold, LeavingAnswer, LeavingRequest};
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;

@@ -36,18 +36,20 @@ pub(crate) mod version;
 use std::future::Future;
 use std::path::Path;
 
-pub(crate) use self::error::CommandError;
-pub(crate) use self::impact::moment;
-use crate::api::types::{ExportAnswer, ExportRequest, RosterAnswer};
 use crate::cli::{
     Command, ConfigCommand, CrlCommand, EnrolCommand, GateCommand, LogArguments, LogCommand, RosterCommand,
 };
 use crate::client::{Client, Query};
 use crate::config::Config;
+use crate::control::export::{ExportAnswer, ExportRequest};
+use crate::control::roster::RosterAnswer;
 use crate::doctor;
 use crate::exit_code::ExitCode;
 use crate::gateways::Gateways;
 use crate::output::{Output, views};
+
+pub(crate) use self::error::CommandError;
+pub(crate) use self::impact::moment;
 
 /// How a command ends.
 pub(crate) type Outcome = Result<ExitCode, CommandError>;

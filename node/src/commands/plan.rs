@@ -6,9 +6,9 @@ use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
 use super::documents::Documents;
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::plans::PlanAnswer;
 use crate::cli::PlanCommand;
 use crate::client::{Client, Query};
+use crate::control::plans::PlanAnswer;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, plans};
 

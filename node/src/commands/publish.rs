@@ -11,9 +11,9 @@ use serde::Serialize;
 
 use super::documents::Documents;
 use super::{CommandError, Outcome, block_on, files, policy};
-use crate::api::holds::{HoldsAnswer, UndoRequest};
 use crate::cli::{LaneArgument, PublishArguments, PublishCommand, UndoArguments};
 use crate::client::{Client, ClientError, Query};
+use crate::control::holds::{HoldsAnswer, UndoRequest};
 use crate::exit_code::ExitCode;
 use crate::output::{self, Output};
 

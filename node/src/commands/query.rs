@@ -1,9 +1,11 @@
 //! The commands that only ask: `show`, `log`, `peers`, `status`.
 
 use super::{CommandError, Outcome, block_on, files, static_log};
-use crate::api::types::{LogAnswer, ObjectAnswer, PeersAnswer, StatusAnswer};
 use crate::cli::{LogArguments, ShowArguments};
 use crate::client::{Client, Query, percent_encode};
+use crate::control::log::LogAnswer;
+use crate::control::objects::ObjectAnswer;
+use crate::control::status::{PeersAnswer, StatusAnswer};
 use crate::exit_code::ExitCode;
 use crate::output::{Output, views};
 

@@ -11,6 +11,7 @@ use cresset_hub::lifecycle::renewal::connection_keys::authentication_keys;
 use cresset_hub::lifecycle::renewal::request::certificate;
 use cresset_hub::lifecycle::renewal::supplement::Supplement;
 use cresset_hub::log::status::Envelopes;
+use cresset_hub::startup::find_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX};
@@ -20,15 +21,14 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 
 use super::{CommandError, Outcome, files};
-use crate::api::socket;
 use crate::cli::RecoverArguments;
 use crate::config::Config;
+use crate::control::socket;
 use crate::exit_code::ExitCode;
 use crate::key_stores;
 use crate::output::Output;
 use crate::output::table::Table;
 use crate::startup::{Node, StartError};
-use cresset_hub::startup::find_log;
 
 const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 /// Work under way at the end gets this long.
@@ -143,9 +143,9 @@ async fn recover(
         find_log(&config.hub, keys.clone()).await.map_err(StartError::Hub)?;
         let node = Node::start(config, keys.clone()).await?;
         let recovered = tokio::select! {
-            recovered = recover::run(&node.parts.lifecycle, &file.pair, |words| eprintln!("{words}")) => Some(recovered),
+            recovered = recover::run(&node.services.lifecycle, &file.pair, |words| eprintln!("{words}")) => Some(recovered),
             // Whoever was asked first did not know the newest roster.
-            () = current_log::superseded(&node.parts.lifecycle) => None,
+            () = current_log::superseded(&node.services.lifecycle) => None,
         };
         node.stop().await;
         if let Some(recovered) = recovered {

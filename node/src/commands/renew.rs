@@ -7,9 +7,9 @@ use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
 use crate::cli::RenewArguments;
 use crate::client::{Client, Query};
+use crate::control::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAnswer};
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;

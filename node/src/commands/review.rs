@@ -1,9 +1,11 @@
 //! `cresset review` and `cresset held`.
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::review::{AnswerRequest, AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer, ReviewOrder};
 use crate::cli::{ReviewAnswerArguments, ReviewCommand};
 use crate::client::{Client, Query};
+use crate::control::review::{
+    AnswerRequest, AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer, ReviewOrder,
+};
 use crate::exit_code::ExitCode;
 use crate::output::{Output, review};
 

@@ -12,17 +12,14 @@ use cresset_hub::access::prefetch;
 use cresset_hub::lifecycle::{repair, succession};
 use cresset_token::KeyStore;
 use futures::FutureExt;
-use tokio_util::sync::CancellationToken;
-
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use super::{CommandError, Outcome, signer};
-use crate::api;
-use crate::api::socket::{self, Caller};
 use crate::config::Config;
+use crate::control::socket::{self, Caller};
 use crate::exit_code::ExitCode;
 use crate::gateways::Gateways;
 use crate::key_stores::KeyStores;
@@ -104,9 +101,9 @@ async fn live(
     let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
 
-    let control_api = api::router(node.hub.clone(), &gateways).into_make_service_with_connect_info::<Caller>();
+    let control_api = node.control.router(&gateways).into_make_service_with_connect_info::<Caller>();
     let control_api = axum::serve(control, control_api).with_graceful_shutdown(stop.clone().cancelled_owned());
-    let metrics_page = axum::serve(scrapes, metrics::router(node.hub.clone()));
+    let metrics_page = axum::serve(scrapes, metrics::router(node.control.status.clone()));
     let metrics_page = metrics_page.with_graceful_shutdown(stop.clone().cancelled_owned());
     servers.spawn(control_api.into_future());
     servers.spawn(metrics_page.into_future());
@@ -123,8 +120,8 @@ async fn live(
     drop(gateways);
     let end = tokio::select! {
         () = asked => Some(End::Asked),
-        () = succession::listed(&node.parts.lifecycle) => Some(End::NextGeneration),
-        () = repair::disk_is_back(&node.parts.lifecycle, reopen_pause) => Some(End::DiskIsBack),
+        () = succession::listed(&node.services.lifecycle) => Some(End::NextGeneration),
+        () = repair::disk_is_back(&node.services.lifecycle, reopen_pause) => Some(End::DiskIsBack),
         _ = servers.join_next() => None,
     };
     stop.cancel();

@@ -4,11 +4,10 @@ use cresset_hub::catalog::unreadable;
 use cresset_provenance::unreadable::Unreadable;
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::search::{SearchAnswer, SearchOrder, SearchResponse};
 use crate::cli::SearchArguments;
 use crate::client::{Client, Query};
+use crate::control::search::{SearchAnswer, SearchOrder, SearchResponse, VALUES_MAX};
 use crate::exit_code::ExitCode;
-use crate::hub::VALUES_MAX;
 use crate::output::{Output, search};
 
 /// Largest list.

@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use super::{CommandError, Outcome, block_on, files};
-use crate::api::disk::{ProofAnswer, TilesAnswer, TilesRequest};
 use crate::cli::{ExportTilesArguments, ProveArguments};
 use crate::client::{Client, Query};
+use crate::control::log::{ProofAnswer, TilesAnswer, TilesRequest};
 use crate::exit_code::ExitCode;
 use crate::output::{Output, disk};
 

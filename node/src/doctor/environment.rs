@@ -13,11 +13,11 @@ use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::unreadable::Unreadable;
 
 use super::Finding;
-use crate::api::types::{PeersAnswer, StatusAnswer};
 use crate::client::{Client, ClientError, Query};
 use crate::commands::{CommandError, block_on};
 use crate::config::Config;
-use crate::hub::STORE_WORKS;
+use crate::control::disk::STORE_WORKS;
+use crate::control::status::{PeersAnswer, StatusAnswer};
 use crate::output::bytes;
 
 const DISK_WARN_BYTES: u64 = 10 << 30;

@@ -4,7 +4,7 @@ use cresset_hub::text::{clean, time};
 use cresset_misp::contributions::{ContributionList, ContributionSummary};
 
 use super::table::Table;
-use crate::api::contributions::ContributionAnswer;
+use crate::control::contributions::ContributionAnswer;
 
 /// Everything that waits.
 pub(crate) fn list(answer: &ContributionList) -> String {

@@ -4,7 +4,8 @@ use cresset_hub::text::clean;
 
 use super::bytes;
 use super::table::Table;
-use crate::api::disk::{BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer, TilesAnswer};
+use crate::control::disk::{BackupAnswer, FsckAnswer, FsckFinding, RepairAnswer};
+use crate::control::log::TilesAnswer;
 
 /// A look through the store, or a repair of it.
 pub(crate) fn fsck(answer: &FsckAnswer) -> String {

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::publish::{alike, ranges, short_tlp};
 use super::table::Table;
-use crate::api::explain::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
+use crate::control::explain::{ExplainAnswer, ExplainedObject, ExplainedRule, ExplainedUnits};
 
 /// Each answer with its rule and the inputs that decided.
 pub(crate) fn reasons(answer: &ExplainAnswer) -> String {

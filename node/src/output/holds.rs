@@ -4,7 +4,7 @@ use cresset_hub::publish::response::{HeldObject, HoldAnswer};
 use cresset_hub::text::{clean, span, time};
 
 use super::table::Table;
-use crate::api::holds::HoldsAnswer;
+use crate::control::holds::HoldsAnswer;
 
 /// Everything on hold.
 pub(crate) fn holds(answer: &HoldsAnswer) -> String {

@@ -4,7 +4,7 @@ use cresset_hub::text::time;
 
 use super::publish;
 use super::table::Table;
-use crate::api::plans::PlanAnswer;
+use crate::control::plans::PlanAnswer;
 
 /// A plan: how it stands, then what it would release.
 pub(crate) fn plan(answer: &PlanAnswer) -> String {

@@ -4,7 +4,7 @@ use cresset_hub::text::{clean, time};
 use cresset_policy::Layer;
 
 use super::table::Table;
-use crate::api::policy::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
+use crate::control::policy::{BundleName, BundleText, HistoryAnswer, PolicyAnswer};
 
 /// What is in force.
 pub(crate) fn in_force(answer: &PolicyAnswer) -> String {
@@ -65,8 +65,8 @@ fn name(bundle: &BundleName) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::policy::{BundleTitle, PolicyChange};
-    use crate::api::types::GateWord;
+    use crate::control::orders::GateWord;
+    use crate::control::policy::{BundleTitle, PolicyChange};
 
     #[test]
     fn a_history_names_who_changed_what() {

@@ -4,7 +4,7 @@ use cresset_hub::text::{clean, span, time};
 
 use super::publish;
 use super::table::Table;
-use crate::api::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
+use crate::control::review::{AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer};
 
 /// Everything that waits for a person.
 pub(crate) fn list(answer: &ReviewAnswer) -> String {

@@ -7,7 +7,7 @@ use cresset_hub::text::{clean, time};
 use super::publish::short_tlp;
 use super::table::Table;
 use super::views::anchoring;
-use crate::api::search::{FoundObject, SearchAnswer, SoughtValue};
+use crate::control::search::{FoundObject, SearchAnswer, SoughtValue};
 
 /// The whole answer.
 pub(crate) fn text(answer: &SearchAnswer) -> String {
@@ -59,8 +59,9 @@ fn overview(values: &[SoughtValue]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::search::FoundUnit;
-    use crate::api::types::{Anchoring, ObjectSummary};
+    use crate::control::log::Anchoring;
+    use crate::control::objects::ObjectSummary;
+    use crate::control::search::FoundUnit;
     use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 
     fn value(objects: Vec<FoundObject>) -> SoughtValue {

@@ -4,10 +4,11 @@ use cresset_hub::text::{clean, span, time};
 
 use super::publish::leaf;
 use super::table::Table;
-use crate::api::types::{
-    Anchoring, EvidenceAnswer, ExportAnswer, LogAnswer, ObjectAnswer, PeersAnswer, RosterAnswer, StatusAnswer,
-    WireVersions,
-};
+use crate::control::export::ExportAnswer;
+use crate::control::log::{Anchoring, EvidenceAnswer, LogAnswer};
+use crate::control::objects::ObjectAnswer;
+use crate::control::roster::RosterAnswer;
+use crate::control::status::{PeersAnswer, StatusAnswer, WireVersions};
 
 /// One object: where it stands, its units, its native form.
 pub(crate) fn object(answer: &ObjectAnswer) -> String {

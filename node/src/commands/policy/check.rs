@@ -6,10 +6,10 @@ use cresset_hub::text::clean;
 use cresset_policy::check::{Checked, Finding, Severity, check};
 use cresset_policy::{Layer, PolicyBundle, Source};
 
-use crate::api::policy::PolicyAnswer;
 use crate::cli::policy::PolicyCheckArguments;
 use crate::client::{Client, Query};
 use crate::commands::{CommandError, Outcome, block_on};
+use crate::control::policy::PolicyAnswer;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 

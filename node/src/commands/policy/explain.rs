@@ -6,10 +6,10 @@ use clap::ValueEnum;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
-use crate::api::explain::ExplainAnswer;
 use crate::cli::policy::PolicyExplainArguments;
 use crate::client::{Client, Query};
 use crate::commands::{CommandError, Outcome, block_on, files};
+use crate::control::explain::ExplainAnswer;
 use crate::exit_code::ExitCode;
 use crate::output::{Output, explain};
 

@@ -4,10 +4,10 @@ use cresset_policy::{Layer, Source};
 use serde::Serialize;
 
 use super::check;
-use crate::api::policy::{AdoptRequest, BundleText, HistoryAnswer, PolicyAnswer, RollbackRequest};
 use crate::cli::policy::{AdoptArguments, PolicyShowArguments, RollbackArguments};
 use crate::client::{Client, Query};
 use crate::commands::{CommandError, Outcome, block_on};
+use crate::control::policy::{AdoptRequest, BundleText, HistoryAnswer, PolicyAnswer, RollbackRequest};
 use crate::exit_code::ExitCode;
 use crate::output::{Output, policy};
 

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use cresset_hub::text::time;
 
 use super::check::counted;
-use crate::api::impact::ImpactAnswer;
 use crate::cli::policy::WhatGotArguments;
 use crate::client::Client;
 use crate::commands::{Outcome, impact};
+use crate::control::impact::ImpactAnswer;
 use crate::exit_code::ExitCode;
 use crate::output::Output;
 use crate::output::table::Table;

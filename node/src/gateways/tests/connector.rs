@@ -21,6 +21,7 @@ use cresset_gateway::outbound::fixture::TestServer;
 use cresset_gateway::outbound::{AllowList, Egress};
 use cresset_hub::publish::hold;
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::startup::Services;
 use cresset_misp::connector::{Connector, ConnectorConfig, Direction, Kind};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{
@@ -34,10 +35,8 @@ use cresset_test_support::misp::{self, Role};
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
-use crate::api::socket::Caller;
+use crate::control::socket::Caller;
 use crate::gateways::Gateways;
-
-use crate::parts::Parts;
 use crate::startup::fixture::TestNode;
 
 const AT_HOME: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000aa";
@@ -275,7 +274,13 @@ impl Bench {
     /// Somebody publishes an event at the hub itself.
     async fn publish(&self, event: &Value) {
         let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
-        self.alone.node.hub.publish(Caller { uid: None }, event.to_string().into_bytes(), query).await.unwrap();
+        self.alone
+            .node
+            .control
+            .publishing
+            .publish(Caller { uid: None }, event.to_string().into_bytes(), query)
+            .await
+            .unwrap();
     }
 
     /// What became of each event in one exchange, by the last figures of its UUID.
@@ -376,7 +381,7 @@ async fn what_was_given_is_given_once_and_never_taken_back() {
     for (number, tag) in [(1, "tlp:green"), (2, "tlp:red")] {
         let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
         let native = event(number, tag).to_string().into_bytes();
-        bench.alone.node.hub.publish(Caller { uid: None }, native, query).await.unwrap();
+        bench.alone.node.control.publishing.publish(Caller { uid: None }, native, query).await.unwrap();
     }
     assert_eq!(bench.exchange(Direction::Push).await, [(uuid(1), "given".to_owned())].into());
     assert!(bench.exchange(Direction::Push).await.is_empty());
@@ -446,15 +451,15 @@ async fn nobody_replaces_what_others_published_through_this_hub() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_strangers_copy_blocks_no_event() {
     let bench = Bench::open(Kind::Server).await;
-    hold_copy(&bench.alone.node.parts, &uuid(1));
+    hold_copy(&bench.alone.node.services, &uuid(1));
     bench.list(1, 1_790_000_000, &event(1, "tlp:green").to_string());
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(1), "published".to_owned())].into());
 }
 
 /// Puts an object of Estonia where admission puts what it holds for review.
-fn hold_copy(parts: &Parts, uuid: &str) {
+fn hold_copy(services: &Services, uuid: &str) {
     let log = LogId([1; 32]);
-    parts.store.register_log(&log, "ee.example/prov/1", b"manifest").unwrap();
+    services.log.store.register_log(&log, "ee.example/prov/1", b"manifest").unwrap();
     let leaf = Leaf {
         kind: LeafKind::Private,
         flags: LeafFlags::default(),
@@ -462,13 +467,13 @@ fn hold_copy(parts: &Parts, uuid: &str) {
         commitment: Commitment([1; 32]),
         binding: Binding([1; 32]),
     };
-    parts.store.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
+    services.log.store.commit_mirror(&log, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
     let uuid = ObjectUuid::parse_hyphenated(uuid).unwrap();
     let record = ObjectRecord {
         object: ObjectRef { uuid, version: ObjectVersion(1), log, index: LeafIndex(0) },
-        origin: parts.membership.snapshot().roster.find("EE").unwrap().id,
+        origin: services.log.membership.snapshot().roster.find("EE").unwrap().id,
         standing: ObjectStanding::Held,
-        stored: parts.log.now(),
+        stored: services.log.now(),
         object_root: ObjectRoot([1; 32]),
         header: None,
         format: "misp".into(),
@@ -480,7 +485,11 @@ fn hold_copy(parts: &Parts, uuid: &str) {
         retain_until: None,
     };
     let object = NewObject { record, payload: zeroize::Zeroizing::new(vec![0]).into(), observables: Vec::new() };
-    parts.store.receive(vec![Reception { object: Some(object), ..Reception::nothing(log, LeafIndex(0)) }]).unwrap();
+    services
+        .log
+        .store
+        .receive(vec![Reception { object: Some(object), ..Reception::nothing(log, LeafIndex(0)) }])
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -491,9 +500,9 @@ async fn a_refusal_is_looked_at_again_when_its_reason_may_have_gone() {
     assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
     assert!(bench.exchange(Direction::Pull).await.is_empty());
     // A new member, for one.
-    let hub = &bench.alone.node.hub;
-    let body = bench.alone.node.parts.membership.snapshot().roster.body().clone();
-    hub.adopt_roster(bench.alone.roster_after(&body)).await.unwrap();
+    let hub = &bench.alone.node.control;
+    let body = bench.alone.node.services.log.membership.snapshot().roster.body().clone();
+    hub.rosters.adopt_roster(bench.alone.roster_after(&body)).await.unwrap();
     assert_eq!(bench.exchange(Direction::Pull).await.len(), 2);
 }
 
@@ -501,15 +510,15 @@ async fn a_refusal_is_looked_at_again_when_its_reason_may_have_gone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_on_hold_for_too_long_is_published_anew() {
     let bench = Bench::with_hold(Kind::Server, 60).await;
-    let parts = &bench.alone.node.parts;
+    let services = &bench.alone.node.services;
     (1..=2).for_each(|number| bench.list(number, 1_790_000_000, &event(number, "tlp:green").to_string()));
     let on_hold = |number| (uuid(number), "on-hold".to_owned());
     assert_eq!(bench.exchange(Direction::Pull).await, [on_hold(1), on_hold(2)].into());
-    let (number, held) = hold::list(&parts.publisher).unwrap().remove(0);
-    hold::undo(&parts.publisher, number).unwrap();
+    let (number, held) = hold::list(&services.publisher).unwrap().remove(0);
+    hold::undo(&services.publisher, number).unwrap();
     let kept = if held.objects[0].0.hyphenated() == uuid(1) { 2 } else { 1 };
     bench.alone.pass(4_000);
-    hold::pass(&parts.publisher).unwrap();
+    hold::pass(&services.publisher).unwrap();
     assert_eq!(bench.exchange(Direction::Pull).await, [on_hold(kept)].into());
 }
 

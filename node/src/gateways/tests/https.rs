@@ -31,8 +31,9 @@ use axum::body::Body;
 use axum::http::response::Parts as ResponseParts;
 use axum::http::{Request, StatusCode};
 use cresset_gateway::HubInfo;
-use cresset_gateway::accounts::{AccountAdmin, Accounts};
-use cresset_gateway::accounts::{AccountKind, AccountList, AccountOrganisation, AccountRequest};
+use cresset_gateway::accounts::{
+    AccountAdmin, AccountKind, AccountList, AccountOrganisation, AccountRequest, Accounts,
+};
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::HubConfig;
 use cresset_hub::publish::request::PublishQuery;
@@ -40,7 +41,7 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 use utoipa::openapi::OpenApi;
 
-use crate::api::socket::Caller as Operator;
+use crate::control::socket::Caller as Operator;
 use crate::gateways::Gateways;
 use crate::startup::fixture::TestNode;
 
@@ -152,7 +153,7 @@ impl Bench {
     async fn publish(&self, event: Value) {
         let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
         let native = json!({ "Event": event }).to_string().into_bytes();
-        let answer = self.alone.node.hub.publish(OPERATOR, native, query).await.unwrap();
+        let answer = self.alone.node.control.publishing.publish(OPERATOR, native, query).await.unwrap();
         assert!(answer.objects.iter().all(|object| !object.views.is_empty()), "{answer:?}");
     }
 
@@ -330,7 +331,7 @@ async fn an_event_is_published_for_those_who_may_and_refused_with_the_reason() {
         assert_eq!(parts.status, status, "{answer}");
         assert!(answer["message"].as_str().unwrap().contains(reason), "{answer}");
     }
-    let taken = bench.alone.node.parts.store.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
+    let taken = bench.alone.node.services.log.store.objects_since(cresset_protocol::ids::UnixSeconds(0), 10).unwrap();
     assert_eq!(taken.len(), 1, "what was refused is kept");
 
     // What no other hub may get is published here, for those whom its label allows.

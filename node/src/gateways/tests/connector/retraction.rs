@@ -1,7 +1,7 @@
 //! What a server was given and may not have any more.
 
 use super::*;
-use crate::api::policy::AdoptRequest;
+use crate::control::policy::AdoptRequest;
 
 /// An event with an attribute for each label, saved when the event was saved first.
 fn labelled(saved: u64, tag: &str, labels: &[&str]) -> Value {
@@ -30,7 +30,7 @@ impl Bench {
 
     /// What its owner does when an event is taken back, as far as this hub's disk shows it.
     fn erase(&self) {
-        let store = &self.alone.node.parts.store;
+        let store = &self.alone.node.services.log.store;
         for record in store.object_versions(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap() {
             store.erase_object(&record.object).unwrap();
         }
@@ -70,7 +70,7 @@ async fn what_policy_hides_is_emptied_there_and_comes_back_when_it_may() {
             when {{ principal.kind == "organisation" && resource.tlp == "{tlp}" }};"#
         );
         let order = AdoptRequest { name: "law".into(), version: None, policies, reason: "the act".into() };
-        bench.alone.node.hub.adopt_policy(Caller { uid: Some(1_001) }, order).await.unwrap();
+        bench.alone.node.control.policies.adopt_policy(Caller { uid: Some(1_001) }, order).await.unwrap();
     };
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:amber"])).await;
     assert_eq!(bench.push().await, "given");

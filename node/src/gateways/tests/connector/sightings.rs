@@ -28,8 +28,8 @@ impl Bench {
             seen: UnixSeconds(1_790_000_000),
             kind: SightingKind::Seen,
         };
-        let reported = Reported { sighting, stored: self.alone.node.parts.log.now(), reporter };
-        assert_eq!(add(&self.alone.node.parts.store, &[reported]).unwrap().len(), 1);
+        let reported = Reported { sighting, stored: self.alone.node.services.log.now(), reporter };
+        assert_eq!(add(&self.alone.node.services.log.store, &[reported]).unwrap().len(), 1);
     }
 }
 
@@ -42,7 +42,7 @@ async fn a_server_hears_once_what_was_seen_and_never_at_whom() {
         organisation: ObjectUuid([9; 16]),
         source: "cellar of the bank".to_owned(),
     };
-    let hub = |country: &str| bench.alone.node.parts.membership.snapshot().roster.find(country).unwrap().id;
+    let hub = |country: &str| bench.alone.node.services.log.membership.snapshot().roster.find(country).unwrap().id;
     let other = Reporter::Hub { hub: hub("EE"), marking: Marking::new(Tlp::Green), is_passed_on: false };
     bench.report(0x60, 0x50, bank.clone());
     bench.report(0x61, 0x50, other);
@@ -56,7 +56,7 @@ async fn a_server_hears_once_what_was_seen_and_never_at_whom() {
         .map(|seen| (seen["uuid"].as_str().unwrap(), seen["Organisation"]["uuid"].as_str().unwrap()))
         .collect();
     let hyphenated = |hub: HubId| cresset_misp::hub_uuid(&hub).hyphenated();
-    let (me, ee) = (hyphenated(bench.alone.node.parts.me), hyphenated(hub("EE")));
+    let (me, ee) = (hyphenated(bench.alone.node.services.log.me), hyphenated(hub("EE")));
     assert_eq!(named, [(&*uuid(0x60), &*me), (&*uuid(0x61), &*ee)].into());
     assert!(!json!(told).to_string().contains("bank"));
     assert_eq!(bench.connector.sync(Direction::Push).await.sightings, 0);
@@ -76,7 +76,7 @@ async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
     // The last one is of an attribute that nobody has.
     bench.content().sightings = vec![line(0x60, 0x50, AT_HOME), line(0x61, 0x50, ELSEWHERE), line(0x62, 0x5f, AT_HOME)];
     assert_eq!(bench.connector.sync(Direction::Pull).await.sightings, 1);
-    let seen = of_event(&bench.alone.node.parts.store, &id(&uuid(1))).unwrap();
+    let seen = of_event(&bench.alone.node.services.log.store, &id(&uuid(1))).unwrap();
     assert_eq!((seen.len(), seen[0].sighting.uuid), (1, id(&uuid(0x60))));
     for direction in [Direction::Pull, Direction::Push, Direction::Pull] {
         let run = bench.connector.sync(direction).await;

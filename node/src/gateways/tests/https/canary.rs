@@ -178,7 +178,7 @@ async fn a_canary_reaches_no_other_hub() {
         for place in 0..PLACES {
             let case = Case::new(row * PLACES + place, restriction, place, &mut random);
             let planned =
-                publish::plan(&bench.alone.node.parts.publisher, &case.native(), &PublishOrder::default()).unwrap();
+                publish::plan(&bench.alone.node.services.publisher, &case.native(), &PublishOrder::default()).unwrap();
             let (object, views) = (&planned[0].parsed.object, &planned[0].plan.views);
             let tree = AttributeTree::build(object, AttributeSeed::new([7; 32])).unwrap();
             assert_eq!(views.iter().map(|view| view.hubs.len()).sum::<usize>(), 2, "{}", case.event);
@@ -212,7 +212,7 @@ async fn publish_cases(bench: &Bench, restrictions: &[Value]) -> Vec<(String, St
     let first = random.below(restrictions.len());
     for (place, restriction) in (0..PLACES).zip(restrictions.iter().cycle().skip(first)) {
         let case = Case::new(place, restriction, place, &mut random);
-        bench.alone.node.hub.publish(OPERATOR, case.native(), PublishQuery::default()).await.unwrap();
+        bench.alone.node.control.publishing.publish(OPERATOR, case.native(), PublishQuery::default()).await.unwrap();
         published.push((case.event["uuid"].as_str().unwrap().to_owned(), case.control()));
     }
     published

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::api::policy::AdoptRequest;
+use crate::control::policy::AdoptRequest;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hidden_value_is_like_one_that_is_nowhere() {
@@ -47,7 +47,7 @@ async fn nobody_finds_out_which_address_of_a_network_is_meant() {
     let rule = r#"@id("victims-as-networks") @words("victims leave as their network") @obligation("generalise-to-network")
         permit (principal, action == Action::"oblige", resource) when { resource.role == "victim" };"#;
     let order = AdoptRequest { name: "law".into(), version: None, policies: rule.into(), reason: "the act".into() };
-    bench.alone.node.hub.adopt_policy(OPERATOR, order).await.unwrap();
+    bench.alone.node.control.policies.adopt_policy(OPERATOR, order).await.unwrap();
     let mut event = event(LAYERED, "Victims", "tlp:green");
     event["Attribute"] =
         json!([{ "uuid": uuid(0), "type": "ip-dst", "category": "Targeting data", "value": "192.0.2.7" }]);

@@ -49,7 +49,7 @@ async fn no_surface_serves_the_green_version_of_an_event_that_turned_red() {
         let mut event = layered();
         (event["Tag"], event["timestamp"]) = (json!([{ "name": tag }]), json!(timestamp));
         let file = json!({ "Event": event }).to_string().into_bytes();
-        bench.alone.node.hub.publish(OPERATOR, file, PublishQuery::default()).await.unwrap();
+        bench.alone.node.control.publishing.publish(OPERATOR, file, PublishQuery::default()).await.unwrap();
         for key in &keys {
             for (method, target, body) in &questions {
                 let (_, answer) = bench.ask(key, method, target, body).await;

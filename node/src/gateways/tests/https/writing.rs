@@ -188,10 +188,10 @@ async fn an_event_goes_from_draft_to_draft_and_others_see_what_is_published() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     let bench = Bench::open().await;
-    let hub = &bench.alone.node.hub;
+    let hub = &bench.alone.node.control;
     let constituent = bench.stranger(&["contributes", "need to know"]);
     let reader = bench.account(AccountKind::Person, &["need to know"]);
-    let waiting = || hub.contributions(&bench.accounts).unwrap().contributions;
+    let waiting = || hub.submissions.contributions(&bench.accounts).unwrap().contributions;
     let added = bench.done(&constituent, "/events/add", event(DRAFT, "From the grid", "tlp:green")).await;
     assert_eq!(added["Event"]["Contribution"]["state"], "submitted", "{added}");
     let first = waiting().remove(0);
@@ -199,7 +199,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     assert!(bench.view(&reader).await.is_none());
 
     let refuse = RefuseContribution { id: first.id, reason: "say since when".into() };
-    hub.refuse_contribution(&bench.accounts, OPERATOR, refuse).unwrap();
+    hub.submissions.refuse_contribution(&bench.accounts, OPERATOR, refuse).unwrap();
     let refused = bench.view(&constituent).await.unwrap()["Contribution"].take();
     assert_eq!((&refused["state"], &refused["reason"]), (&json!("refused"), &json!("say since when")));
     assert!(waiting().is_empty());
@@ -210,19 +210,19 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     let order = |id: u64| PublishContribution { id, group: None, to: None, dry_run: false };
     // What an operator looked at is what goes out: the text before the change has another number.
     assert_eq!(
-        hub.publish_contribution(OPERATOR, order(first.id)).await.unwrap_err().kind,
+        hub.submissions.publish_contribution(OPERATOR, order(first.id)).await.unwrap_err().kind,
         cresset_hub::error::ErrorKind::NotFound
     );
-    let shown = hub.contribution(&bench.accounts, second.id).unwrap();
+    let shown = hub.submissions.contribution(&bench.accounts, second.id).unwrap();
     assert!(shown.native.contains("since Monday") && !shown.units.is_empty());
-    let published = hub.publish_contribution(OPERATOR, order(second.id)).await.unwrap();
+    let published = hub.submissions.publish_contribution(OPERATOR, order(second.id)).await.unwrap();
     assert!(!published.objects[0].views.is_empty(), "{published:?}");
     assert_eq!(bench.view(&reader).await.unwrap()["Orgc"]["name"], "Grid SOC");
     assert_eq!(bench.view(&constituent).await.unwrap()["published"], true);
     assert!(waiting().is_empty());
     // A restart reads whose it is.
     let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(DRAFT).unwrap();
-    let store = &bench.alone.node.parts.store;
+    let store = &bench.alone.node.services.log.store;
     let known = ContributionQueue::new(Storage::new(store.clone()).contributions()).about(&uuid).unwrap().remove(0);
     assert_eq!(
         (known.contribution.state, known.contribution.title.as_str()),
@@ -302,18 +302,17 @@ async fn a_server_pushes_new_events_and_newer_versions_of_its_own() {
 impl Bench {
     /// What an organisation's own book says of the draft.
     fn known(&self) -> Vec<Entry> {
-        let parts = &self.alone.node.parts;
-        parts.contributions.queue.about(&uuid_of(DRAFT)).unwrap()
+        self.alone.node.contributions.queue.about(&uuid_of(DRAFT)).unwrap()
     }
 
     /// Titles of the versions that are out.
     fn out(&self) -> Vec<String> {
-        let versions = self.alone.node.parts.store.object_versions(&uuid_of(DRAFT)).unwrap();
+        let versions = self.alone.node.services.log.store.object_versions(&uuid_of(DRAFT)).unwrap();
         versions.into_iter().map(|record| record.title).collect()
     }
 
     fn holds(&self) -> Vec<QueueNumber> {
-        hold::list(&self.alone.node.parts.publisher).unwrap().into_iter().map(|(number, _)| number).collect()
+        hold::list(&self.alone.node.services.publisher).unwrap().into_iter().map(|(number, _)| number).collect()
     }
 }
 
@@ -337,7 +336,7 @@ async fn what_its_author_corrects_while_it_is_on_hold_does_not_go_out() {
     bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
     assert!(bench.holds().is_empty() && bench.view(&writer).await.is_none());
     bench.alone.pass(601);
-    hold::pass(&bench.alone.node.parts.publisher).unwrap();
+    hold::pass(&bench.alone.node.services.publisher).unwrap();
     assert!(bench.out().is_empty());
 }
 
@@ -359,7 +358,7 @@ async fn what_is_held_for_a_listed_value_keeps_its_document() {
         json!([{ "uuid": ATTRIBUTE, "type": "ip-dst", "category": "Network activity", "value": "8.8.8.8" }]);
     let added = bench.done(&writer, "/events/add", event).await;
     assert_eq!(added["Event"]["Contribution"]["state"], "on-hold", "{added}");
-    hold::undo(&bench.alone.node.parts.publisher, bench.holds()[0]).unwrap();
+    hold::undo(&bench.alone.node.services.publisher, bench.holds()[0]).unwrap();
     assert_eq!(values(&bench.view(&writer).await.unwrap()), ["8.8.8.8"]);
     bench.done(&writer, &format!("/attributes/delete/{ATTRIBUTE}"), json!({})).await;
     bench.done(&writer, &format!("/events/publish/{DRAFT}"), Value::Null).await;
@@ -370,14 +369,14 @@ async fn what_is_held_for_a_listed_value_keeps_its_document() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     let bench = Bench::configured(|config| config.publish.hold = 600).await;
-    let (parts, writer) = (&bench.alone.node.parts, bench.account(AccountKind::Person, &["publishes"]));
+    let (parts, writer) = (&bench.alone.node.services, bench.account(AccountKind::Person, &["publishes"]));
     bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
     let copy = bench.known().remove(0);
     bench.alone.pass(601);
     hold::pass(&parts.publisher).unwrap();
     assert_eq!(bench.out(), ["First"]);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
-    let settled = parts.contributions.refresh(copy).unwrap().unwrap();
+    let settled = bench.alone.node.contributions.refresh(copy).unwrap().unwrap();
     assert_eq!((&settled.contribution.state, settled.contribution.title.as_str()), (&Status::Draft, "Second"));
     assert_eq!(bench.view(&writer).await.unwrap()["info"], "Second");
 }
@@ -386,7 +385,7 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_draft_that_came_back_without_its_document_locks_no_event() {
     let bench = Bench::open().await;
-    let (store, writer) = (&bench.alone.node.parts.store, bench.account(AccountKind::Person, &["publishes"]));
+    let (store, writer) = (&bench.alone.node.services.log.store, bench.account(AccountKind::Person, &["publishes"]));
     let lose_document = || {
         let known = bench.known().remove(0);
         store.close_desk_entry(Desk::Contribution, known.number, &codec::encode(&known.contribution)).unwrap();
@@ -408,16 +407,16 @@ async fn a_draft_that_came_back_without_its_document_locks_no_event() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_after_publishing_leaves_no_event_without_an_owner() {
     let bench = Bench::open().await;
-    let (parts, writer) = (&bench.alone.node.parts, bench.account(AccountKind::Person, &["publishes"]));
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
     let mut second = event(DRAFT, "Second", "tlp:green");
     second["published"] = json!(false);
     bench.done(&writer, "/events/add", second.clone()).await;
     let draft = bench.known().remove(0).contribution;
     // A claim that comes to nothing changes nothing.
-    let before = parts.contributions.queue.claim(&draft).unwrap();
-    parts.contributions.queue.disclaim(&draft, before).unwrap();
+    let before = bench.alone.node.contributions.queue.claim(&draft).unwrap();
+    bench.alone.node.contributions.queue.disclaim(&draft, before).unwrap();
     assert_eq!(bench.known()[0].contribution, draft);
-    parts.contributions.queue.claim(&draft).unwrap();
+    bench.alone.node.contributions.queue.claim(&draft).unwrap();
     bench.publish(second).await;
     assert_eq!(bench.view(&writer).await.unwrap()["published"], true);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Third", "published": true })).await;
@@ -430,7 +429,7 @@ async fn a_draft_reserves_nothing_against_other_organisations() {
     let bench = Bench::open().await;
     let (owner, squatter) =
         (bench.account(AccountKind::Organisation, &["publishes"]), bench.stranger(&["contributes"]));
-    let hub = &bench.alone.node.hub;
+    let hub = &bench.alone.node.control;
     let squat = |uuid: &str| {
         let tags = json!([{ "name": "tlp:green" }]);
         json!({ "uuid": uuid, "timestamp": "7", "info": "Mine", "published": false, "Tag": tags })
@@ -444,10 +443,10 @@ async fn a_draft_reserves_nothing_against_other_organisations() {
     for author in [&squatter, &owner] {
         let handed_in = bench.done(author, &format!("/events/publish/{SECRET}"), Value::Null).await;
         assert!(handed_in["message"].as_str().unwrap().starts_with("Event submitted"), "{handed_in}");
-        let waiting = hub.contributions(&bench.accounts).unwrap().contributions.remove(0);
+        let waiting = hub.submissions.contributions(&bench.accounts).unwrap().contributions.remove(0);
         assert!(waiting.taken, "{waiting:?}");
         let order = PublishContribution { id: waiting.id, group: None, to: None, dry_run: false };
-        let refused = hub.publish_contribution(OPERATOR, order).await.unwrap_err();
+        let refused = hub.submissions.publish_contribution(OPERATOR, order).await.unwrap_err();
         assert!(refused.message.contains("somebody else publishes"), "{refused}");
         let deleted = bench.done(author, &format!("/events/delete/{SECRET}"), Value::Null).await;
         assert_eq!(deleted["message"], "Event deleted.");
@@ -538,7 +537,7 @@ async fn a_hidden_event_keeps_nobody_from_its_uuid() {
         (&added["Event"]["info"], &added["Event"]["Contribution"]["state"]),
         (&json!("Mine"), &json!("submitted"))
     );
-    let waiting = bench.alone.node.hub.contributions(&bench.accounts).unwrap().contributions;
+    let waiting = bench.alone.node.control.submissions.contributions(&bench.accounts).unwrap().contributions;
     assert!(waiting.len() == 1 && waiting[0].taken, "{waiting:?}");
 }
 

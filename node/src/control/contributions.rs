@@ -1,0 +1,138 @@
+//! What accounts have submitted for the operators to publish.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_gateway::accounts::Accounts;
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::publish::Publisher;
+use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
+use cresset_misp::contributions::{
+    ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
+};
+use serde::{Deserialize, Serialize};
+
+use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
+use super::objects::label;
+use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::review::cases::value;
+use super::socket::Caller;
+
+/// `GET /v1/contributions/{id}`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ContributionAnswer {
+    /// What it is.
+    pub(crate) summary: ContributionSummary,
+    /// Its units, marked as they would be for a release.
+    pub(crate) units: Vec<ContributedUnit>,
+    /// The document.
+    pub(crate) native: String,
+}
+
+/// A unit with what an analyst recognises it by.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ContributedUnit {
+    /// Which.
+    pub(crate) unit: UnitLabel,
+    /// Its value.
+    pub(crate) value: String,
+}
+
+/// What these routes need.
+#[derive(Clone)]
+pub(crate) struct Submissions {
+    pub(super) log: Arc<LocalLog>,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) contributions: Arc<Contributions>,
+    pub(super) orders: Orders,
+}
+
+pub(super) fn routes(control: Submissions, accounts: Arc<Accounts>) -> Router {
+    Router::new()
+        .route("/v1/contributions", get(list))
+        .route("/v1/contributions/{id}", get(show))
+        .route("/v1/contributions/publish", post(publish))
+        .route("/v1/contributions/refuse", post(refuse))
+        .with_state((control, accounts))
+}
+
+async fn list(State((control, accounts)): State<(Submissions, Arc<Accounts>)>) -> Answer<ContributionList> {
+    Ok(Json(control.contributions(&accounts)?))
+}
+
+async fn show(
+    State((control, accounts)): State<(Submissions, Arc<Accounts>)>,
+    Path(id): Path<u64>,
+) -> Answer<ContributionAnswer> {
+    Ok(Json(tokio::task::block_in_place(|| control.contribution(&accounts, id))?))
+}
+
+async fn publish(
+    State((control, _)): State<(Submissions, Arc<Accounts>)>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<PublishAnswer> {
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(control.publish_contribution(caller, request).await?))
+}
+
+async fn refuse(
+    State((control, accounts)): State<(Submissions, Arc<Accounts>)>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    body: Body,
+) -> Answer<ContributionSummary> {
+    let request = read_json(body, REQUEST_BYTES_MAX).await?;
+    Ok(Json(tokio::task::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
+}
+
+impl Submissions {
+    /// Everything that waits for an operator.
+    pub(crate) fn contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
+        Ok(self.contributions.waiting(accounts)?)
+    }
+
+    /// One of them with its document.
+    pub(crate) fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, ServiceError> {
+        let (summary, native) = self.contributions.inspect(accounts, id)?;
+        let object = self.publisher.parse_one(&native)?;
+        let units = object.units.iter().enumerate();
+        let units = units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(&unit) });
+        let native = String::from_utf8(native).map_err(|error| ServiceError::integrity(error.to_string()))?;
+        Ok(ContributionAnswer { summary, units: units.collect(), native })
+    }
+
+    /// Publishes one like any other document.
+    pub(crate) async fn publish_contribution(
+        &self,
+        caller: Caller,
+        request: PublishContribution,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let id = request.id;
+        let (report, accepted) = self.contributions.publish(caller.uid, request).await?;
+        if let Some((uid, event)) = caller.uid.zip(accepted) {
+            self.note_order(uid, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
+        }
+        Ok(report)
+    }
+
+    /// Refuses one; its author reads the reason.
+    pub(crate) fn refuse_contribution(
+        &self,
+        accounts: &Accounts,
+        caller: Caller,
+        request: RefuseContribution,
+    ) -> Result<ContributionSummary, ServiceError> {
+        let (uid, reason) = (caller.person()?, reason_of(request.reason)?);
+        let refused = self.contributions.refuse(accounts, request.id, reason.clone())?;
+        self.note_order(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
+        Ok(refused)
+    }
+
+    fn note_order(&self, uid: u32, order: String, reason: String) {
+        self.orders.record(OrderRecord { order, by: GateWord { uid, reason, at: self.log.now().0 } });
+    }
+}

@@ -1,0 +1,294 @@
+//! The control API: HTTP and JSON over a Unix socket, whose directory is the access control.
+//!
+//! Each module has the types, routes and logic of one topic, and a struct with only the services that it uses.
+
+pub(crate) mod accounts;
+pub(crate) mod connectors;
+pub(crate) mod consent;
+pub(crate) mod contacts;
+pub(crate) mod contributions;
+pub(crate) mod disk;
+pub(crate) mod explain;
+pub(crate) mod export;
+pub(crate) mod holds;
+pub(crate) mod http;
+pub(crate) mod impact;
+pub(crate) mod leaving;
+pub(crate) mod log;
+pub(crate) mod objects;
+pub(crate) mod orders;
+pub(crate) mod plans;
+pub(crate) mod policy;
+pub(crate) mod publish;
+pub(crate) mod recovery;
+pub(crate) mod renewal;
+pub(crate) mod review;
+pub(crate) mod roster;
+pub(crate) mod search;
+pub(crate) mod socket;
+pub(crate) mod status;
+#[cfg(test)]
+mod tests;
+pub(crate) mod users;
+
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_gateway::accounts::AccountAdmin;
+use cresset_hub::error::ServiceError;
+use cresset_hub::startup::Services;
+use cresset_misp::contributions::Contributions;
+
+use self::consent::Consents;
+use self::contacts::Contacts;
+use self::contributions::Submissions;
+use self::disk::{Disk, Inspection};
+use self::explain::Explainer;
+use self::export::Export;
+use self::holds::Holds;
+use self::http::{Refusal, Uploads, refuse};
+use self::impact::ImpactReports;
+use self::leaving::Leave;
+use self::log::Logs;
+use self::objects::Objects;
+use self::orders::Orders;
+use self::plans::Plans;
+use self::policy::Policies;
+use self::publish::Publishing;
+use self::recovery::Recovery;
+use self::renewal::Renewal;
+use self::review::Reviews;
+use self::roster::Rosters;
+use self::search::Search;
+use self::status::Status;
+use crate::gateways::Gateways;
+
+/// The state of every topic, for the router and for tests.
+pub(crate) struct Control {
+    pub(crate) orders: Orders,
+    pub(crate) logs: Logs,
+    pub(crate) objects: Objects,
+    pub(crate) export: Export,
+    pub(crate) recovery: Recovery,
+    pub(crate) policies: Policies,
+    pub(crate) rosters: Rosters,
+    pub(crate) publishing: Publishing,
+    pub(crate) contacts: Contacts,
+    pub(crate) disk: Disk,
+    pub(crate) holds: Holds,
+    pub(crate) reviews: Reviews,
+    pub(crate) status: Status,
+    pub(crate) explainer: Explainer,
+    pub(crate) consents: Consents,
+    pub(crate) submissions: Submissions,
+    pub(crate) impact: ImpactReports,
+    pub(crate) leave: Leave,
+    pub(crate) plans: Plans,
+    pub(crate) renewal: Renewal,
+    pub(crate) search: Search,
+}
+
+impl Control {
+    /// Gives each topic its services.
+    pub(crate) fn new(services: &Services, contributions: &Arc<Contributions>) -> Self {
+        let uploads = Uploads::new();
+        let orders = Orders {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+        };
+        let logs = Logs {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+        };
+        let objects = Objects {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            catalog: services.catalog.clone(),
+            ingest: services.ingest.clone(),
+            logs: logs.clone(),
+        };
+        let export = Export {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+        };
+        let recovery = Recovery {
+            store: services.log.store.clone(),
+            log: services.log.clone(),
+            lifecycle: services.lifecycle.clone(),
+        };
+        let policies = Policies {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            policy: services.policy.clone(),
+            orders: orders.clone(),
+        };
+        let rosters = Rosters {
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            uploads: uploads.clone(),
+            policies: policies.clone(),
+        };
+        let publishing = Publishing { publisher: services.publisher.clone(), uploads: uploads.clone() };
+        let contacts = Contacts {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            sync: services.sync.clone(),
+        };
+        let disk = Disk {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            inspection: Inspection::default(),
+        };
+        let holds = Holds { log: services.log.clone(), publisher: services.publisher.clone(), orders: orders.clone() };
+        let reviews = Reviews {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            catalog: services.catalog.clone(),
+            review: services.review.clone(),
+            publisher: services.publisher.clone(),
+            ingest: services.ingest.clone(),
+            orders: orders.clone(),
+        };
+        let status = Status {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            policy: services.policy.clone(),
+            review: services.review.clone(),
+            publisher: services.publisher.clone(),
+            ingest: services.ingest.clone(),
+            sync: services.sync.clone(),
+            lifecycle: services.lifecycle.clone(),
+            contributions: contributions.clone(),
+            replication: services.replication.clone(),
+            sign_us: services.sign_us.clone(),
+            started: services.log.now(),
+            disk: disk.clone(),
+            reviews: reviews.clone(),
+            contacts: contacts.clone(),
+            holds: holds.clone(),
+        };
+        let explainer = Explainer {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            policy: services.policy.clone(),
+            publisher: services.publisher.clone(),
+            uploads: uploads.clone(),
+        };
+        let consents = Consents {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            logs: logs.clone(),
+        };
+        let submissions = Submissions {
+            log: services.log.clone(),
+            publisher: services.publisher.clone(),
+            contributions: contributions.clone(),
+            orders: orders.clone(),
+        };
+        let impact = ImpactReports {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+        };
+        let leave = Leave {
+            me: services.log.me,
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            lifecycle: services.lifecycle.clone(),
+            orders: orders.clone(),
+            logs: logs.clone(),
+        };
+        let plans = Plans {
+            store: services.log.store.clone(),
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            policy: services.policy.clone(),
+            publisher: services.publisher.clone(),
+            uploads: uploads.clone(),
+            orders: orders.clone(),
+        };
+        let renewal = Renewal {
+            membership: services.log.membership.clone(),
+            log: services.log.clone(),
+            lifecycle: services.lifecycle.clone(),
+        };
+        let search = Search {
+            store: services.log.store.clone(),
+            catalog: services.catalog.clone(),
+            logs: logs.clone(),
+            objects: objects.clone(),
+            disk: disk.clone(),
+        };
+        Self {
+            orders,
+            logs,
+            objects,
+            export,
+            recovery,
+            policies,
+            rosters,
+            publishing,
+            contacts,
+            disk,
+            holds,
+            reviews,
+            status,
+            explainer,
+            consents,
+            submissions,
+            impact,
+            leave,
+            plans,
+            renewal,
+            search,
+        }
+    }
+
+    /// All routes.
+    pub(crate) fn router(&self, gateways: &Gateways) -> Router {
+        let accounts = gateways.context.accounts.clone();
+        let admin = AccountAdmin::new(accounts.clone(), gateways.context.hub.clone());
+        Router::new()
+            .merge(orders::routes(self.orders.clone()))
+            .merge(log::routes(self.logs.clone()))
+            .merge(objects::routes(self.objects.clone()))
+            .merge(export::routes(self.export.clone()))
+            .merge(recovery::routes(self.recovery.clone()))
+            .merge(policy::routes(self.policies.clone()))
+            .merge(roster::routes(self.rosters.clone()))
+            .merge(publish::routes(self.publishing.clone()))
+            .merge(contacts::routes(self.contacts.clone()))
+            .merge(disk::routes(self.disk.clone()))
+            .merge(holds::routes(self.holds.clone()))
+            .merge(review::routes(self.reviews.clone()))
+            .merge(status::routes(self.status.clone()))
+            .merge(explain::routes(self.explainer.clone()))
+            .merge(consent::routes(self.consents.clone()))
+            .merge(contributions::routes(self.submissions.clone(), accounts))
+            .merge(impact::routes(self.impact.clone()))
+            .merge(leaving::routes(self.leave.clone()))
+            .merge(plans::routes(self.plans.clone()))
+            .merge(renewal::routes(self.renewal.clone()))
+            .merge(search::routes(self.search.clone()))
+            .merge(accounts::routes(Arc::new(admin)))
+            .merge(connectors::routes(gateways.misp.clone()))
+            .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
+            .method_not_allowed_fallback(|| async { refuse("refused", 405, "that route does not take this method") })
+    }
+}

@@ -1,0 +1,110 @@
+//! Answering the questions of a review case.
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::intake::Options;
+use cresset_hub::publish::submit::{Request, Terms, options};
+use cresset_hub::publish::{self, PublishError};
+use cresset_hub::review::{self, Answer, Case, OwnCase};
+use cresset_interop::misp::Corrected;
+use cresset_interop::misp::intake::summarise;
+use cresset_policy::Overrides;
+use cresset_protocol::ids::ObjectVersion;
+use cresset_protocol::object::marking::IdentifierRole;
+
+use super::{AnswerRequest, AnsweredCase, Reviews};
+use crate::control::orders::reason_of;
+use crate::control::socket::Caller;
+
+impl Reviews {
+    /// Puts what a person knows into an own object, and publishes its next version.
+    pub(crate) async fn answer_case(
+        &self,
+        caller: Caller,
+        request: AnswerRequest,
+    ) -> Result<AnsweredCase, ServiceError> {
+        let uid = caller.person()?;
+        let reason = reason_of(request.reason.clone())?;
+        let options = options(request.label.as_deref(), request.distribution.as_deref())?;
+        let answer = answer_of(&request, options)?;
+        let (number, case) = self.find_case(request.id)?;
+        let Case::Own(own) = &case else {
+            return Err(ServiceError::usage("that is another hub's object; its owner answers for it")
+                .hint("`cresset review release` or `drop` decides about it"));
+        };
+        if options.distribution.is_some() && !own.asks_distribution() {
+            return Err(ServiceError::usage(
+                "only the distribution that holds an operator's own file can be overridden",
+            )
+            .hint(format!("`cresset review show {}` says what is open", request.id)));
+        }
+        let native = self.document(number)?;
+        let Corrected { native, at_the_source } = match &answer {
+            Some(answer) => review::correct(own, &native, &publish::read_one(&self.publisher, &native)?, answer)?,
+            None => Corrected { native, at_the_source: String::new() },
+        };
+        let widen = options.distribution.map(|level| format!("set the event's distribution to {level}"));
+        let changes: Vec<String> = answer.is_some().then_some(at_the_source).into_iter().chain(widen).collect();
+        let at_the_source = changes.join(" and ");
+        let (native, order) =
+            self.publisher.take_in(native, Options { label: None, ..options }, caller.uid, own.order.clone()).await?;
+        if request.document {
+            self.record_case(uid, reason, &said(&request), &case);
+            let document = String::from_utf8(native).map_err(|error| ServiceError::internal(error.to_string()))?;
+            return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
+        }
+        let terms = Terms::Order(with_overrides(order, own, &native, options, uid)?);
+        let publish =
+            Request { native: native.into(), terms, publisher: caller.uid, hold_s: None, keep_at_home: false };
+        let published = self.publisher.release(publish).await?;
+        self.record_case(uid, reason, &said(&request), &case);
+        Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
+    }
+}
+
+/// The release record names all that people changed in the document's handling: now, and when it was first published.
+fn with_overrides(
+    mut order: PublishOrder,
+    case: &OwnCase,
+    native: &[u8],
+    options: Options,
+    user: u32,
+) -> Result<PublishOrder, ServiceError> {
+    let events = summarise(native).map_err(PublishError::from)?;
+    let version = events.first().and_then(|event| event.timestamp).map_or(case.version, ObjectVersion);
+    let amended = order.amendments.entry((case.uuid, version)).or_default();
+    let (before, now) = (case.overrides.unwrap_or_default(), amended.overrides.unwrap_or_default());
+    let (label, distribution) = (options.label.or(before.label), now.distribution.or(before.distribution));
+    if label.is_some() || distribution.is_some() {
+        let stated_version = Some(before.stated_version.unwrap_or(case.version)).filter(|stated| *stated != version);
+        let user = if options == Options::default() { before.user } else { Some(user) };
+        amended.overrides = Some(Overrides { label, distribution, stated_version, user });
+    }
+    Ok(order)
+}
+
+/// `None` where only the distribution changes.
+fn answer_of(request: &AnswerRequest, options: Options) -> Result<Option<Answer>, ServiceError> {
+    match (options.label, &request.role) {
+        (Some(label), None) => Ok(Some(Answer::Label(label))),
+        (None, None) if options.distribution.is_some() => Ok(None),
+        (None, Some(role)) => {
+            let role = match role.as_str() {
+                "attacker" => IdentifierRole::Attacker,
+                "victim" => IdentifierRole::Victim,
+                "bystander" => IdentifierRole::Bystander,
+                _ => return Err(ServiceError::usage("a role is attacker, victim or bystander")),
+            };
+            Ok(Some(Answer::Role { units: request.units.iter().copied().collect(), role }))
+        }
+        _ => Err(ServiceError::usage("say either a label or a role")),
+    }
+}
+
+/// The answer for the record.
+fn said(request: &AnswerRequest) -> String {
+    let label = request.label.as_ref().map(|label| format!("label {label} for"));
+    let role = request.role.as_ref().map(|role| format!("{role}'s identifiers in"));
+    let distribution = request.distribution.as_ref().map(|name| format!("distribution {name} for"));
+    Vec::from_iter(label.or(role).into_iter().chain(distribution)).join(", and ")
+}

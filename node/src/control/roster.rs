@@ -1,0 +1,102 @@
+//! Importing rosters, suspensions and the consortium's policy bundle.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use cresset_hub::membership::{Block, Membership};
+use cresset_policy::PolicyBundle;
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::membership::RosterFile;
+use cresset_protocol::membership::suspension::SignedSuspension;
+use serde::{Deserialize, Serialize};
+
+use super::http::{Answer, Uploads, read};
+use super::policy::{ImportedPolicy, Policies};
+
+/// `POST /v1/roster` with a signed roster file or an officer's suspension as body: puts it in force.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RosterAnswer {
+    /// Version now in force.
+    pub(crate) version: u64,
+    /// Active hubs.
+    pub(crate) hubs: usize,
+    /// Hubs that officers have suspended since.
+    #[serde(default)]
+    pub(crate) suspended: Vec<SuspendedHub>,
+    /// The policy bundle that was imported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) policy: Option<ImportedPolicy>,
+}
+
+/// A hub under one officer's suspension.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SuspendedHub {
+    /// Two letters.
+    pub(crate) country: String,
+    /// DNS name.
+    pub(crate) domain: String,
+    /// Role of the officer.
+    pub(crate) officer: String,
+    /// Why.
+    pub(crate) reason: String,
+    /// POSIX seconds at which it ends.
+    pub(crate) until: u64,
+}
+
+/// What these routes need.
+#[derive(Clone)]
+pub(crate) struct Rosters {
+    pub(super) membership: Arc<Membership>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) uploads: Uploads,
+    pub(super) policies: Policies,
+}
+
+pub(super) fn routes(control: Rosters) -> Router {
+    Router::new().route("/v1/roster", post(roster)).with_state(control)
+}
+
+async fn roster(State(control): State<Rosters>, body: Body) -> Answer<RosterAnswer> {
+    let _permit = control.uploads.permit()?;
+    let bytes = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
+    Ok(Json(control.adopt_roster(bytes).await?))
+}
+
+impl Rosters {
+    /// Takes in what officers make for every hub: the next roster versions, one officer's suspension, or the policy bundle that a roster names.
+    pub(crate) async fn adopt_roster(&self, bytes: Vec<u8>) -> Result<RosterAnswer, ServiceError> {
+        let (membership, now) = (&self.membership, self.log.now());
+        let mut policy = None;
+        if let Ok(suspension) = SignedSuspension::from_bytes(&bytes) {
+            let accepted = membership.accept_suspensions(&[suspension], now);
+            accepted.map_err(|error| ServiceError::integrity(error.to_string()))?;
+        } else if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
+            policy = Some(self.policies.import_policy(bundle).await?);
+        } else {
+            let file = RosterFile::from_bytes(&bytes).map_err(|error| ServiceError::integrity(error.to_string()))?;
+            membership.accept(&file.rosters, now).map_err(|error| ServiceError::integrity(error.to_string()))?;
+        }
+        let snapshot = membership.snapshot();
+        let suspended = snapshot.barred.iter().filter_map(|(id, bar)| match (snapshot.roster.hub(id)?, bar) {
+            (hub, Block::Suspended(body)) => Some(SuspendedHub {
+                country: hub.country.to_string(),
+                domain: hub.domain.clone(),
+                officer: body.role.clone(),
+                reason: body.reason.clone(),
+                until: body.until.0,
+            }),
+            _ => None,
+        });
+        Ok(RosterAnswer {
+            version: snapshot.roster.version().0,
+            hubs: snapshot.active().len(),
+            suspended: suspended.collect(),
+            policy,
+        })
+    }
+}

@@ -1,0 +1,102 @@
+//! The figures for the metrics page.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use cresset_hub::lifecycle::renewal::certificate;
+use cresset_hub::sync::evidence::{self, LogStanding};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_provenance::desk::Desk;
+
+use super::{COUNTED_MAX, Status};
+
+/// Figures for the metrics page.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Figures {
+    /// Leaves in the own log.
+    pub(crate) leaves: u64,
+    /// Leaves under a stored note.
+    pub(crate) signed_leaves: u64,
+    /// Microseconds that the last signature pair took.
+    pub(crate) sign_us: u64,
+    /// Leaves of others not yet held.
+    pub(crate) lag: u64,
+    /// Per other hub: domain, connected, mirrored leaves.
+    pub(crate) peers: Vec<(String, bool, u64)>,
+    /// Per other hub: how its log stands.
+    pub(crate) standings: Vec<(String, LogStanding)>,
+    /// Leaves accepted and not yet signed.
+    pub(crate) writer_outstanding: u64,
+    /// Direct deliveries waiting.
+    pub(crate) outbox: u64,
+    /// Envelopes not yet fetched.
+    pub(crate) envelopes_missing: u64,
+    /// Objects of others that wait for an upgrade.
+    pub(crate) deferred: u64,
+    /// Objects taken in from other hubs since the start.
+    pub(crate) received: u64,
+    /// Objects of others that were not taken as they came, by code.
+    pub(crate) not_taken: std::collections::BTreeMap<&'static str, u64>,
+    /// What waits for a person.
+    pub(crate) review: cresset_hub::review::Waiting,
+    /// Publishes on hold.
+    pub(crate) holds: u64,
+    /// Refused messages by reason.
+    pub(crate) refused: std::collections::BTreeMap<String, u64>,
+    /// What is wrong with the disk: `full`, `damaged`, `refused`.
+    pub(crate) disk_trouble: Option<&'static str>,
+    /// What is stored and cannot be read.
+    pub(crate) unreadable: cresset_provenance::unreadable::Unreadable,
+    /// Damaged bundles that are being fetched again.
+    pub(crate) gaps: u64,
+    /// POSIX seconds at which the hub's certificate ends.
+    pub(crate) certificate_expires: u64,
+    /// Domains of the hubs that are suspended or blocked.
+    pub(crate) barred: BTreeSet<String>,
+    /// Whether operators stopped releases.
+    pub(crate) stopped: bool,
+}
+
+impl Status {
+    /// Figures for the metrics page.
+    pub(crate) fn figures(&self) -> Figures {
+        let writer = self.log.writer.status();
+        let replication = self.replication.borrow().clone();
+        let connected: BTreeSet<HubId> = self.sync.network.peers().iter().map(|peer| peer.hub).collect();
+        let snapshot = self.membership.snapshot();
+        let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.me);
+        let standings = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.me).filter_map(|hub| {
+            let log = hub.current_log()?.id;
+            let time = self.store.head(&log).ok().flatten().map(|head| head.timestamp);
+            Some((hub.domain.clone(), evidence::standing(&self.log, &log, time)))
+        });
+        let mirrored = |hub: &HubEntry| {
+            let size = hub.current_log().and_then(|log| self.store.log_size(&log.id).ok());
+            size.map_or(0, |size| size.0)
+        };
+        Figures {
+            leaves: self.store.log_size(&self.log.id).map_or(0, |size| size.0),
+            signed_leaves: writer.signed.map_or(0, |head| head.size.0),
+            sign_us: self.sign_us.load(Ordering::Relaxed),
+            lag: replication.lag,
+            peers: others.map(|hub| (hub.domain.clone(), connected.contains(&hub.id), mirrored(hub))).collect(),
+            standings: standings.collect(),
+            writer_outstanding: writer.outstanding as u64,
+            outbox: self.store.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
+            envelopes_missing: replication.envelopes_missing,
+            deferred: self.deferred(),
+            received: *self.ingest.arrivals.borrow(),
+            not_taken: self.ingest.not_taken.by_code(),
+            review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
+            holds: self.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
+            refused: replication.refused,
+            disk_trouble: self.disk.disk_trouble(),
+            unreadable: self.disk.unreadable(),
+            gaps: self.store.gaps().map_or(0, |gaps| gaps.len() as u64),
+            certificate_expires: certificate::expires(&self.lifecycle).0,
+            barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
+            stopped: snapshot.stopped.is_some(),
+        }
+    }
+}

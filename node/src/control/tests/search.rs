@@ -1,0 +1,107 @@
+//! Search over a whole node: spellings, networks, large objects, and an index of an older version.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use cresset_hub::catalog::observables;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::json;
+
+use crate::control::Control;
+use crate::control::search::{SearchAnswer, SearchOrder};
+use crate::control::socket::Caller;
+use crate::startup::fixture::TestNode;
+
+const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
+
+async fn publish(hub: &Control, uuid: &str, timestamp: &str, values: &[String]) {
+    let attribute = |value: &String| json!({ "type": "ip-dst", "category": "Network activity", "value": value });
+    let attributes: Vec<_> = values.iter().map(attribute).collect();
+    let event = json!({ "Event": {
+        "uuid": uuid, "info": "Beacons", "timestamp": timestamp, "Tag": [{ "name": "tlp:green" }], "Attribute": attributes,
+    } });
+    let caller = Caller { uid: Some(1_001) };
+    hub.publishing.publish(caller, event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
+}
+
+fn search(hub: &Control, values: &[&str]) -> SearchAnswer {
+    let values = values.iter().map(|value| (*value).to_owned()).collect();
+    hub.search.search(SearchOrder { values, limit: None }).unwrap()
+}
+
+fn counts(answer: &SearchAnswer) -> Vec<usize> {
+    answer.values.iter().map(|value| value.objects.len()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_is_found_in_any_spelling_and_by_its_network() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.node.control;
+    publish(hub, EVENT, "1", &["203.0.114.7".into(), "203.0.114.8".into()]).await;
+    let answer = search(hub, &["203[.]0.114[.]7", "203.0.114.0/24", "203.0.114.9", "203.0.0.0/17"]);
+    assert_eq!(counts(&answer), [1, 1, 0, 1]);
+    let found = &answer.values[0].objects[0];
+    assert_eq!(
+        (found.summary.uuid.as_str(), found.title.as_str(), found.summary.country.as_str()),
+        (EVENT, "Beacons", "AT")
+    );
+    assert_eq!((found.units.len(), found.units[0].value.as_str()), (1, "203.0.114.7"));
+    assert_eq!(found.anchoring.level, "signed");
+    assert_eq!(answer.values[1].objects[0].units.len(), 2);
+
+    // What its owner took out of the newest version is not in it any more.
+    publish(hub, EVENT, "2", &["203.0.114.8".into()]).await;
+    assert_eq!(counts(&search(hub, &["203.0.114.7", "203.0.114.8"])), [0, 1]);
+    for wrong in [vec![" ".to_owned()], vec!["x".to_owned(); 1_001]] {
+        assert!(hub.search.search(SearchOrder { values: wrong, limit: None }).is_err());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_with_more_values_than_the_index_takes_is_looked_into() {
+    let alone = TestNode::start(|_| ()).await;
+    let values: Vec<String> = (0..5_000).map(|n| format!("203.1.{}.{}", n / 250, n % 250 + 1)).collect();
+    publish(&alone.node.control, EVENT, "1", &values).await;
+    assert_eq!(counts(&search(&alone.node.control, &[&values[4_999], &values[0], "203.1.99.1"])), [1, 1, 0]);
+}
+
+/// Where `erase/` was lost, what others can still open goes on being found.
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_that_cannot_be_opened_stop_neither_search_nor_its_index() {
+    let mut keys = PathBuf::new();
+    let alone = TestNode::start(|config| keys = config.erase_dir()).await;
+    publish(&alone.node.control, EVENT, "1", &["203.0.114.7".into()]).await;
+    assert_eq!(counts(&search(&alone.node.control, &["203.0.114.7"])), [1]);
+    let segments = std::fs::read_dir(&keys).unwrap().map(|entry| entry.unwrap().path());
+    segments.filter(|path| path.file_name().unwrap() != "kek").for_each(|path| std::fs::remove_file(path).unwrap());
+    assert_eq!(counts(&search(&alone.node.control, &["203.0.114.7"])), [0]);
+
+    let services = &alone.node.services;
+    services.log.store.set_cursor("observables", &[0]).unwrap();
+    observables::keep_current(services.catalog.clone()).await;
+    assert!(observables::is_current(&services.log.store).unwrap());
+}
+
+/// Older versions had values in the index as they were written, in small letters.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_of_an_older_version_is_made_anew() {
+    let alone = TestNode::start(|_| ()).await;
+    publish(&alone.node.control, EVENT, "1", &["203.0.114.7".into()]).await;
+    let store = &alone.node.services.log.store;
+    let object = store.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap()[0].object;
+    store.index_anew(&object, &["203.0.114.7".into()]).unwrap();
+    store.set_cursor("observables", &[0]).unwrap();
+    let before = search(&alone.node.control, &["203.0.114.7"]);
+    assert!(before.indexing && counts(&before) == [0]);
+
+    let again = alone.restart().await;
+    let found = async {
+        while search(&again.node.control, &["203.0.114.7"]).indexing {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), found).await.unwrap();
+    assert_eq!(counts(&search(&again.node.control, &["203.0.114.7"])), [1]);
+    assert!(again.node.services.log.store.search("203.0.114.7", 10).unwrap().is_empty());
+}
