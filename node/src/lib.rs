@@ -15,16 +15,10 @@ pub mod cli;
 pub use cresset_network as network;
 pub use cresset_network::transport;
 
-mod case_file;
-mod client;
-mod commands;
 mod config;
 mod control;
-mod doctor;
-mod exit_code;
 mod gateways;
 mod key_stores;
 mod metrics;
-mod output;
 mod startup;
 mod telemetry;

@@ -3,7 +3,6 @@
 //! Peers are named by the domain in the roster, refusals by our own reason words: labels are bounded by both.
 
 use std::fmt;
-use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;

@@ -1,7 +1,5 @@
 //! Plans, holds and the review queue with a whole node: real files, log and policy, and two people at the control socket.
 
-use std::time::Duration;
-
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold;
 use cresset_hub::publish::request::{Lane, PublishQuery};
@@ -10,19 +8,15 @@ use cresset_hub::review::not_taken::NotTaken;
 use cresset_hub::review::{self, CASES_PER_LOG_MAX, Case, ReceivedCase};
 use cresset_hub::startup::fixture::stored_view_of;
 use cresset_policy::plan::file::PlanFile;
-use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
-use cresset_protocol::object::marking::Marking;
 use cresset_provenance::Reception;
-use cresset_provenance::desk::Desk;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
 use data_encoding::BASE64;
 
 use crate::control::Control;
 use crate::control::holds::UndoRequest;
-use crate::control::objects::ObjectQuery;
 use crate::control::orders::BrakeOrder;
 use crate::control::plans::{PlanAnswer, PlanQuery};
 use crate::control::policy::{AdoptRequest, RollbackRequest};

@@ -1,0 +1,207 @@
+//! `cresset account`: who may call the national side.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cresset_gateway::accounts::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountSummary};
+use cresset_hub::text::{clean, time};
+
+use super::client::{Client, Query};
+use super::exit_code::ExitCode;
+use super::output::Output;
+use super::output::table::Table;
+use super::{CommandError, Outcome, block_on, files};
+
+/// A certificate with its chain.
+const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccountCommand {
+    /// Add an account and print its key, once.
+    Add(AccountAddArguments),
+    /// All accounts, and what each may see.
+    List,
+    /// Give an account a new key; the ones before count for two more weeks.
+    Key(AccountKeyArguments),
+    /// Refuse its calls from now on.
+    Disable(AccountArguments),
+    /// Take its calls again.
+    Enable(AccountArguments),
+    /// Forget it, its name and keys included.
+    Remove(AccountArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AccountAddArguments {
+    /// Name of the person or system.
+    pub(crate) name: String,
+    /// What it stands for.
+    #[arg(long, value_enum)]
+    pub(crate) kind: AccountKind,
+    /// Name of its organisation.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) organisation: String,
+    /// UUID that its organisation has in MISP; made here if absent.
+    #[arg(long, value_name = "UUID")]
+    pub(crate) organisation_uuid: Option<String>,
+    /// Sector under NIS2, for example `energy`.
+    #[arg(long)]
+    pub(crate) sector: Option<String>,
+    /// Its organisation is a public body.
+    #[arg(long)]
+    pub(crate) public_body: bool,
+    /// A constituent with a need to know of TLP:AMBER.
+    #[arg(long)]
+    pub(crate) need_to_know: bool,
+    /// A person who is cleared for TLP:RED; readings are logged.
+    #[arg(long)]
+    pub(crate) cleared: bool,
+    /// Sharing groups whose content reaches it, by name or id.
+    #[arg(long, value_name = "GROUP,..", value_delimiter = ',')]
+    pub(crate) group: Vec<String>,
+    /// Publish what it hands in, as this hub; own organisation only.
+    #[arg(long)]
+    pub(crate) publishes: bool,
+    /// Take events from it that an operator publishes or refuses: `cresset contribution list`.
+    #[arg(long)]
+    pub(crate) contributes: bool,
+    /// Let it look after the accounts of its organisation, over HTTPS; constituents only.
+    #[arg(long)]
+    pub(crate) administers: bool,
+    /// Who it is to the identity provider in [national.oidc]: its tokens then count like the key.
+    #[arg(long)]
+    pub(crate) subject: Option<String>,
+    /// The key is good for reading only.
+    #[arg(long)]
+    pub(crate) read_only: bool,
+    /// Client certificate in PEM, instead of or beside the key.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) certificate: Option<PathBuf>,
+    /// Days that the key counts.
+    #[arg(long, default_value_t = 365)]
+    pub(crate) days: u64,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct AccountKeyArguments {
+    /// Its id, from `account list`.
+    pub(crate) account: String,
+    /// Days that the key counts.
+    #[arg(long, default_value_t = 365)]
+    pub(crate) days: u64,
+    /// End the keys before at once: one of them is lost.
+    #[arg(long)]
+    pub(crate) at_once: bool,
+    /// The new key is good for reading only.
+    #[arg(long)]
+    pub(crate) read_only: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AccountArguments {
+    /// Its id, from `account list`.
+    pub(crate) account: String,
+}
+
+pub(crate) fn run(client: &Client, command: &AccountCommand, output: Output) -> Outcome {
+    let order = match command {
+        AccountCommand::List => {
+            let answer: AccountList = block_on(client.get("/v1/accounts", Query::default()))?;
+            output.print(&answer, list);
+            return Ok(ExitCode::Ok);
+        }
+        AccountCommand::Add(arguments) => add(arguments)?,
+        AccountCommand::Key(arguments) => {
+            let AccountKeyArguments { account, days, at_once, read_only } = arguments.clone();
+            AccountRequest::Key { account, days, at_once, read_only }
+        }
+        AccountCommand::Disable(named) => AccountRequest::Disable { account: named.account.clone() },
+        AccountCommand::Enable(named) => AccountRequest::Enable { account: named.account.clone() },
+        AccountCommand::Remove(named) => AccountRequest::Remove { account: named.account.clone() },
+    };
+    let body = serde_json::to_vec(&order).map_err(CommandError::Json)?;
+    let answer: AccountList = block_on(client.post("/v1/accounts", Query::default(), body))?;
+    output.print(&answer, |answer| outcome(command, answer));
+    Ok(ExitCode::Ok)
+}
+
+fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
+    let certificate =
+        arguments.certificate.as_deref().map(|path| files::read(path, CERTIFICATE_BYTES_MAX)).transpose()?;
+    Ok(AccountRequest::Add {
+        name: arguments.name.clone(),
+        kind: arguments.kind,
+        organisation: AccountOrganisation {
+            name: arguments.organisation.clone(),
+            uuid: arguments.organisation_uuid.clone(),
+            sector: arguments.sector.clone(),
+            public_body: arguments.public_body,
+        },
+        cleared: arguments.cleared,
+        // Our own organisation decides for itself who there needs to know what.
+        need_to_know: arguments.need_to_know
+            || [AccountKind::Organisation, AccountKind::Person].contains(&arguments.kind),
+        groups: arguments.group.clone(),
+        certificate: certificate.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
+        publishes: arguments.publishes,
+        contributes: arguments.contributes,
+        administers: arguments.administers,
+        subject: arguments.subject.clone(),
+        read_only: arguments.read_only,
+        days: arguments.days,
+    })
+}
+
+fn outcome(command: &AccountCommand, answer: &AccountList) -> String {
+    let Some(account) = answer.accounts.first() else { return String::new() };
+    let done = match command {
+        AccountCommand::Add(_) => "is added",
+        AccountCommand::Key(_) => "has a new key",
+        AccountCommand::Disable(_) => "is disabled: its calls are refused from now on",
+        AccountCommand::Enable(_) => "is enabled",
+        AccountCommand::Remove(_) => "is removed, its name and keys with it",
+        AccountCommand::List => "is there",
+    };
+    let mut text = format!("Account {} ({}) {done}.\n", account.id, clean(&account.name));
+    if let Some(key) = &answer.key {
+        let end = account.keys_end.last().map(|end| time(*end)).unwrap_or_default();
+        text.push_str(&format!(
+            "\n  {key}\n\nThis key counts until {end}. It is shown once: the hub keeps a digest only.\n"
+        ));
+    }
+    text
+}
+
+fn list(answer: &AccountList) -> String {
+    if answer.accounts.is_empty() {
+        return "Nobody may call the national side yet. `cresset account add` adds an account.\n".to_owned();
+    }
+    let mut table = Table::headed(0, &["account", "name", "organisation", "kind", "keys end", "rights"]);
+    for account in &answer.accounts {
+        let kind = format!("{:?}", account.kind).to_lowercase();
+        let end = account.keys_end.iter().max().map(|end| time(*end)).unwrap_or_default();
+        let end = account.disabled.map_or(end, |since| format!("disabled {}", time(since)));
+        table.row([&account.id, &account.name, &account.organisation.name, &kind, &end, &rights(account)]);
+    }
+    table.render()
+}
+
+/// The strictest TLP that can be shown to it, its groups, and whether it publishes or contributes.
+fn rights(account: &AccountSummary) -> String {
+    let tlp = match (account.kind, account.cleared, account.need_to_know) {
+        (AccountKind::Person, true, _) => "TLP:RED",
+        (AccountKind::Person | AccountKind::Organisation, ..) => "TLP:AMBER+STRICT",
+        (AccountKind::Auditor, ..) => return "access log".to_owned(),
+        (AccountKind::Constituent, _, true) => "TLP:AMBER",
+        (AccountKind::Constituent, _, false) => "TLP:GREEN",
+    };
+    let groups: Vec<&str> = account.groups.iter().map(String::as_str).collect();
+    let groups = if groups.is_empty() { String::new() } else { format!("; groups {}", groups.join(", ")) };
+    let writes = match (account.publishes, account.contributes) {
+        (true, _) => "; publishes",
+        (false, true) => "; contributes",
+        (false, false) => "",
+    };
+    let administers = if account.administers { "; administers" } else { "" };
+    format!("{tlp}{groups}{writes}{administers}")
+}

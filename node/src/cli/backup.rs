@@ -1,0 +1,89 @@
+//! `cresset backup` and `cresset restore`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::state::software_keys::SoftwareKeys;
+use cresset_provenance::backup::{Staged, latest};
+use cresset_provenance::{Store, StoreOptions};
+
+use super::client::{Client, ClientError, Query};
+use super::exit_code::ExitCode;
+use super::output::{Output, disk};
+use super::{CommandError, Outcome, block_on, init};
+use crate::config::Config;
+use crate::control::disk::backup::{answer, back_up, restore_warnings};
+use crate::control::disk::{BackupAnswer, BackupRequest};
+
+#[derive(Debug, Args)]
+pub(crate) struct BackupArguments {
+    /// Directory for backups, best on another disk.
+    pub(crate) directory: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArguments {
+    /// Directory with backups.
+    pub(crate) directory: PathBuf,
+    /// Which of them; the newest if absent.
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// The consortium id, or a file with it, where the data directory does not hold it any more.
+    #[arg(long, value_name = "ID")]
+    pub(crate) consortium: Option<String>,
+}
+
+/// Through the daemon if it runs, else from the files themselves.
+pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> Outcome {
+    let directory = absolute(&arguments.directory)?;
+    let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
+    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+    let client = Client::new(&config.api.socket);
+    let made: BackupAnswer = match block_on(client.post("/v1/backup", Query::default(), body)) {
+        Err(CommandError::Client(ClientError::Unreachable { .. })) => {
+            let store = Store::open(&config.hub.database_dir(), &StoreOptions::default())?;
+            back_up(&store, &SoftwareKeys::new(&config.hub), &directory, system_clock()())?
+        }
+        made => made?,
+    };
+    output.print(&made, disk::backup);
+    Ok(ExitCode::Ok)
+}
+
+/// The fence of this machine, if there is one, stays: it is what tells the node that it was restored.
+pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Output) -> Outcome {
+    let directory = absolute(&arguments.directory)?;
+    let name = match &arguments.name {
+        Some(name) => name.clone(),
+        None => latest(&directory)?.0,
+    };
+    let home = DataDir::new(&config.hub);
+    let consortium = match (home.consortium(), &arguments.consortium) {
+        (Err(DataDirError::Missing { .. }), Some(told)) => init::consortium(told)?,
+        (Err(DataDirError::Missing { .. }), None) => return Err(CommandError::ConsortiumUnknown),
+        (known, _) => known?,
+    };
+    let mut warnings = Vec::new();
+    let staged = Staged::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
+    if let Some(keys) = SoftwareKeys::of_backup(|name| staged.folder(name)).snapshot(staged.manifest().created)? {
+        if !home.software_keys().has_place_for(&keys) {
+            warnings.push("the backup has wrapped keys for which the configuration names no `software_keys`; they are not restored".into());
+        }
+        home.software_keys().restore(&keys)?;
+    }
+    let restored = staged.commit()?;
+    warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
+    // The roster in the backup could be another one's than its manifest says.
+    home.set_consortium(&consortium)?;
+    let fenced = config.hub.fence_dir().read_dir().is_ok_and(|mut files| files.next().is_some());
+    let answer = BackupAnswer { warnings, ..answer(&directory, &name, &restored.manifest, 0) };
+    output.print(&answer, |answer| disk::restored(answer, fenced));
+    Ok(ExitCode::Ok)
+}
+
+fn absolute(directory: &Path) -> Result<std::path::PathBuf, CommandError> {
+    // The daemon has another working directory than the person who asks.
+    std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))
+}

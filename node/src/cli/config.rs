@@ -1,0 +1,77 @@
+//! `cresset config check`.
+
+use std::path::Path;
+
+use clap::Subcommand;
+use cresset_policy::detectors::Detectors;
+use cresset_token::KeyStoreConfig;
+use serde::Serialize;
+
+use super::Outcome;
+use super::exit_code::ExitCode;
+use super::output::table::Table;
+use super::output::{Output, bytes};
+use crate::config::Config;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Check the configuration file and print what it comes to.
+    Check,
+}
+
+#[derive(Debug, Serialize)]
+struct Checked {
+    config: String,
+    settings: Vec<(&'static str, String)>,
+}
+
+pub(crate) fn check(path: &Path, output: Output) -> Outcome {
+    let config = Config::load(path)?;
+    let detectors = config.detectors()?;
+    config.checks()?;
+    let checked = Checked { config: path.display().to_string(), settings: settings(&config, &detectors) };
+    output.print(&checked, |checked| {
+        let mut table = Table::new(2);
+        checked.settings.iter().for_each(|(key, value)| table.row([key, value]));
+        format!("{} is a valid configuration and comes to:\n{}", checked.config, table.render())
+    });
+    Ok(ExitCode::Ok)
+}
+
+fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String)> {
+    let listen: Vec<String> = config.hub.network.listen.iter().map(ToString::to_string).collect();
+    let listen = if listen.is_empty() { "nowhere: this hub only dials".to_owned() } else { listen.join(", ") };
+    vec![
+        ("data_dir", config.hub.data_dir.display().to_string()),
+        ("keys", place(&config.hub.keys)),
+        ("former_keys", config.hub.former_keys.as_ref().map_or("none".to_owned(), place)),
+        ("network.listen", listen),
+        ("network.networks", config.hub.network.networks.join(", ")),
+        ("api.socket", config.api.socket.display().to_string()),
+        ("metrics.listen", config.metrics.listen.to_string()),
+        ("log.sign_wait_s", config.hub.log.sign_wait_s.to_string()),
+        ("log.gate_wait_s", config.hub.log.gate_wait_s.to_string()),
+        ("log.fence_dir", config.hub.fence_dir().display().to_string()),
+        ("national.listen", config.national.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
+        ("national.default_pap", or_none(&config.national.default_pap.entries())),
+        ("storage.relay_retention_days", config.hub.storage.relay_retention_days.to_string()),
+        ("storage.relay_bytes", bytes(config.hub.storage.relay_bytes)),
+        ("policy.internal_networks", or_none(&config.hub.policy.internal_networks)),
+        ("policy.internal_domains", or_none(&config.hub.policy.internal_domains)),
+        ("policy.networks_file", format!("{} networks known", detectors.networks.len())),
+        ("policy.telemetry_sources", or_none(&config.hub.policy.telemetry_sources)),
+        ("policy.notification_sources", or_none(&config.hub.policy.notification_sources)),
+    ]
+}
+
+fn place(keys: &KeyStoreConfig) -> String {
+    match keys {
+        KeyStoreConfig::File(file) => format!("files in {}", file.directory.display()),
+        KeyStoreConfig::Pkcs11(token) => format!("token with {} through {}", token.token, token.module.display()),
+    }
+}
+
+fn or_none<'a>(list: impl IntoIterator<Item = &'a String>) -> String {
+    let list: Vec<&str> = list.into_iter().map(String::as_str).collect();
+    if list.is_empty() { "none".to_owned() } else { list.join(", ") }
+}

@@ -1,0 +1,55 @@
+//! `cresset roster consent`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_hub::text::time;
+use cresset_protocol::limits::ROSTER_BYTES_MAX;
+use data_encoding::HEXLOWER;
+
+use super::client::{Client, Query};
+use super::exit_code::ExitCode;
+use super::output::Output;
+use super::{CommandError, Outcome, block_on, files};
+use crate::control::consent::ConsentAnswer;
+
+#[derive(Debug, Args)]
+pub(crate) struct RosterConsentArguments {
+    /// Unsigned body, from the new officers. `cresset-pki roster diff --body` says what it changes.
+    pub(crate) body: PathBuf,
+    /// Its digest, over a second channel.
+    #[arg(long, value_name = "HEX")]
+    pub(crate) digest: String,
+    /// Where to write the proof for the officers.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+}
+
+pub(crate) fn run(client: &Client, arguments: &RosterConsentArguments, output: Output) -> Outcome {
+    let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
+    let query = Query::default().with("digest", Some(&arguments.digest));
+    let answer: ConsentAnswer = block_on(client.post("/v1/roster/consent", query, body))?;
+    let Some(logged) = &answer.logged else {
+        output.print(&answer, |answer| {
+            format!(
+                "Recorded: user {} agrees to roster version {}.\nA second user must run the same command{}.\n",
+                answer.users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+                answer.version,
+                answer.until.map(|until| format!(" before {}", time(until))).unwrap_or_default()
+            )
+        });
+        return Ok(ExitCode::Pending);
+    };
+    let consent = HEXLOWER.decode(logged.consent.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
+    files::write(&arguments.out, &consent)?;
+    output.print(&answer, |answer| {
+        format!(
+            "This hub agrees to roster version {} without the old quorum (leaf {}).\nSend {} to the new officers; more than half of the \
+             active hubs and the root key have to agree.\n",
+            answer.version,
+            logged.index,
+            arguments.out.display()
+        )
+    });
+    Ok(ExitCode::Ok)
+}

@@ -1,0 +1,95 @@
+//! `cresset contribution`: what accounts of the national side hand in.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_misp::contributions::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};
+
+use super::client::{Client, Query};
+use super::exit_code::ExitCode;
+use super::output::{Output, contributions, publish};
+use super::{CommandError, Outcome, block_on, files};
+use crate::control::contributions::ContributionAnswer;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ContributionCommand {
+    /// Everything that waits, oldest first.
+    List,
+    /// What is in one.
+    Show(ContributionShowArguments),
+    /// Publish one, under the same rules as `cresset publish`.
+    Publish(ContributionPublishArguments),
+    /// Refuse one. Its author reads the reason.
+    Refuse(ContributionRefuseArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ContributionShowArguments {
+    /// Its number in `cresset contribution list`.
+    pub(crate) id: u64,
+    /// Also write its document into a file, for example for a plan that a second person approves.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ContributionPublishArguments {
+    /// Its number in `cresset contribution list`.
+    pub(crate) id: u64,
+    /// Sharing groups by name or id, comma-separated.
+    #[arg(long, value_name = "GROUP,..")]
+    pub(crate) group: Option<String>,
+    /// Hubs by country, domain or id, comma-separated.
+    #[arg(long, value_name = "HUB,..")]
+    pub(crate) to: Option<String>,
+    /// Decide and explain, release nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ContributionRefuseArguments {
+    /// Its number in `cresset contribution list`.
+    pub(crate) id: u64,
+    /// Why; its author reads it.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: String,
+}
+
+pub(crate) fn run(client: &Client, command: &ContributionCommand, output: Output) -> Outcome {
+    match command {
+        ContributionCommand::List => {
+            let answer: ContributionList = block_on(client.get("/v1/contributions", Query::default()))?;
+            output.print(&answer, contributions::list);
+        }
+        ContributionCommand::Show(arguments) => {
+            let path = format!("/v1/contributions/{}", arguments.id);
+            let answer: ContributionAnswer = block_on(client.get(&path, Query::default()))?;
+            if let Some(path) = &arguments.out {
+                files::write_private(path, answer.native.as_bytes())?;
+            }
+            output.print(&answer, contributions::one);
+        }
+        ContributionCommand::Publish(arguments) => {
+            let request = PublishContribution {
+                id: arguments.id,
+                group: arguments.group.clone(),
+                to: arguments.to.clone(),
+                dry_run: arguments.dry_run,
+            };
+            let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+            let answer: PublishAnswer = block_on(client.post("/v1/contributions/publish", Query::default(), body))?;
+            output.print(&answer, publish::text);
+            return Ok(if arguments.dry_run { ExitCode::Ok } else { super::publish::exit_code(&answer) });
+        }
+        ContributionCommand::Refuse(arguments) => {
+            let request = RefuseContribution { id: arguments.id, reason: arguments.reason.clone() };
+            let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+            let answer: ContributionSummary =
+                block_on(client.post("/v1/contributions/refuse", Query::default(), body))?;
+            output.print(&answer, contributions::refused);
+        }
+    }
+    Ok(ExitCode::Ok)
+}

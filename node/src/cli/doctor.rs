@@ -1,0 +1,114 @@
+//! `cresset doctor`: looks at everything that a hub stands on and says what to do.
+
+mod environment;
+mod links;
+mod membership;
+mod token;
+
+use std::path::Path;
+
+use cresset_hub::state::data_dir::DataDir;
+use serde::Serialize;
+
+use super::client::{Client, Query};
+use super::exit_code::ExitCode;
+use super::output::Output;
+use super::output::table::Table;
+use super::{Outcome, block_on};
+use crate::config::Config;
+use crate::control::status::StatusAnswer;
+
+/// How one check ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    /// As it should be.
+    Ok,
+    /// Works, and should be better.
+    Warn,
+    /// Does not work.
+    Fail,
+}
+
+/// One check.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Finding {
+    check: &'static str,
+    verdict: Verdict,
+    finding: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<&'static str>,
+}
+
+impl From<cresset_token::Check> for Finding {
+    fn from(check: cresset_token::Check) -> Self {
+        let verdict = match check.verdict {
+            cresset_token::Verdict::Ok => Verdict::Ok,
+            cresset_token::Verdict::Warn => Verdict::Warn,
+            cresset_token::Verdict::Fail => Verdict::Fail,
+        };
+        Self { check: check.check, verdict, finding: check.finding, remedy: check.remedy }
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Report {
+    config: String,
+    checks: Vec<Finding>,
+}
+
+impl Finding {
+    fn ok(check: &'static str, finding: impl Into<String>) -> Self {
+        Self { check, verdict: Verdict::Ok, finding: finding.into(), remedy: None }
+    }
+
+    fn warn(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
+        Self { check, verdict: Verdict::Warn, finding: finding.into(), remedy: Some(remedy) }
+    }
+
+    fn fail(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
+        Self { check, verdict: Verdict::Fail, finding: finding.into(), remedy: Some(remedy) }
+    }
+}
+
+/// Checks everything; a failed check does not stop the others.
+pub(crate) fn run(path: &Path, output: Output) -> Outcome {
+    let config = Config::load(path)?;
+    let home = DataDir::new(&config.hub);
+    let client = Client::new(&config.api.socket);
+    let daemon = block_on(client.get::<StatusAnswer>("/v1/status", Query::default()));
+    let running = daemon.is_ok();
+
+    let mut checks = vec![environment::daemon(&daemon)];
+    checks.extend(daemon.as_ref().ok().and_then(environment::store));
+    checks.extend(environment::data_keys(&config, daemon.as_ref().ok()));
+    checks.extend(daemon.as_ref().ok().and_then(environment::contributions));
+    checks.extend(token::check(&config, &home));
+    checks.extend(membership::check(&home, &config.hub.network.networks));
+    checks.push(environment::clock(&home, &client, running));
+    checks.push(environment::disk(&config));
+    checks.push(environment::fence(&config));
+    checks.extend(environment::ports(&config, running));
+    if running {
+        checks.extend(links::check(&client));
+    }
+    let failed = checks.iter().any(|finding| finding.verdict == Verdict::Fail);
+    output.print(&Report { config: path.display().to_string(), checks }, text);
+    Ok(if failed { ExitCode::Failure } else { ExitCode::Ok })
+}
+
+fn text(report: &Report) -> String {
+    let mut table = Table::new(0);
+    for finding in &report.checks {
+        let verdict = match finding.verdict {
+            Verdict::Ok => "ok",
+            Verdict::Warn => "warn",
+            Verdict::Fail => "FAIL",
+        };
+        table.row([verdict, finding.check, &finding.finding]);
+        if let Some(remedy) = finding.remedy {
+            table.row(["", "", &format!("-> {remedy}")]);
+        }
+    }
+    table.render()
+}

@@ -1,0 +1,32 @@
+//! MISP servers and feeds: whether they answer, and whom they tell.
+
+use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
+
+use super::Finding;
+use crate::cli::block_on;
+use crate::cli::client::{Client, Query, percent_encode};
+
+/// Asks through the running hub, which has the way there.
+pub(super) fn check(client: &Client) -> Vec<Finding> {
+    let answer: Result<ConnectorList, _> = block_on(client.get("/v1/misp", Query::default()));
+    answer
+        .map(|answer| answer.servers.iter().flat_map(|server| of_server(client, server)).collect())
+        .unwrap_or_default()
+}
+
+fn of_server(client: &Client, server: &ConnectorInfo) -> Vec<Finding> {
+    let path = format!("/v1/misp/{}/test", percent_encode(&server.name));
+    let test: ConnectionTest = match block_on(client.post(&path, Query::default(), Vec::new())) {
+        Ok(test) => test,
+        Err(error) => return vec![Finding::fail("misp", format!("{}: {error}", server.name), "see the hub's log")],
+    };
+    if let Some(error) = test.error {
+        let remedy = "`cresset misp test` says more; docs/guides/synchronise-with-misp.md";
+        return vec![Finding::fail("misp", format!("{}: {error}", server.name), remedy)];
+    }
+    let warning = |warning: &String| {
+        Finding::warn("misp", format!("{}: {warning}", server.name), "see docs/guides/synchronise-with-misp.md")
+    };
+    let answers = Finding::ok("misp", format!("{} answers: {}", server.name, test.version));
+    std::iter::once(answers).chain(test.warnings.iter().map(warning)).collect()
+}

@@ -1,0 +1,216 @@
+//! `cresset enrol request` and `cresset enrol finish`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::{Args, Subcommand};
+use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::enrol::request::{Order, country, designation};
+use cresset_hub::lifecycle::enrol::{EnrolError, finish as welcome, recovery, request as requests};
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use cresset_hub::text::time;
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::membership::chain::{RosterChain, RosterFile};
+use cresset_protocol::membership::roster::Endpoint;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::signing::EncryptionPublicKey;
+use cresset_token::KeyStore;
+use data_encoding::HEXLOWER;
+use serde::Serialize;
+
+use super::exit_code::ExitCode;
+use super::output::Output;
+use super::output::table::Table;
+use super::{CommandError, Outcome, files};
+use crate::config::Config;
+use crate::key_stores;
+
+/// A designation act is a document, not an archive.
+const EVIDENCE_BYTES_MAX: usize = 64 << 20;
+const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EnrolCommand {
+    /// Make the hub's keys on its token and write the request for the officers.
+    Request(EnrolRequestArguments),
+    /// Take in the welcome bundle that the officers sent back.
+    Finish(EnrolFinishArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct EnrolRequestArguments {
+    /// Member State, two letters.
+    #[arg(long)]
+    pub(crate) country: String,
+    /// Whose law governs relaying; the country if absent.
+    #[arg(long, value_name = "COUNTRY")]
+    pub(crate) jurisdiction: Option<String>,
+    /// DNS name of the hub.
+    #[arg(long)]
+    pub(crate) domain: String,
+    /// Where other hubs reach it; repeatable. NETWORK is `internet` if absent.
+    #[arg(long, value_name = "HOST:PORT[@NETWORK]")]
+    pub(crate) endpoint: Vec<Endpoint>,
+    /// The act that designated the hub; only its SHA-256 is sent.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) evidence: PathBuf,
+    /// Where to write the recovery key. Keep that file offline; the hub does not need it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) recovery_key_out: PathBuf,
+    /// Roster chain of the consortium, to check its id and that the request fits.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) founding: Option<PathBuf>,
+    /// Where to write the request.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct EnrolFinishArguments {
+    /// Welcome bundle.
+    pub(crate) welcome: PathBuf,
+}
+
+#[derive(Debug, Serialize)]
+struct Requested {
+    request: String,
+    digest: String,
+    hub: String,
+    domain: String,
+    log: String,
+    log_id: String,
+    consortium: String,
+    recovery_key: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Finished {
+    consortium: String,
+    roster_version: u64,
+    roster_expires: u64,
+    hubs: usize,
+    warnings: Vec<String>,
+}
+
+pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> Outcome {
+    let now = system_clock()();
+    let home = DataDir::new(&config.hub);
+    let consortium = known_consortium(&home)?;
+    // Everything that can be wrong with the arguments comes before any key is made.
+    Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
+    let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
+    let (country, jurisdiction) = (country(&arguments.country)?, country(jurisdiction)?);
+    let designation = designation(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
+    let founding = arguments.founding.as_ref().map(|path| files::read(path, ROSTER_CHAIN_BYTES_MAX)).transpose()?;
+    let roster = founding.map(|bytes| current_roster(&consortium, &bytes, now)).transpose()?;
+
+    let keys = key_stores::open(config)?;
+    let enrolled = enrolled_recovery_key(&home, now);
+    let made_recovery_key = enrolled.is_none();
+    let recovery_key = match enrolled {
+        Some(key) => key,
+        None => recovery::read_or_create(&arguments.recovery_key_out).map_err(EnrolError::from)?.public().clone(),
+    };
+    let domain = arguments.domain.clone();
+    let endpoints = arguments.endpoint.clone();
+    let order = Order { country, jurisdiction, domain, endpoints, designation, recovery_key };
+    let (request, checked) = requests::make(&home, &*keys, order, now)?;
+    if let Some(roster) = roster.filter(|roster| roster.hub(&checked.body().hub).is_none()) {
+        checked.check_against(&roster).map_err(EnrolError::from)?;
+    }
+    if made_recovery_key {
+        let held = home.encryption_keys(&*keys, &wrapping_key()?)?;
+        let software_keys = home.software_keys().snapshot(system_clock()())?;
+        recovery::complete(&arguments.recovery_key_out, &held, &home.manifest()?, software_keys.as_ref())
+            .map_err(EnrolError::from)?;
+    }
+    files::write(&arguments.out, &request.to_bytes())?;
+    let recovery_file = arguments.recovery_key_out.display().to_string();
+    let answer = Requested {
+        request: arguments.out.display().to_string(),
+        digest: HEXLOWER.encode(checked.digest()),
+        hub: checked.body().hub.to_string(),
+        domain: checked.body().domain.clone(),
+        log: checked.manifest().origin.as_str().to_owned(),
+        log_id: checked.log_id().to_string(),
+        consortium: consortium.to_string(),
+        recovery_key: made_recovery_key.then_some(recovery_file),
+    };
+    output.print(&answer, requested);
+    Ok(ExitCode::Ok)
+}
+
+pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> Outcome {
+    let now = system_clock()();
+    let home = DataDir::new(&config.hub);
+    known_consortium(&home)?;
+    let bundle = files::read(&arguments.welcome, WELCOME_BYTES_MAX)?;
+    let keys: Arc<dyn KeyStore> = key_stores::open(config)?;
+    let roster = welcome::finish(&home, &*keys, &bundle, now, welcome::Occasion::Enrolment)?;
+    let answer = Finished {
+        consortium: roster.consortium().to_string(),
+        roster_version: roster.version().0,
+        roster_expires: roster.body().expires.0,
+        hubs: roster.active_hubs().count(),
+        warnings: roster.warnings(now).iter().map(ToString::to_string).collect(),
+    };
+    output.print(&answer, finished);
+    Ok(ExitCode::Ok)
+}
+
+fn known_consortium(home: &DataDir) -> Result<ConsortiumId, CommandError> {
+    home.consortium().map_err(|error| match error {
+        DataDirError::Missing { .. } => CommandError::NotInitialised,
+        error => error.into(),
+    })
+}
+
+fn current_roster(
+    consortium: &ConsortiumId,
+    bytes: &[u8],
+    now: UnixSeconds,
+) -> Result<Arc<VerifiedRoster>, EnrolError> {
+    Ok(RosterChain::verify_file(consortium, &RosterFile::from_bytes(bytes)?, now, &Verifier)?.effective())
+}
+
+/// An enrolled hub that asks for a new certificate keeps its recovery key, whose file is offline by now.
+fn enrolled_recovery_key(home: &DataDir, now: UnixSeconds) -> Option<EncryptionPublicKey> {
+    let me = home.manifest().ok()?.value().hub;
+    let roster = home.chain(now, &Verifier).ok()?.effective();
+    roster.hub(&me).map(|hub| hub.recovery_key.clone())
+}
+
+fn requested(answer: &Requested) -> String {
+    let mut table = Table::new(2);
+    table.row(["request", &answer.request]);
+    table.row(["digest", &answer.digest]);
+    table.row(["hub id", &answer.hub]);
+    table.row(["log", &format!("{} ({})", answer.log, answer.log_id)]);
+    table.row(["consortium", &answer.consortium]);
+    let recovery = match &answer.recovery_key {
+        Some(path) => format!("{path}: take it offline now, in two places; this hub does not need it"),
+        None => "the one in the roster stays".to_owned(),
+    };
+    table.row(["recovery key", &recovery]);
+    format!(
+        "Enrolment request of {}, good for 14 days.\n{}\nNext: send the request to the officers, and tell them the digest over a \
+         second channel.\nWhen the welcome comes back: `cresset enrol finish FILE`.\n",
+        answer.domain,
+        table.render()
+    )
+}
+
+fn finished(answer: &Finished) -> String {
+    let mut table = Table::new(2);
+    table.row(["consortium", &answer.consortium]);
+    table.row(["roster", &format!("version {}, until {}", answer.roster_version, time(answer.roster_expires))]);
+    table.row(["hubs", &format!("{} active", answer.hubs)]);
+    answer.warnings.iter().for_each(|warning| table.row(["warning", warning]));
+    format!(
+        "Enrolled: roster, keys and certificate fit together.\n{}\nNext: `cresset doctor`, then `cresset run`.\n",
+        table.render()
+    )
+}

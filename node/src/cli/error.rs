@@ -1,0 +1,295 @@
+//! Why a command failed: words, a hint, an exit code.
+
+use std::error::Error as _;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use cresset_gateway::accounts::AccountError;
+use cresset_gateway::listener::ListenerError;
+use cresset_gateway::oidc::OidcError;
+use cresset_hub::lifecycle::enrol::EnrolError;
+use cresset_hub::startup::StartError as HubStartError;
+use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::text::clean;
+use cresset_interop::ParseError;
+use cresset_misp::OpenError;
+use cresset_policy::{EngineError, SourceError};
+use cresset_protocol::membership::spoken::SpokenError;
+use cresset_provenance::StoreError;
+use cresset_provenance::backup::RestoreError;
+use cresset_token::KeyStoreError;
+use cresset_token::isolated::ServeError;
+use thiserror::Error;
+
+use super::client::ClientError;
+use super::exit_code::ExitCode;
+use super::policy::case_file::CaseFileError;
+use crate::config::ConfigError;
+use crate::control::socket::SocketError;
+use crate::startup::StartError;
+
+/// A command failed.
+#[derive(Debug, Error)]
+pub(crate) enum CommandError {
+    /// The configuration.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The daemon, or the way to it.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The hub's files.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The database.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// A backup that is not restored.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    /// A leaf without a signed head over it.
+    #[error("the object's leaf is not signed yet")]
+    Unsigned,
+    /// Something that needs the files for itself.
+    #[error("the node runs, and only a stopped one can be repaired")]
+    DaemonRuns,
+    /// The daemon could not look through its store.
+    #[error("the store cannot be looked through: {0}")]
+    Inspection(String),
+    /// The token.
+    #[error(transparent)]
+    KeyStore(#[from] KeyStoreError),
+    /// The process of the token's module.
+    #[error(transparent)]
+    Signer(#[from] ServeError),
+    /// Enrolment.
+    #[error(transparent)]
+    Enrol(#[from] EnrolError),
+    /// A document in no language of labels.
+    #[error("cannot read the labels of this document")]
+    Document(#[from] ParseError),
+    /// A file that cannot be published.
+    #[error("`{}`: {cause}", path.display())]
+    Input {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong, and where.
+        cause: String,
+        /// What to do.
+        hint: Option<String>,
+    },
+    /// The control socket.
+    #[error(transparent)]
+    Socket(#[from] SocketError),
+    /// The node does not start.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The HTTPS listener does not open.
+    #[error(transparent)]
+    Listener(#[from] ListenerError),
+    /// The identity provider's keys are unavailable.
+    #[error("the identity provider in [national.oidc] cannot be used")]
+    Oidc(#[from] OidcError),
+    /// The accounts cannot be read.
+    #[error(transparent)]
+    Accounts(#[from] AccountError),
+    /// The MISP gateway does not open.
+    #[error(transparent)]
+    Misp(#[from] OpenError),
+    /// Policies that cannot be read.
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    /// Policies that do not load.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// A file of cases.
+    #[error(transparent)]
+    Cases(#[from] CaseFileError),
+    /// No bundle of a layer.
+    #[error("no {0} policy is in force")]
+    NoPolicy(&'static str),
+    /// A file that the command names.
+    #[error("cannot use `{}`", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// A file that is too long to be what it should be.
+    #[error("`{}` is longer than {bytes_max} bytes", path.display())]
+    TooLong {
+        /// The file.
+        path: PathBuf,
+        /// The limit.
+        bytes_max: usize,
+    },
+    /// A file of contacts that cannot be read.
+    #[error("`{}` holds no contacts", path.display())]
+    Contacts {
+        /// The file.
+        path: PathBuf,
+        /// Line and key.
+        source: Box<toml::de::Error>,
+    },
+    /// `cresset init` has not run.
+    #[error("this hub does not know its consortium yet")]
+    NotInitialised,
+    /// Nothing to compare a backup with.
+    #[error("nothing here says which consortium this hub belongs to")]
+    ConsortiumUnknown,
+    /// Not a consortium id.
+    #[error("`{text}` is no consortium id, nor a file with one")]
+    ConsortiumId {
+        /// What was given.
+        text: String,
+        /// Why not.
+        source: SpokenError,
+    },
+    /// A recovery file of an enrolment that was never completed.
+    #[error("`{}` does not say which hub it belongs to", .0.display())]
+    RecoveryFile(PathBuf),
+    /// Roster and certificates are gone too.
+    #[error("this hub has neither roster nor certificates any more")]
+    WelcomeMissing,
+    /// The wrapped ML-DSA keys went with the disk.
+    #[error("this hub's ML-DSA keys are not on the token, and neither this disk nor the recovery file has them")]
+    SoftwareKeysMissing,
+    /// New encryption keys without a copy for the recovery file.
+    #[error("new encryption keys need --recovery-out FILE: without it nobody opens them after a loss")]
+    RecoveryOutMissing,
+    /// The metrics address is taken.
+    #[error("cannot serve metrics at {address}")]
+    Metrics {
+        /// The address.
+        address: std::net::SocketAddr,
+        /// Why.
+        source: io::Error,
+    },
+    /// No runtime, or no signals.
+    #[error("the system refuses threads or signals")]
+    Runtime(#[source] io::Error),
+    /// The daemon's answer does not hold what it should.
+    #[error("the daemon answered something else than expected; is it of the same version?")]
+    BadAnswer,
+    /// A value that JSON cannot carry.
+    #[error("that cannot be written as JSON")]
+    Json(#[source] serde_json::Error),
+}
+
+impl CommandError {
+    pub(crate) fn file(path: &Path, source: io::Error) -> Self {
+        Self::File { path: path.to_owned(), source }
+    }
+
+    /// The exit code.
+    pub(crate) fn exit_code(&self) -> ExitCode {
+        match self {
+            Self::Config(_) | Self::ConsortiumId { .. } | Self::RecoveryOutMissing | Self::Contacts { .. } => {
+                ExitCode::Usage
+            }
+            Self::Client(error) => error.exit_code(),
+            Self::Enrol(error) => enrol_exit_code(error),
+            Self::KeyStore(error)
+            | Self::DataDir(DataDirError::KeyStore(error))
+            | Self::Start(StartError::Hub(
+                HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
+            )) => {
+                // Whoever starts the hub again by itself would submit the same PIN again.
+                if error.forbids_login() { ExitCode::PinRefused } else { ExitCode::Token }
+            }
+            Self::Source(SourceError::Read { source, .. }) | Self::File { source, .. }
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
+                ExitCode::NotFound
+            }
+            Self::NoPolicy(_) => ExitCode::NotFound,
+            Self::DataDir(DataDirError::Chain(_) | DataDirError::Damaged { .. }) => ExitCode::Integrity,
+            Self::Socket(SocketError::Taken(_)) | Self::DaemonRuns | Self::Store(StoreError::Locked { .. }) => {
+                ExitCode::Busy
+            }
+            Self::Restore(RestoreError::Absent { .. }) => ExitCode::NotFound,
+            Self::Restore(RestoreError::Damaged { .. }) => ExitCode::Integrity,
+            Self::Store(StoreError::Damaged { .. } | StoreError::Inconsistent { .. }) => ExitCode::Integrity,
+            _ => ExitCode::Failure,
+        }
+    }
+
+    /// What to do next.
+    fn hint(&self) -> Option<String> {
+        let hint = match self {
+            Self::Client(error) => return error.hint(),
+            Self::Input { hint, .. } => return hint.clone(),
+            Self::Enrol(error) => return error.hint().map(str::to_owned),
+            Self::Config(ConfigError::Read { .. }) => "`cresset init` writes a commented one; --config names another",
+            Self::Config(ConfigError::Parse { .. }) => "the example in deploy/config/cresset.toml explains every key",
+            Self::Document(_) => "it reads MISP, STIX 2, CSAF, IntelMQ and IEP 2.0 as JSON",
+            Self::Socket(error) => error.hint(),
+            Self::KeyStore(KeyStoreError::PinRefused) => {
+                "check the PIN; it is not tried again, so that the token does not lock"
+            }
+            Self::KeyStore(KeyStoreError::LoginUnanswered) => {
+                "look at the token's counter of failed tries and check the PIN before you start the hub again"
+            }
+            Self::KeyStore(_) => "`cresset doctor` looks at the token step by step",
+            Self::DataDir(DataDirError::OtherConsortium(_)) => "one data directory is one hub; use another data_dir",
+            Self::Contacts { .. } => "the guide docs/guides/operator.md has an example",
+            Self::Unsigned => "try again in a few seconds; `cresset status` says why signing waits",
+            Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
+            Self::NotInitialised => "`cresset init --consortium ID`, with the id that the officers gave you",
+            Self::ConsortiumUnknown => "add --consortium ID, with the id that the officers gave you",
+            Self::ConsortiumId { .. } => {
+                "it has 64 hexadecimal digits, or 16 groups of 6 digits; the officers publish it as `consortium.id`"
+            }
+            Self::RecoveryFile(_) => "use the file that `cresset enrol request` completed when the request was made",
+            Self::WelcomeMissing => "name the officers' welcome bundle with --welcome; they can make it again",
+            Self::SoftwareKeysMissing => {
+                "`cresset restore` a backup first, name a newer --supplement, or put a copy of the `software_keys` directory back; \
+                 without any, follow docs/guides/lose-a-token.md"
+            }
+            Self::Metrics { .. } => "set [metrics] listen to a free address",
+            Self::Listener(error) => error.hint(),
+            Self::Oidc(_) => "see docs/guides/accounts.md",
+            Self::Misp(OpenError::Taxonomies(_)) => "the hub's user must be able to read it; see [national]",
+            _ => return None,
+        };
+        Some(hint.to_owned())
+    }
+
+    /// Prints message, causes and hint to stderr.
+    pub(crate) fn print(&self) {
+        let mut text = String::new();
+        lines(&mut text, "error: ", &self.to_string());
+        let mut cause = self.source();
+        while let Some(error) = cause {
+            lines(&mut text, "  because ", &error.to_string());
+            cause = error.source();
+        }
+        if let Some(hint) = self.hint() {
+            lines(&mut text, "hint: ", &hint);
+        }
+        // Nobody is left to tell if stderr is closed.
+        let _ = io::stderr().lock().write_all(text.as_bytes());
+    }
+}
+
+fn lines(text: &mut String, prefix: &str, message: &str) {
+    text.push_str(prefix);
+    let cleaned: Vec<String> = message.trim_end().lines().map(clean).collect();
+    text.push_str(&cleaned.join("\n"));
+    text.push('\n');
+}
+
+/// The exit code.
+fn enrol_exit_code(error: &EnrolError) -> ExitCode {
+    match error {
+        EnrolError::Argument { .. } | EnrolError::Origin(_) => ExitCode::Usage,
+        EnrolError::KeyStore(_) | EnrolError::OtherLogKeys(_) | EnrolError::DataDir(DataDirError::KeyStore(_)) => {
+            ExitCode::Token
+        }
+        EnrolError::OtherDomain { .. }
+        | EnrolError::Recovery(_)
+        | EnrolError::DataDir(_)
+        | EnrolError::Randomness(_) => ExitCode::Failure,
+        _ => ExitCode::Integrity,
+    }
+}

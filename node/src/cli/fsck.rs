@@ -1,0 +1,121 @@
+//! `cresset log fsck`: through the daemon if it runs, else on the files themselves. Only the latter can repair.
+
+use std::time::Duration;
+
+use clap::Args;
+use cresset_crypto::Verifier;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, wrapping_key};
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::sync::directory::Directory;
+use cresset_provenance::erasure::DataKeys;
+use cresset_provenance::fsck::{Part, Progress};
+use cresset_provenance::unreadable::{KeyAccess, Unreadable};
+use cresset_provenance::{Store, StoreError, StoreOptions};
+use indicatif::{ProgressBar, ProgressStyle};
+
+use super::client::{Client, ClientError, Query};
+use super::exit_code::ExitCode;
+use super::output::{Output, disk};
+use super::{CommandError, Outcome, block_on};
+use crate::config::Config;
+use crate::control::disk::inspection::{Scope, answer, repair_answer};
+use crate::control::disk::{FsckAnswer, FsckState};
+use crate::key_stores;
+
+/// How often the daemon is asked how far it is.
+const POLL: Duration = Duration::from_millis(300);
+
+#[derive(Debug, Args)]
+pub(crate) struct FsckArguments {
+    /// Mend what can be mended; the node must be stopped. When it runs again it fetches what peers have; what only a backup
+    /// has is listed.
+    #[arg(long)]
+    pub(crate) repair: bool,
+    /// Give up the objects and drafts that cannot be decrypted, so that the hub stops reporting them. Try a backup first.
+    #[arg(long, requires = "repair")]
+    pub(crate) discard_unreadable: bool,
+}
+
+pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) -> Outcome {
+    let client = Client::new(&config.api.socket);
+    let bar = progress_bar();
+    let daemon = match arguments.repair {
+        true => block_on(client.get::<FsckState>("/v1/fsck", Query::default())),
+        false => block_on(client.post("/v1/fsck", Query::default(), Vec::new())),
+    };
+    let found = match daemon {
+        Ok(_) if arguments.repair => return Err(CommandError::DaemonRuns),
+        Ok(state) => through_daemon(&client, state, &bar)?,
+        Err(CommandError::Client(ClientError::Unreachable { .. })) => on_files(config, arguments, &bar)?,
+        Err(error) => return Err(error),
+    };
+    bar.finish_and_clear();
+    output.print(&found, disk::fsck);
+    let needs_a_person = match &found.repair {
+        Some(_) => found.findings.iter().any(|finding| finding.backup_only || finding.is_lost_key()),
+        None => !found.findings.is_empty(),
+    };
+    Ok(if needs_a_person { ExitCode::Integrity } else { ExitCode::Ok })
+}
+
+fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> Result<FsckAnswer, CommandError> {
+    while state.running {
+        show(bar, &state.part, state.done, state.total);
+        std::thread::sleep(POLL);
+        state = block_on(client.get("/v1/fsck", Query::default()))?;
+    }
+    state.report.ok_or(CommandError::Inspection(state.failure.unwrap_or_default()))
+}
+
+fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckAnswer, CommandError> {
+    let home = DataDir::new(&config.hub);
+    let chain = home.chain(system_clock()(), &Verifier)?;
+    let roster = chain.effective();
+    let directory = Directory::from_roster(roster.consortium(), roster.body());
+    let scope = Scope { directory: &directory, own: LogManifest::log_id(&home.manifest()?) };
+    let progress = |progress: Progress<'_>| show(bar, progress.part, progress.done, progress.total);
+    let path = config.hub.database_dir();
+    let (keys, not_decrypted) = key_access(config)?;
+    let found = if arguments.repair {
+        let (store, mut repair) = scope.repair(&path, keys, &progress)?;
+        let mut discarded = Unreadable::default();
+        if arguments.discard_unreadable {
+            discarded = store.discard_unreadable()?;
+            repair.left.findings.retain(|finding| !matches!(finding.part, Part::Objects | Part::Rows("document")));
+        }
+        repair_answer(&store, &repair, discarded.objects + discarded.documents)
+    } else {
+        let store = Store::open(&path, &StoreOptions::default())?;
+        store.attach_key_access(keys);
+        answer(&store, &scope.look(&store, &progress)?)
+    };
+    Ok(FsckAnswer { not_decrypted, ..found })
+}
+
+/// The data keys, or why they stay locked: the store of a hub that has lost its token can be checked, too.
+fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), CommandError> {
+    let dir = config.hub.erase_dir();
+    let open = || DataKeys::open_existing(&dir, &*key_stores::open(config)?, &wrapping_key()?);
+    match open() {
+        Ok(Some(keys)) => Ok((KeyAccess::Open(Box::new(keys)), None)),
+        Ok(None) => Ok((KeyAccess::Locked(dir), None)),
+        // A wrong PIN must not go unnoticed: each try brings the token closer to locking.
+        Err(StoreError::KeyStore(error)) if error.forbids_login() => Err(error.into()),
+        Err(error) => Ok((KeyAccess::Locked(dir), Some(error.with_causes()))),
+    }
+}
+
+/// On stderr, and only for people at a terminal.
+fn progress_bar() -> ProgressBar {
+    let style = ProgressStyle::with_template("{msg} {pos}/{len} {wide_bar} {elapsed}");
+    ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+}
+
+fn show(bar: &ProgressBar, part: &str, done: u64, total: Option<u64>) {
+    if bar.message() != part {
+        bar.set_message(part.to_owned());
+    }
+    bar.set_length(total.unwrap_or(done));
+    bar.set_position(done);
+}

@@ -1,0 +1,44 @@
+//! `cresset gate open`.
+
+use clap::{Args, Subcommand};
+use cresset_hub::text::{clean, time};
+
+use super::client::{Client, Query};
+use super::exit_code::ExitCode;
+use super::output::Output;
+use super::{CommandError, Outcome, block_on};
+use crate::control::orders::GateAnswer;
+use crate::control::recovery::GateRequest;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum GateCommand {
+    /// Let the hub sign although too few hubs confirm its newest head. Takes two people: two Unix users, within ten minutes.
+    Open(GateOpenArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct GateOpenArguments {
+    /// Why this disk surely holds the newest state; recorded with the user's id.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: String,
+}
+
+pub(crate) fn open(client: &Client, arguments: &GateOpenArguments, output: Output) -> Outcome {
+    let request = GateRequest { reason: arguments.reason.clone() };
+    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+    let answer: GateAnswer = block_on(client.post("/v1/gate", Query::default(), body))?;
+    output.print(&answer, text);
+    Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
+}
+
+fn text(answer: &GateAnswer) -> String {
+    let words = answer.words.iter().map(|word| format!("  user {}: {}\n", word.uid, clean(&word.reason)));
+    let words: String = words.collect();
+    match answer.until {
+        Some(until) => format!(
+            "Recorded:\n{words}A second user must say the same with `cresset gate open` before {}.\n",
+            time(until)
+        ),
+        None => format!("The gate is open; the hub signs from now on. Recorded:\n{words}"),
+    }
+}

@@ -1,0 +1,38 @@
+//! `cresset policy explain` and `why-not`.
+
+use std::path::Path;
+
+use clap::ValueEnum;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
+
+use crate::cli::client::{Client, Query};
+use crate::cli::exit_code::ExitCode;
+use crate::cli::output::{Output, explain};
+use crate::cli::policy::arguments::PolicyExplainArguments;
+use crate::cli::{CommandError, Outcome, block_on, files};
+use crate::control::explain::ExplainAnswer;
+
+pub(super) fn explain(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
+    output.print(&ask(client, "/v1/explain", arguments)?, explain::reasons);
+    Ok(ExitCode::Ok)
+}
+
+pub(super) fn why_not(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
+    output.print(&ask(client, "/v1/why-not", arguments)?, explain::ways);
+    Ok(ExitCode::Ok)
+}
+
+fn ask(client: &Client, route: &str, arguments: &PolicyExplainArguments) -> Result<ExplainAnswer, CommandError> {
+    let query = Query::default()
+        .with("hub", Some(&arguments.hub))
+        .with("group", arguments.group.as_ref())
+        .with("to", arguments.to.as_ref())
+        .with("only", Some(arguments.only))
+        .with("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()));
+    if ObjectUuid::parse_hyphenated(&arguments.object).is_ok() {
+        return block_on(client.get(route, query.with("object", Some(&arguments.object))));
+    }
+    let native = files::read(Path::new(&arguments.object), usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
+    block_on(client.post(route, query, native))
+}

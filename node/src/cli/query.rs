@@ -1,0 +1,87 @@
+//! The commands that only ask: `show`, `log`, `peers`, `status`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::client::{Client, Query, percent_encode};
+use super::exit_code::ExitCode;
+use super::fsck::FsckArguments;
+use super::output::{Output, views};
+use super::static_log::{self, ExportTilesArguments, ProveArguments};
+use super::{CommandError, Outcome, block_on, files};
+use crate::control::log::LogAnswer;
+use crate::control::objects::ObjectAnswer;
+use crate::control::status::{PeersAnswer, StatusAnswer};
+
+#[derive(Debug, Args)]
+pub(crate) struct ShowArguments {
+    /// UUID of the object.
+    pub(crate) uuid: String,
+    /// Wait this long for it to come from another hub, 300 at most.
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) wait: Option<u64>,
+    /// Also write a proof file (C2SP tlog-proof) that its leaf is in its owner's log.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) proof: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct LogArguments {
+    #[command(subcommand)]
+    pub(crate) command: Option<LogCommand>,
+    /// Country, domain or origin of the log; this hub's own if absent.
+    pub(crate) origin: Option<String>,
+    /// First index; the newest leaves if absent.
+    #[arg(long, value_name = "N")]
+    pub(crate) from: Option<u64>,
+    /// At most this many leaves.
+    #[arg(long, value_name = "N")]
+    pub(crate) limit: Option<u64>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LogCommand {
+    /// Look through everything that is stored and say what is damaged.
+    Fsck(FsckArguments),
+    /// Write a log as static files (layout of C2SP tlog-tiles, no Ed25519 signature) for a web server; again into the same
+    /// directory adds what is new. One log per directory.
+    ExportTiles(ExportTilesArguments),
+    /// Write a proof file (layout of C2SP tlog-proof, no Ed25519 signature) for one leaf.
+    Prove(ProveArguments),
+}
+
+pub(crate) fn show(client: &Client, arguments: &ShowArguments, output: Output) -> Outcome {
+    let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
+    let answer: ObjectAnswer = block_on(client.get(&path, Query::default().with("wait_s", arguments.wait)))?;
+    if let Some(file) = &arguments.proof {
+        let leaf = &answer.summary.leaf;
+        let index = leaf.index.ok_or(CommandError::Unsigned)?;
+        files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
+    }
+    output.print(&answer, views::object);
+    Ok(if answer.included || answer.anchoring.level == "pending" { ExitCode::Ok } else { ExitCode::Integrity })
+}
+
+pub(crate) fn log(client: &Client, arguments: &LogArguments, output: Output) -> Outcome {
+    let query = Query::default()
+        .with("origin", arguments.origin.as_ref())
+        .with("from", arguments.from)
+        .with("limit", arguments.limit);
+    let answer: LogAnswer = block_on(client.get("/v1/log", query))?;
+    output.print(&answer, views::log);
+    Ok(ExitCode::Ok)
+}
+
+pub(crate) fn peers(client: &Client, output: Output) -> Outcome {
+    let answer: PeersAnswer = block_on(client.get("/v1/peers", Query::default()))?;
+    output.print(&answer, views::peers);
+    Ok(ExitCode::Ok)
+}
+
+pub(crate) fn status(client: &Client, output: Output) -> Outcome {
+    let answer: StatusAnswer = block_on(client.get("/v1/status", Query::default()))?;
+    output.print(&answer, views::status);
+    Ok(ExitCode::Ok)
+}

@@ -1,0 +1,189 @@
+//! `cresset recover`: a hub whose data directory is gone comes back from its recovery file, its token and its peers.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use cresset_hub::lifecycle::current_log;
+use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
+use cresset_hub::lifecycle::recover::{self, Openings, Recovered};
+use cresset_hub::lifecycle::renewal::connection_keys::authentication_keys;
+use cresset_hub::lifecycle::renewal::request::certificate;
+use cresset_hub::lifecycle::renewal::supplement::Supplement;
+use cresset_hub::log::status::Envelopes;
+use cresset_hub::startup::find_log;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::membership::roster::PqCustody;
+use cresset_token::KeyStore;
+use data_encoding::HEXLOWER;
+use serde::Serialize;
+
+use super::exit_code::ExitCode;
+use super::output::Output;
+use super::output::table::Table;
+use super::{CommandError, Outcome, files};
+use crate::config::Config;
+use crate::control::socket;
+use crate::key_stores;
+use crate::startup::{Node, StartError};
+
+const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
+/// Work under way at the end gets this long.
+const THREADS_DEADLINE: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArguments {
+    /// The file that `enrol request` wrote with --recovery-key-out.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) recovery_key: PathBuf,
+    /// Only write a request for a new welcome bundle, where the one at hand is too old.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) request: Option<PathBuf>,
+    /// What `renew` wrote with --recovery-out since then; repeatable.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) supplement: Vec<PathBuf>,
+    /// Welcome bundle of the officers, if roster and certificates are gone too, or older than the keys.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) welcome: Option<PathBuf>,
+}
+
+pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output) -> Outcome {
+    let home = DataDir::new(&config.hub);
+    let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
+    let mut snapshots = Vec::from_iter(file.software_keys.take());
+    for path in &arguments.supplement {
+        let supplement = Supplement::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?).map_err(EnrolError::from)?;
+        file.encryption_keys.extend(supplement.open(&file.pair).map_err(EnrolError::from)?);
+        snapshots.extend(supplement.software_keys);
+    }
+    // The key store makes its directory, often `keys/software`, but not the parents.
+    home.create()?;
+    // Each snapshot has all keys of its time; older ones would only add keys that were destroyed since.
+    if let Some(newest) = snapshots.iter().max_by_key(|snapshot| snapshot.taken) {
+        home.software_keys().restore(newest)?;
+    }
+    let keys = key_stores::open(config)?;
+    if keys.pq_custody() == PqCustody::Software && matches!(authentication_keys(&*keys).as_deref(), Ok([])) {
+        return Err(CommandError::SoftwareKeysMissing);
+    }
+    if let Some(path) = &arguments.request {
+        return ask(&*keys, &file, arguments, path, output);
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CommandError::Runtime)?;
+    let recovered = runtime.block_on(recover(config, keys, &file, arguments))?;
+    runtime.shutdown_timeout(THREADS_DEADLINE);
+    output.print(&recovered, text);
+    let is_whole = recovered.openings.missing.is_empty() && recovered.envelopes.missing == 0;
+    Ok(if is_whole { ExitCode::Ok } else { ExitCode::Pending })
+}
+
+/// Asks the officers for a welcome bundle with a new certificate.
+fn ask(
+    keys: &dyn KeyStore,
+    file: &recovery::RecoveryFile,
+    arguments: &RecoverArguments,
+    path: &Path,
+    output: Output,
+) -> Outcome {
+    let manifest = file.manifest.as_ref().ok_or_else(|| CommandError::RecoveryFile(arguments.recovery_key.clone()))?;
+    let log = manifest.value();
+    let request = certificate(keys, log.consortium, log.hub, system_clock()())?;
+    files::write(path, &request.to_bytes())?;
+    let asked = Asked { request: path.display().to_string(), digest: HEXLOWER.encode(&request.digest()) };
+    output.print(&asked, |asked| {
+        format!(
+            "{} written, digest {}.\nNext: the officers run `cresset-pki issue --request FILE --welcome WELCOME`; then `cresset recover` with \
+             --welcome.\n",
+            asked.request, asked.digest
+        )
+    });
+    Ok(ExitCode::Ok)
+}
+
+#[derive(Serialize)]
+struct Asked {
+    request: String,
+    digest: String,
+}
+
+/// Writes back what recovery file and welcome hold and the data directory lacks. Only a valid welcome replaces anything.
+fn restore_files(
+    config: &Config,
+    keys: &dyn KeyStore,
+    file: &recovery::RecoveryFile,
+    arguments: &RecoverArguments,
+) -> Result<(), CommandError> {
+    let home = DataDir::new(&config.hub);
+    let manifest = file.manifest.as_ref().ok_or_else(|| CommandError::RecoveryFile(arguments.recovery_key.clone()))?;
+    home.set_consortium(&manifest.value().consortium)?;
+    if matches!(home.manifest(), Err(DataDirError::Missing { .. })) {
+        home.set_manifest(manifest)?;
+    }
+    // An empty database beside this mark is a lost one. Before anything else: a daemon that finds the other files and no mark
+    // would begin the log anew.
+    home.mark_log_begun(&home.manifest()?.value().origin)?;
+    let held = home.encryption_keys(keys, &wrapping_key()?)?;
+    for (period, pair) in &file.encryption_keys {
+        if held.iter().all(|(known, _)| known != period) {
+            home.add_encryption_key(keys, &wrapping_key()?, *period, pair)?;
+        }
+    }
+    let is_needed = matches!(home.certificates(), Err(DataDirError::Missing { .. }));
+    let Some(welcome) = &arguments.welcome else {
+        return if is_needed { Err(CommandError::WelcomeMissing) } else { Ok(()) };
+    };
+    // Roster and certificate of a backup may be older than the keys on the token.
+    let welcome = files::read(welcome, WELCOME_BYTES_MAX)?;
+    match finish::finish(&home, keys, &welcome, system_clock()(), finish::Occasion::Recovery) {
+        Err(error) if is_needed => return Err(error.into()),
+        Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),
+        Ok(_) => {}
+    }
+    Ok(())
+}
+
+async fn recover(
+    config: &Config,
+    keys: Arc<dyn KeyStore>,
+    file: &recovery::RecoveryFile,
+    arguments: &RecoverArguments,
+) -> Result<Recovered, CommandError> {
+    // Held so that no daemon starts beside this one.
+    let _socket = socket::claim(&config.api.socket)?;
+    restore_files(config, &*keys, file, arguments)?;
+    loop {
+        eprintln!("asking other hubs which log this hub writes now");
+        find_log(&config.hub, keys.clone()).await.map_err(StartError::Hub)?;
+        let node = Node::start(config, keys.clone()).await?;
+        let recovered = tokio::select! {
+            recovered = recover::run(&node.services.lifecycle, &file.pair, |words| eprintln!("{words}")) => Some(recovered),
+            // Whoever was asked first did not know the newest roster.
+            () = current_log::superseded(&node.services.lifecycle) => None,
+        };
+        node.stop().await;
+        if let Some(recovered) = recovered {
+            return Ok(recovered.map_err(|error| StartError::Hub(error.into()))?);
+        }
+    }
+}
+
+fn text(done: &Recovered) -> String {
+    let Openings { backups, private, held, missing } = &done.openings;
+    let mut table = Table::new(0);
+    table.row(["log", &format!("{}: {} leaves", done.origin, done.leaves)]);
+    table.row(["private openings", &format!("{held} of {private}, from {backups} backups")]);
+    if !missing.is_empty() {
+        let ranges = missing.iter().map(|(first, last)| match first == last {
+            true => first.to_string(),
+            false => format!("{first} to {last}"),
+        });
+        let ranges = ranges.collect::<Vec<_>>().join(", ");
+        table.row(["not back", &format!("openings of leaves {ranges}: made after the last backup, or erased")]);
+    }
+    let Envelopes { back, missing } = done.envelopes;
+    table.row(["published views", &format!("{back} back, {missing} that no connected hub keeps")]);
+    format!("{}\nNext: `cresset run`. Objects of other hubs come back by themselves.\n", table.render())
+}

@@ -1,0 +1,124 @@
+//! `cresset review` and `cresset held`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::client::{Client, Query};
+use super::exit_code::ExitCode;
+use super::output::{Output, review};
+use super::{CommandError, Outcome, block_on, files};
+use crate::control::review::{
+    AnswerRequest, AnsweredCase, CaseAnswer, CaseSummary, HeldAnswer, ReviewAnswer, ReviewOrder,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ReviewCommand {
+    /// Everything that waits, oldest first.
+    List,
+    /// One thing that waits: why, its units, and what you can do.
+    Show(CaseArguments),
+    /// Take another hub's object as it is.
+    Release(CaseOrderArguments),
+    /// Destroy another hub's object, or leave own units unreleased.
+    Drop(CaseOrderArguments),
+    /// Say what is open about an own object; its next version is published at once.
+    Answer(ReviewAnswerArguments),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CaseArguments {
+    /// Its number in `cresset review list`.
+    pub(crate) id: u64,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CaseOrderArguments {
+    /// Its number in `cresset review list`.
+    pub(crate) id: u64,
+    /// Why; recorded with the user's id.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: String,
+}
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("answer").required(true).multiple(true).args(["label", "role", "distribution"]))]
+pub(crate) struct ReviewAnswerArguments {
+    /// Its number in `cresset review list`.
+    pub(crate) id: u64,
+    /// How it is marked, where no label says so or one cannot be read: clear, green, amber, amber+strict, red.
+    #[arg(long, value_name = "TLP")]
+    pub(crate) label: Option<String>,
+    /// MISP distribution in place of the one that holds your own file: connected, all.
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) distribution: Option<String>,
+    /// Whose identifiers they are: attacker, victim, bystander.
+    #[arg(long, conflicts_with = "label")]
+    pub(crate) role: Option<String>,
+    /// Which units the role is about; all that ask, if absent.
+    #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "role")]
+    pub(crate) units: Vec<u32>,
+    /// Why; recorded with the user's id.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: String,
+    /// Write the corrected document instead of publishing it.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+pub(crate) fn run(client: &Client, command: &ReviewCommand, output: Output) -> Outcome {
+    match command {
+        ReviewCommand::List => {
+            let answer: ReviewAnswer = block_on(client.get("/v1/review", Query::default()))?;
+            output.print(&answer, review::list);
+        }
+        ReviewCommand::Show(arguments) => {
+            let path = format!("/v1/review/{}", arguments.id);
+            let answer: CaseAnswer = block_on(client.get(&path, Query::default()))?;
+            output.print(&answer, review::case);
+        }
+        ReviewCommand::Release(arguments) => {
+            let order = ReviewOrder::Release { id: arguments.id, reason: arguments.reason.clone() };
+            decide(client, &order, "It is served from now on, and its owner is told.", output)?;
+        }
+        ReviewCommand::Drop(arguments) => {
+            let order = ReviewOrder::Drop { id: arguments.id, reason: arguments.reason.clone() };
+            decide(client, &order, "It does not wait any more.", output)?;
+        }
+        ReviewCommand::Answer(arguments) => return answer(client, arguments, output),
+    }
+    Ok(ExitCode::Ok)
+}
+
+pub(crate) fn held(client: &Client, output: Output) -> Outcome {
+    let answer: HeldAnswer = block_on(client.get("/v1/held", Query::default()))?;
+    output.print(&answer, review::held);
+    Ok(ExitCode::Ok)
+}
+
+fn decide(client: &Client, order: &ReviewOrder, words: &str, output: Output) -> Result<(), CommandError> {
+    let body = serde_json::to_vec(order).map_err(CommandError::Json)?;
+    let answer: CaseSummary = block_on(client.post("/v1/review", Query::default(), body))?;
+    output.print(&answer, |case| review::decided(case, words));
+    Ok(())
+}
+
+fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) -> Outcome {
+    let request = AnswerRequest {
+        id: arguments.id,
+        reason: arguments.reason.clone(),
+        label: arguments.label.clone(),
+        distribution: arguments.distribution.clone(),
+        role: arguments.role.clone(),
+        units: arguments.units.clone(),
+        document: arguments.out.is_some(),
+    };
+    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+    let answer: AnsweredCase = block_on(client.post("/v1/review/answer", Query::default(), body))?;
+    if let Some(path) = &arguments.out {
+        let document = answer.document.as_ref().ok_or(CommandError::BadAnswer)?;
+        files::write_private(path, document.as_bytes())?;
+    }
+    output.print(&answer, review::answered);
+    Ok(answer.published.as_ref().map_or(ExitCode::Ok, super::publish::exit_code))
+}

@@ -1,0 +1,34 @@
+//! `cresset --version`.
+
+use cresset_network::transport::SUPPORTED_VERSIONS;
+use cresset_protocol::suite::Suite;
+use cresset_provenance::SCHEMA_VERSION;
+use serde::Serialize;
+
+use super::output::Output;
+
+#[derive(Debug, Serialize)]
+struct Version {
+    version: &'static str,
+    /// Lowest and highest wire version that this program speaks.
+    protocol: u16,
+    protocol_max: u16,
+    schema: u32,
+    suite: &'static str,
+}
+
+pub(crate) fn run(output: Output) {
+    let version = Version {
+        version: env!("CARGO_PKG_VERSION"),
+        protocol: SUPPORTED_VERSIONS.min,
+        protocol_max: SUPPORTED_VERSIONS.max,
+        schema: SCHEMA_VERSION,
+        suite: Suite::Hybrid2026.name(),
+    };
+    output.print(&version, |version| {
+        format!(
+            "cresset {} (protocol {} to {}, schema {}, suite {})\n",
+            version.version, version.protocol, version.protocol_max, version.schema, version.suite
+        )
+    });
+}
