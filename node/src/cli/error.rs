@@ -10,6 +10,7 @@ use cresset_gateway::oidc::OidcError;
 use cresset_hub::lifecycle::enrol::EnrolError;
 use cresset_hub::startup::StartError as HubStartError;
 use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::supervisor::TaskEnded;
 use cresset_hub::text::clean;
 use cresset_interop::ParseError;
 use cresset_misp::OpenError;
@@ -83,6 +84,9 @@ pub(crate) enum CommandError {
     /// The node does not start.
     #[error(transparent)]
     Start(#[from] StartError),
+    /// A background task of the running node ended.
+    #[error(transparent)]
+    Task(TaskEnded),
     /// The HTTPS listener does not open.
     #[error(transparent)]
     Listener(#[from] ListenerError),

@@ -88,7 +88,7 @@ async fn live(
     let scrapes = TcpListener::bind(address).await.map_err(|source| CommandError::Metrics { address, source })?;
     let accounts = Arc::new(Accounts::open(&config.national_dir())?);
 
-    let node = Node::start(config, keys).await?;
+    let mut node = Node::start(config, keys).await?;
     let (gateways, https) = match open_gateways(config, &node, accounts) {
         Ok(opened) => opened,
         Err(error) => {
@@ -119,10 +119,11 @@ async fn live(
     // They would keep the database open.
     drop(gateways);
     let end = tokio::select! {
-        () = asked => Some(End::Asked),
-        () = succession::listed(&node.services.lifecycle) => Some(End::NextGeneration),
-        () = repair::disk_is_back(&node.services.lifecycle, reopen_pause) => Some(End::DiskIsBack),
-        _ = servers.join_next() => None,
+        () = asked => Ok(End::Asked),
+        () = succession::listed(&node.services.lifecycle) => Ok(End::NextGeneration),
+        () = repair::disk_is_back(&node.services.lifecycle, reopen_pause) => Ok(End::DiskIsBack),
+        ended = node.services.tasks.failure() => Err(CommandError::Task(ended)),
+        _ = servers.join_next() => Err(CommandError::Runtime(io::Error::other("a listener ended"))),
     };
     stop.cancel();
     https_handle.graceful_shutdown(Some(DRAIN_DEADLINE));
@@ -133,7 +134,7 @@ async fn live(
     drop(servers);
     node.stop().await;
     tracing::info!("the hub has stopped");
-    end.ok_or_else(|| CommandError::Runtime(io::Error::other("a listener ended")))
+    end
 }
 
 /// The HTTPS listener with the verifier of its bearer tokens.
