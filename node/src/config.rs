@@ -240,7 +240,7 @@ pub(crate) enum ConfigError {
 
 #[cfg(test)]
 mod tests {
-    use cresset_hub::review::quality::Demands;
+    use cresset_hub::config::Demands;
 
     use super::*;
 

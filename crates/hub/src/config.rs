@@ -9,7 +9,6 @@ use cresset_token::KeyStoreConfig;
 use serde::Deserialize;
 
 use crate::duration;
-use crate::review::quality::Demands;
 
 /// Everything that the services of a hub are configured with.
 #[derive(Clone, Debug)]
@@ -184,4 +183,48 @@ pub struct Policy {
     pub telemetry_sources: BTreeSet<String>,
     /// Sources of victims' notifications: likewise.
     pub notification_sources: BTreeSet<String>,
+}
+
+/// `[publish.quality]`
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Demands {
+    /// What becomes of an object that lacks something.
+    pub(crate) gate: Gate,
+    /// What it must say, beside its labels.
+    pub(crate) needs: BTreeSet<Need>,
+    /// Taxonomies of which it must have a label; with `|` between them, of one of several.
+    pub(crate) labels: Vec<String>,
+}
+
+impl Default for Demands {
+    fn default() -> Self {
+        let needs = BTreeSet::from([Need::Title, Need::Confidence, Need::Seen]);
+        Self { gate: Gate::Off, needs, labels: vec!["rsit".to_owned()] }
+    }
+}
+
+/// What becomes of an object that lacks something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Gate {
+    /// Nobody looks.
+    #[default]
+    Off,
+    /// It goes out, and the publisher is told.
+    Warn,
+    /// It stays here.
+    Require,
+}
+
+/// Something that readers want to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Need {
+    /// What it is about.
+    Title,
+    /// How sure its author is.
+    Confidence,
+    /// When its indicators were seen.
+    Seen,
 }

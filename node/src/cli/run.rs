@@ -147,7 +147,14 @@ fn open_gateways(
     accounts: Arc<Accounts>,
 ) -> Result<(Gateways, Option<Https>), CommandError> {
     let directory = config.national_dir();
-    let gateways = Gateways::open(node, accounts, &directory, &config.national, config.connectors())?;
+    let gateways = Gateways::open(
+        &node.services,
+        node.contributions.clone(),
+        accounts,
+        &directory,
+        &config.national,
+        config.connectors(),
+    )?;
     let hub = &gateways.context.hub;
     let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
     let listener = Listener::open(&config.national, &directory, &domain, hub.now())?;

@@ -11,11 +11,11 @@ use cresset_gateway::accounts::Accounts;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_gateway::{Gateway, GatewayContext};
+use cresset_hub::startup::Services;
 use cresset_misp::connector::ConnectorConfig;
+use cresset_misp::contributions::Contributions;
 use cresset_misp::{MispGateway, OpenError};
 use utoipa::openapi::OpenApi;
-
-use crate::startup::Node;
 
 /// The gateways of a running node. They keep its database open.
 pub(crate) struct Gateways {
@@ -26,14 +26,15 @@ pub(crate) struct Gateways {
 impl Gateways {
     /// `directory` holds their files.
     pub(crate) fn open(
-        node: &Node,
+        services: &Services,
+        contributions: Arc<Contributions>,
         accounts: Arc<Accounts>,
         directory: &Path,
         config: &GatewayConfig,
         connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, OpenError> {
-        let context = GatewayContext::new(&node.services, accounts, config.default_pap.clone());
-        let (contributions, taxonomies) = (node.contributions.clone(), config.taxonomies.as_deref());
+        let context = GatewayContext::new(services, accounts, config.default_pap.clone());
+        let taxonomies = config.taxonomies.as_deref();
         let misp = Arc::new(MispGateway::open(&context, contributions, directory, taxonomies, connectors)?);
         Ok(Self { context, misp })
     }

@@ -221,7 +221,15 @@ struct Bench {
 
 fn open_connector(alone: &TestNode, directory: &std::path::Path, config: ConnectorConfig) -> Arc<Connector> {
     let (accounts, name) = (Arc::new(Accounts::open(directory).unwrap()), config.name.clone());
-    let gateways = Gateways::open(&alone.node, accounts, directory, &GatewayConfig::default(), vec![config]).unwrap();
+    let gateways = Gateways::open(
+        &alone.node.services,
+        alone.node.contributions.clone(),
+        accounts,
+        directory,
+        &GatewayConfig::default(),
+        vec![config],
+    )
+    .unwrap();
     gateways.misp.connectors().find(&name).unwrap().clone()
 }
 

@@ -6,54 +6,10 @@ use cresset_interop::fields;
 use cresset_protocol::object::cti::{CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
-use serde::Deserialize;
 
 use super::indicator::{is_dated, place};
+use crate::config::{Demands, Gate, Need};
 use crate::review::quality::report::Lack;
-
-/// `[publish.quality]`
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Demands {
-    /// What becomes of an object that lacks something.
-    gate: Gate,
-    /// What it must say, beside its labels.
-    needs: BTreeSet<Need>,
-    /// Taxonomies of which it must have a label; with `|` between them, of one of several.
-    labels: Vec<String>,
-}
-
-impl Default for Demands {
-    fn default() -> Self {
-        let needs = BTreeSet::from([Need::Title, Need::Confidence, Need::Seen]);
-        Self { gate: Gate::Off, needs, labels: vec!["rsit".to_owned()] }
-    }
-}
-
-/// What becomes of an object that lacks something.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Gate {
-    /// Nobody looks.
-    #[default]
-    Off,
-    /// It goes out, and the publisher is told.
-    Warn,
-    /// It stays here.
-    Require,
-}
-
-/// Something that readers want to know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Need {
-    /// What it is about.
-    Title,
-    /// How sure its author is.
-    Confidence,
-    /// When its indicators were seen.
-    Seen,
-}
 
 /// Taxonomies that say how sure somebody is.
 const CONFIDENCE: &str =

@@ -13,10 +13,9 @@ use cresset_policy::render::kind_name;
 use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::schema::Schema;
 
-use crate::config::Publish;
+use crate::config::{Demands, Publish};
 use crate::review::quality::report::{ListedValue, Quality};
 
-pub use demands::Demands;
 pub use lists::ListsError;
 
 /// Listed values that are told of one object.
