@@ -25,7 +25,7 @@ pub(crate) const ENTRIES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresse
 pub(crate) const ENVELOPES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/envelopes/1");
 pub(crate) const DELIVER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/deliver/1");
 
-/// Requests are small; answers may fill a frame.
+/// Requests are small; responses may fill a frame.
 const LOG_REQUEST_BYTES_MAX: usize = 1 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The answers keep a live connection from reaching the transport's idle timeout, also if the peer pings less often.
@@ -38,12 +38,12 @@ pub(crate) struct Behaviour {
     pub(crate) allowed: allow_block_list::Behaviour<AllowedPeers>,
     ping: ping::Behaviour,
     pub(crate) full: Gated<Full>,
-    /// Last: it takes a connection for established as soon as it hears of it. If another part then refused the connection, requests would be
-    /// sent into it for ever, and nobody would answer.
+    /// Must be last: it treats a connection as established as soon as it is told of it. If another behaviour then
+    /// denied the connection, requests would be sent into it for ever.
     pub(crate) roster: request_response::Behaviour<CborCodec<RosterRequest, RosterResponse>>,
 }
 
-/// What only a full session has.
+/// The protocols of full sessions only.
 #[derive(NetworkBehaviour)]
 pub(crate) struct Full {
     pub(crate) gossip: gossipsub::Behaviour,
@@ -89,8 +89,8 @@ fn limits() -> ConnectionLimits {
     let established = CONNECTIONS_PER_PEER_MAX * HUBS_MAX as u32;
     let places = HANDSHAKES_CONCURRENT_MAX as u32;
     ConnectionLimits::default()
-        // Most of them wait for a ClientHello, which costs us a socket and no more: a few senders that say nothing must not
-        // shut the others out.
+        // Most of them wait for a ClientHello, which costs only a socket. A few silent senders must not lock the others
+        // out.
         .with_max_pending_incoming(Some(8 * places))
         // As many again may wait for their turn.
         .with_max_pending_outgoing(Some(2 * places))

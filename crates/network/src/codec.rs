@@ -22,7 +22,7 @@ impl<Req, Resp> CborCodec<Req, Resp> {
     }
 }
 
-// Derived, it would demand `Clone` of the messages.
+// A derived `Clone` would require it of the messages.
 impl<Req, Resp> Clone for CborCodec<Req, Resp> {
     fn clone(&self) -> Self {
         Self::new(self.request_bytes_max, self.response_bytes_max)

@@ -1,4 +1,4 @@
-//! Whom to dial when: every hub of the roster that is not connected, with back-off. Pure.
+//! Decides whom to dial and when: every hub of the roster that is not connected, with back-off. No I/O.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use cresset_protocol::ids::HubId;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
-/// With its spread and the connect timeout, a link that works again is dialled within 30 s.
+/// With jitter and the connect timeout, a restored link is dialled within 30 s.
 const BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// The hub with the larger id gives the other this head start, so that two hubs seldom dial each other at once.
 const HEAD_START: Duration = Duration::from_millis(1_500);
@@ -29,7 +29,7 @@ impl Dialer {
         Self { me, targets: BTreeMap::new() }
     }
 
-    /// Sets the hubs to be connected to; state of those that stay is kept.
+    /// Sets the hubs to connect to, keeping the state of those that remain.
     pub(crate) fn set_targets(&mut self, hubs: impl Iterator<Item = HubId>, now: Instant) {
         let mut old = std::mem::take(&mut self.targets);
         for hub in hubs.filter(|hub| *hub != self.me) {
@@ -59,7 +59,7 @@ impl Dialer {
         }
     }
 
-    /// A session stands, whoever dialled.
+    /// A session is established, whichever side dialled.
     pub(crate) fn connected(&mut self, hub: &HubId) {
         if let Some(target) = self.targets.get_mut(hub) {
             target.failures = 0;
@@ -77,7 +77,7 @@ impl Dialer {
     }
 }
 
-/// Doubles from 0.5 s to 15 s; spread by up to a quarter so that hubs do not fall into step.
+/// Doubles from 0.5 s to 15 s, with up to a quarter of jitter.
 fn backoff(hub: &HubId, failures: u32) -> Duration {
     let base = BACKOFF_MIN.saturating_mul(1 << failures.min(10)).min(BACKOFF_MAX);
     let spread = hub.0.iter().fold(failures, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte))) % 64;

@@ -23,11 +23,11 @@ const KIND_REFUSED: u8 = 2;
 /// One frame of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
-    /// Nothing follows in this direction.
+    /// End of the stream in this direction.
     End,
     /// A message or a piece of one.
     Data(Vec<u8>),
-    /// Nothing follows, and why.
+    /// End of the stream, with a reason.
     Refused(Refusal),
 }
 
@@ -163,7 +163,7 @@ pub enum FrameError {
         /// Payload bytes.
         length: usize,
     },
-    /// Where a message was due.
+    /// The stream ended where a message was expected.
     #[error("an empty frame where a message was due")]
     Empty,
     /// A kind that this version does not know.
@@ -172,13 +172,13 @@ pub enum FrameError {
         /// As received.
         kind: u8,
     },
-    /// Not the message that was due.
+    /// Not the expected message.
     #[error("malformed message")]
     Malformed(#[from] CodecError),
-    /// Nothing came for the time that a frame may take.
+    /// No data within the frame timeout.
     #[error("the peer stalled")]
     Stalled,
-    /// The peer says no.
+    /// The peer refused the request.
     #[error(transparent)]
     Refused(Refusal),
 }

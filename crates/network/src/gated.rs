@@ -1,7 +1,7 @@
-//! A behaviour that exists only for full sessions.
+//! Restricts a behaviour to full sessions.
 //!
-//! A limited session gets a handler that speaks nothing, and the inner behaviour never hears of its connection: gossipsub
-//! cannot leak to it and no stream protocol can be opened over it.
+//! A limited session gets a handler without protocols, and the inner behaviour never learns of its connection. So
+//! gossipsub cannot leak to it, and no stream can be opened over it.
 
 use std::collections::BTreeMap;
 use std::task::{Context, Poll};
@@ -43,12 +43,12 @@ impl<B> Gated<B> {
         Self { inner, sessions, membership, connections: BTreeMap::new() }
     }
 
-    /// What the hello of an admitted connection found out.
+    /// The result of an admitted connection's hello.
     pub(crate) fn session(&self, peer: PeerId, connection: ConnectionId) -> Option<&Authenticated> {
         self.connections.get(&(peer, connection))
     }
 
-    /// Judges a finished hello once more: the roster may have changed since its first frame.
+    /// Checks a finished hello again, since the roster may have changed after its first frame.
     fn admit(&mut self, peer: PeerId, connection: ConnectionId, route: &Route) -> Result<Gate, ConnectionDenied> {
         let session = self.sessions.take(route).filter(|session| peer_id(&session.key) == peer);
         let session = session.filter(|session| session.stands(&self.membership.borrow()));
@@ -192,7 +192,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Gated<B> {
     }
 }
 
-/// The hello was judged by a roster under which it would end otherwise today.
+/// The hello would have another result under the current roster.
 #[derive(Debug, thiserror::Error)]
 #[error("the roster changed during the hello")]
 struct Outdated;

@@ -58,8 +58,8 @@ fn message_id(message: &Message) -> MessageId {
     MessageId::from(digest::digest(&digest::SHA256, &message.data).as_ref().to_vec())
 }
 
-/// Only provably invalid messages cost score. Everything that punishes silence or shared addresses is off: a quiet hub
-/// is a good hub, and membership, not the address, keeps sybils out.
+/// Only provably invalid messages cost score. Penalties for silence and shared addresses are off: an idle hub is
+/// normal, and membership keeps sybils out.
 fn scores(topic: &IdentTopic) -> PeerScoreParams {
     let for_topic = TopicScoreParams {
         time_in_mesh_weight: 0.0,

@@ -40,7 +40,7 @@ pub struct NetworkHandle {
     handshaker: Arc<Handshaker>,
 }
 
-/// To the swarm task. Every reply channel that is dropped means "stopped".
+/// A command for the swarm task. A dropped reply channel means that it has stopped.
 pub(crate) enum Command {
     Publish { bytes: Vec<u8>, reply: oneshot::Sender<Result<(), RequestError>> },
     Report { id: MessageId, from: HubId, verdict: Verdict },
@@ -243,7 +243,7 @@ impl NetworkHandle {
         hub: HubId,
         ranges: Vec<EnvelopeRange>,
     ) -> Result<Vec<Result<EnvelopeBytes, Refusal>>, RequestError> {
-        // A peer that drips bytes must not keep one of its few places for ever.
+        // A peer that drips bytes must not hold one of its few request slots for ever.
         let fetched = tokio::time::timeout(ENVELOPES_TIMEOUT, self.fetch_ranges(hub, ranges));
         fetched.await.map_err(|_| RequestError::TimedOut)?
     }
@@ -292,7 +292,7 @@ impl NetworkHandle {
             if part.total > bytes_max {
                 return Err(RequestError::TooLarge);
             }
-            // Only the last part may be shorter: a peer that gives octet by octet keeps others from being asked.
+            // Only the last part may be shorter: a peer that sends byte by byte would keep others from being asked.
             if part.bytes.len() as u64 != ENVELOPE_RANGE_BYTES_MAX.min(part.total.saturating_sub(offset)) {
                 return Err(RequestError::UnexpectedAnswer);
             }
@@ -364,7 +364,7 @@ impl Packages {
     }
 }
 
-/// Why a request to a peer has no answer.
+/// Why a request to a peer failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
@@ -383,16 +383,16 @@ pub enum RequestError {
     /// Beyond a limit of the protocol.
     #[error("the request or its answer exceeds a limit")]
     TooLarge,
-    /// No answer in time.
+    /// The request timed out.
     #[error("the hub did not answer in time")]
     TimedOut,
-    /// An answer to something else.
+    /// The response does not match the request.
     #[error("the hub's answer does not fit the request")]
     UnexpectedAnswer,
-    /// The peer says no.
+    /// The peer refused the request.
     #[error(transparent)]
     Refused(Refusal),
-    /// The disk does not take the answer.
+    /// The response cannot be written to disk.
     #[error("the hub's answer cannot be stored")]
     NotKept(#[source] io::Error),
     /// The stream failed.

@@ -50,16 +50,16 @@ pub use messages::{
 pub use peers::Peer;
 pub use serve::{EnvelopeBytes, Serve};
 
-/// Events that wait for the node; beyond it announcements are dropped (gossip is lossy, the log is the truth).
+/// Capacity of the event channel. Excess announcements are dropped: gossip is lossy, and replication repairs it.
 const EVENTS_WAITING_MAX: usize = 1_024;
-/// Commands that wait for the swarm task; beyond it callers wait.
+/// Capacity of the command channel; callers wait when it is full.
 const COMMANDS_WAITING_MAX: usize = 256;
 
-/// What the network needs.
+/// The dependencies of the network.
 pub struct NetworkParts {
     /// Who we are.
     pub identity: Identity,
-    /// Who the others are; changes are acted upon at once.
+    /// The membership; changes take effect at once.
     pub membership: MembershipReader,
     /// The time, for certificates.
     pub clock: Clock,
@@ -73,7 +73,7 @@ pub struct NetworkParts {
     pub networks: Vec<String>,
 }
 
-/// What the network tells the node.
+/// An event for the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NetworkEvent {
     /// A session with a hub began, or became full or limited.
@@ -93,9 +93,9 @@ pub enum NetworkEvent {
 
 /// A running network. Dropping or aborting the task closes every connection.
 pub struct Network {
-    /// To ask and tell.
+    /// Sends requests and announcements.
     pub handle: NetworkHandle,
-    /// To listen to; must be read.
+    /// Must be read continuously.
     pub events: mpsc::Receiver<NetworkEvent>,
     /// Ends when every handle is dropped.
     pub task: JoinHandle<()>,
@@ -158,7 +158,7 @@ pub enum NetworkError {
     Listen {
         /// The address.
         address: SocketAddr,
-        /// What the system said.
+        /// The system's error.
         reason: String,
     },
     /// gossipsub refused its configuration.

@@ -60,7 +60,7 @@ pub enum LogResponse {
     /// To [`LogRequest::Notes`]: those that the peer has.
     #[n(2)]
     Notes(#[n(0)] Vec<Head>),
-    /// No answer, and why.
+    /// The request is refused.
     #[n(3)]
     Refused(#[n(0)] Refusal),
     /// To [`LogRequest::Path`].
@@ -106,7 +106,7 @@ pub enum RosterResponse {
     /// To [`RosterRequest::Push`] and [`RosterRequest::Suspensions`]: where the roster stands now.
     #[n(1)]
     Standing(#[n(0)] RosterStanding),
-    /// No answer, and why.
+    /// The request is refused.
     #[n(2)]
     Refused(#[n(0)] Refusal),
     /// To [`RosterRequest::Policy`]: its canonical bytes.
@@ -114,7 +114,7 @@ pub enum RosterResponse {
     Policy(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
-/// What a hub knows of who belongs.
+/// A hub's membership state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RosterStanding {
@@ -124,7 +124,7 @@ pub struct RosterStanding {
     /// Its digest.
     #[n(1)]
     pub digest: RosterDigest,
-    /// Digest of what keeps hubs out beside the roster: suspensions that others may still need, and unresolved twins. None for nothing.
+    /// Digest of the current suspensions and roster conflicts; `None` if there are none.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub kept_out: Option<[u8; 32]>,
 }
@@ -222,7 +222,7 @@ pub struct Delivery {
     pub envelope: Vec<u8>,
 }
 
-/// Answer to a delivery. Provable receipts are slot leaves; this only empties the sender's outbox.
+/// The response to a delivery. It only empties the sender's outbox; provable receipts are in slot leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum DeliveryAck {
@@ -237,7 +237,7 @@ pub enum DeliveryAck {
     WillFetch,
 }
 
-/// Why a request is not answered.
+/// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 #[cbor(index_only)]
 pub enum Refusal {
@@ -249,7 +249,7 @@ pub enum Refusal {
     #[n(1)]
     #[error("the peer finds the request invalid")]
     Invalid,
-    /// Over the peer's budget for us, or the peer is overloaded.
+    /// Over the peer's rate limit, or the peer is overloaded.
     #[n(2)]
     #[error("the peer is busy")]
     Busy,

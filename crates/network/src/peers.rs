@@ -1,4 +1,4 @@
-//! Who is connected, readable from everywhere.
+//! The table of connected hubs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -23,7 +23,7 @@ pub struct Peer {
 #[derive(Clone, Default)]
 pub(crate) struct Peers {
     hubs: Arc<RwLock<BTreeMap<HubId, Peer>>>,
-    /// Who has told that it takes announcements.
+    /// The hubs that have subscribed to announcements.
     listening: Arc<RwLock<BTreeSet<PeerId>>>,
     /// Wire version of each hub's latest session; it stays when the hub goes away.
     wire_versions: Arc<RwLock<BTreeMap<HubId, u16>>>,
@@ -42,7 +42,7 @@ impl Peers {
         self.hubs.read().unwrap_or_else(PoisonError::into_inner).values().copied().collect()
     }
 
-    /// Returns what was there before.
+    /// Returns the previous entry.
     pub(crate) fn insert(&self, peer: Peer) -> Option<Peer> {
         self.hubs.write().unwrap_or_else(PoisonError::into_inner).insert(peer.hub, peer)
     }

@@ -1,4 +1,4 @@
-//! What the node answers to other hubs. Implemented over the store; called on blocking threads, bounded in number.
+//! The interface through which the node answers other hubs. It is called on a bounded number of blocking threads.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::peers::Peer;
 /// Calls into [`Serve`] at once, over all peers.
 const SERVE_CONCURRENT_MAX: usize = 8;
 
-/// The serving side of a hub. May block; must not panic. Budgets are charged before any of this is called.
+/// The serving side of a hub. May block; must not panic. Rate limits are applied before any call.
 pub trait Serve: Send + Sync + 'static {
     /// Heads, checkpoints, consistency proofs.
     fn log(&self, peer: &Peer, request: LogRequest) -> LogResponse;
@@ -50,7 +50,7 @@ pub struct EnvelopeBytes {
     pub bytes: Vec<u8>,
 }
 
-/// [`Serve`] behind the bound on its calls.
+/// [`Serve`] with a limit on concurrent calls.
 #[derive(Clone)]
 pub(crate) struct Server {
     serve: Arc<dyn Serve>,
@@ -62,7 +62,7 @@ impl Server {
         Self { serve, places: Arc::new(Semaphore::new(SERVE_CONCURRENT_MAX)) }
     }
 
-    /// Runs one call on a blocking thread; a full house waits. `None` if it panicked.
+    /// Runs one call on a blocking thread, waiting for a free slot. `None` if it panicked.
     pub(crate) async fn call<T, F>(&self, call: F) -> Option<T>
     where
         T: Send + 'static,

@@ -22,7 +22,7 @@ use super::peers::{Peer, Peers};
 use super::serve::{EnvelopeBytes, Serve, Server};
 use crate::rate_limit::{Budgets, Spending};
 
-/// No stream lives longer: a peer that drips bytes gives its place back.
+/// The longest life of a stream, so that a peer that drips bytes frees its slot.
 const STREAM_LIFETIME_MAX: Duration = Duration::from_secs(600);
 
 /// Which protocol a stream speaks.
@@ -78,7 +78,7 @@ impl StreamServer {
     }
 
     fn admit(&self, peer: PeerId, mut stream: Stream, running: &mut JoinSet<HubId>, open: &mut BTreeMap<HubId, usize>) {
-        // Dropping a stream resets it: the policy for whoever is not, or no longer, a full member.
+        // Dropping a stream resets it, which is what a hub without full membership gets.
         let Some(peer) = self.peers.by_peer(&peer).filter(|peer| !peer.limited) else { return };
         let count = open.entry(peer.hub).or_default();
         let affordable = self.budgets.lock().unwrap_or_else(PoisonError::into_inner).spend(
@@ -164,8 +164,8 @@ async fn serve_envelopes(server: &Server, peer: Peer, stream: &mut Stream) -> Re
     finish(&mut buffered, &Frame::End).await
 }
 
-/// Answers ranges until their envelopes add up to what one request may ask for, and gives the others back: many small ones
-/// cost one call, and whoever asks for bits of large ones waits in line again for each.
+/// Answers ranges up to the size limit of one request, and returns the rest. Many small ranges cost one call; ranges of
+/// large envelopes queue again for each.
 fn answer_some(
     serve: &dyn Serve,
     peer: &Peer,

@@ -32,9 +32,9 @@ use crate::transport::{Authenticated, Built, Member, MembershipReader, peer_id};
 const TICK: Duration = Duration::from_millis(250);
 /// Longer than the maximum age, which we enforce ourselves.
 const IDLE_TIMEOUT: Duration = Duration::from_secs((CONNECTION_AGE_HOURS_MAX + 1) * 3_600);
-/// A session whose other end tells no subscription by then is dialled anew: the one before it may have died meanwhile.
+/// A session whose peer has not subscribed by then is redialled: the previous session may have died meanwhile.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Answers being computed at once; beyond it peers are told that we are busy.
+/// Responses being computed at once; further requests are refused as busy.
 const ANSWERS_PENDING_MAX: usize = 256;
 
 pub(crate) struct SwarmParts {
@@ -82,7 +82,7 @@ struct Live {
     session: Authenticated,
 }
 
-/// A computed answer on its way back.
+/// A computed response on its way back.
 enum Answer {
     Log(ResponseChannel<LogResponse>, LogResponse),
     Roster(ResponseChannel<RosterResponse>, RosterResponse),
@@ -295,8 +295,8 @@ impl SwarmTask {
         self.show(hub);
     }
 
-    /// Shows everybody else the best session with a hub. Never a limited one while there is a full one: whoever stole a key that the hub
-    /// has replaced still gets limited ones.
+    /// Publishes the best session with a hub. A full session wins over a limited one, which a thief of a replaced key
+    /// can still get.
     fn show(&mut self, hub: HubId) {
         let of_hub = self.connections.values().filter(|live| live.session.hub == hub);
         let Some(best) = of_hub.max_by_key(|live| (!live.session.limited, live.since)) else {
@@ -342,7 +342,7 @@ impl SwarmTask {
             Some((from, id)) if self.waiting.len() < EVENTS_WAITING_MAX => {
                 self.waiting.push_back(NetworkEvent::Announcement { id, from, bytes: message.data });
             }
-            // Not forwarded and not held against the sender: the heads will tell.
+            // Neither forwarded nor penalised: head comparison will catch up.
             _ => self.report(&message_id, &propagation_source, MessageAcceptance::Ignore),
         }
     }
@@ -418,7 +418,7 @@ impl SwarmTask {
         }
     }
 
-    /// Who asks, if there is room and budget for it.
+    /// The requesting peer, if it is within the concurrency and rate limits.
     fn admit(&self, peer: &PeerId, on: Spending) -> Result<Peer, Refusal> {
         let peer = self.peers.by_peer(peer).ok_or(Refusal::Busy)?;
         let mut budgets = self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
@@ -489,7 +489,7 @@ impl SwarmTask {
     }
 }
 
-/// A push of no suspensions asks for what this hub knows, which costs a look.
+/// An empty push only reads this hub's state, so it counts as a cheap request.
 fn cost(request: &RosterRequest) -> Spending {
     match request {
         RosterRequest::Suspensions(all) if all.is_empty() => Spending::LogRequests,

@@ -1,5 +1,5 @@
-//! Who may be in a handshake: bounds per direction, so that a flood from outside never stops us from dialling, and per
-//! source, so that one sender does not fill the bound for inbound ones alone.
+//! Limits on concurrent handshakes: per direction, so that an inbound flood never stops us from dialling, and per
+//! source, so that one sender cannot fill the inbound limit.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -40,7 +40,7 @@ impl Places {
         Self { inbound: places(), outbound: places(), sources: Sources::default() }
     }
 
-    /// Waits for a place in its direction.
+    /// Waits for a free slot in its direction.
     pub(crate) async fn take(&self, role: Role) -> Result<OwnedSemaphorePermit, HandshakeError> {
         let places = match role {
             Role::Dialer => &self.outbound,
@@ -49,9 +49,7 @@ impl Places {
         places.clone().acquire_owned().await.map_err(|_| HandshakeError::Session)
     }
 
-    /// Counts an inbound connection.
-    ///
-    /// Not those of this machine: a proxy in front of us would otherwise make one source of all hubs.
+    /// Counts an inbound connection. Loopback is exempt, or a local proxy would make all hubs one source.
     pub(crate) fn count(&self, from: &Multiaddr) -> Result<Counted, HandshakeError> {
         let source = ip(from).filter(|ip| !ip.is_loopback()).map(subnet);
         if let Some(source) = source {

@@ -31,7 +31,7 @@ pub(crate) struct Handshaker {
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
 }
 
-/// What this hub shows. A handshake keeps what it began with.
+/// The identity that this hub presents. A handshake keeps the one that it began with.
 pub(crate) struct Presence {
     pub(crate) configs: TlsConfigs,
     pub(crate) own_key: SpkiDigest,
@@ -55,7 +55,7 @@ impl Presence {
         })
     }
 
-    /// Where the key is that a peer expects. It refuses any other, so that the first does where none fits.
+    /// The name of the key that a peer expects; the first key if none matches, which the peer will refuse.
     fn authentication_key(&self, expected: Option<&MlDsa65PublicKey>) -> Option<KeyName> {
         let fitting = self.authentication_keys.iter().find(|(public, _)| Some(public) == expected);
         fitting.or(self.authentication_keys.first()).map(|(_, name)| name.clone())
@@ -73,7 +73,7 @@ impl Handshaker {
         Ok(Self { presence: RwLock::new(Arc::new(presence)), membership, clock, verifier })
     }
 
-    /// Shows another certificate or other keys from the next handshake on.
+    /// Presents another certificate or other keys from the next handshake on.
     pub(crate) fn present(&self, identity: &Identity) -> Result<(), TlsError> {
         let presence = Presence::new(identity, self.membership.clone(), self.clock.clone())?;
         *self.presence.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(presence);
@@ -260,7 +260,7 @@ pub enum HandshakeError {
         /// Address, or start of the IPv6 subnet.
         sender: std::net::IpAddr,
     },
-    /// Took longer than the limit.
+    /// The handshake timed out.
     #[error("the handshake took too long")]
     TimedOut,
 }

@@ -115,7 +115,7 @@ pub struct Authenticated {
     pub certificate: Serial,
     /// Protocol version of this session: the highest that both programs speak. Only the roster says what may be sent.
     pub version: u16,
-    /// How its roster stands to ours.
+    /// How its roster relates to ours.
     pub roster: RosterRelation,
     /// Version of its roster.
     pub roster_version: RosterVersion,
@@ -128,7 +128,7 @@ pub struct Authenticated {
     pub limited: bool,
 }
 
-/// How a peer's roster stands to one's own.
+/// How a peer's roster relates to ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RosterRelation {
     /// The same roster.
@@ -137,7 +137,7 @@ pub enum RosterRelation {
     PeerBehind,
     /// The peer has a newer one.
     PeerAhead,
-    /// One version, two digests: one of us holds a twin.
+    /// One version with two digests: the rosters conflict.
     Disputed,
 }
 
@@ -272,7 +272,7 @@ impl Authenticated {
         let shown = (self.roster_version, self.roster_digest);
         let same = shown == (membership.version, membership.digest);
         let full_is_wrong = !active || (self.roster_version >= membership.version && !same);
-        // Limited for its standing alone, or for a roster that has become ours: a new hello would give a full session.
+        // Limited only by its status, or by a roster that is now ours: a new hello would give a full session.
         let limited_is_wrong = active && (self.roster == RosterRelation::Same || same);
         admitted && !(if self.limited { limited_is_wrong } else { full_is_wrong })
     }
@@ -320,16 +320,16 @@ fn relate(own: &Membership, peer: &HelloBody) -> RosterRelation {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HelloError {
-    /// A frame that is no hello.
+    /// The frame is not a hello.
     #[error("malformed hello")]
     Malformed(#[from] CodecError),
     /// The peer speaks another suite.
     #[error("the peer speaks another suite")]
     Suite,
-    /// The peer belongs elsewhere.
+    /// The peer is in another consortium.
     #[error("the peer belongs to consortium `{offered}`")]
     Consortium {
-        /// Where it says that it belongs.
+        /// The consortium that it names.
         offered: ConsortiumId,
     },
     /// Not in our roster.
@@ -338,7 +338,7 @@ pub enum HelloError {
         /// The name it gave.
         hub: HubId,
     },
-    /// In our roster, and without the right to connect.
+    /// In our roster, but not allowed to connect.
     #[error("hub `{hub}` was removed or has left")]
     NotAdmitted {
         /// The hub.
@@ -376,7 +376,7 @@ pub enum HelloError {
         /// The name it gave.
         hub: HubId,
     },
-    /// The peer will not have us.
+    /// The peer refuses us.
     #[error("the peer refuses: {reason}")]
     Refused {
         /// In words.

@@ -1,4 +1,4 @@
-//! What the transport asks of the roster: who may connect, with which keys, and who is behind.
+//! The transport's view of the roster: who may connect, and with which keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,7 +107,7 @@ impl Membership {
         })
     }
 
-    /// Adds the authentication keys of earlier versions, in ascending order: hubs that know no newer one are met with them.
+    /// Adds the authentication keys of earlier versions, ascending, for hubs that know no newer one.
     pub fn with_former_keys<'a>(mut self, earlier: impl IntoIterator<Item = &'a RosterBody>) -> Self {
         let mut listed: BTreeMap<HubId, &MlDsa65PublicKey> = BTreeMap::new();
         for roster in earlier.into_iter().filter(|roster| roster.version <= self.version) {
@@ -133,7 +133,7 @@ impl Membership {
         &self.revocations
     }
 
-    /// The key of a hub's hello with a peer whose roster has this version: what both know counts, so the older roster decides.
+    /// The key of a hub's hello with a peer at this roster version. The older of the two rosters decides.
     pub fn authentication_key(&self, hub: &HubId, peer_version: RosterVersion) -> Option<&MlDsa65PublicKey> {
         let member = self.hubs.get(hub)?;
         Some(member.former_key(peer_version).map_or(&member.authentication_key, |former| &former.key))
@@ -144,19 +144,19 @@ impl Membership {
         Some(self.hubs.get(hub)?.former_key(peer_version)?.replaced_at)
     }
 
-    /// The same roster with other standings: an officer's statement or this hub's operators may keep out whom it lists.
+    /// The same roster with statuses reduced by suspensions and blocks.
     #[must_use]
     pub fn restrict(mut self, standing: impl Fn(&Member) -> HubStatus) -> Self {
         self.hubs.values_mut().for_each(|member| member.status = standing(member));
         self
     }
 
-    /// The hub that holds a TLS key, whatever its standing.
+    /// The hub that holds a TLS key, whatever its status.
     pub fn by_key(&self, key: &SpkiDigest) -> Option<&Member> {
         self.by_key.get(key).and_then(|hub| self.hubs.get(hub))
     }
 
-    /// A hub by id, whatever its standing.
+    /// A hub by id, whatever its status.
     pub fn hub(&self, hub: &HubId) -> Option<&Member> {
         self.hubs.get(hub)
     }
@@ -222,14 +222,14 @@ fn intersect(a: VersionRange, b: VersionRange) -> Option<VersionRange> {
     (common.min <= common.max).then_some(common)
 }
 
-/// Why a roster and a root certificate make no membership.
+/// Why a roster and a root certificate cannot be used together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MembershipError {
     /// Not the certificate whose digest the roster holds.
     #[error("the root certificate is not the one that the roster names")]
     WrongRoot,
-    /// Named by the roster, and yet no usable trust anchor.
+    /// Named by the roster, but not a usable trust anchor.
     #[error("the root certificate cannot be parsed")]
     BadRoot,
     /// The roster lists no suite.

@@ -52,7 +52,7 @@ pub use verifier::{ALL as SIGNATURES, judge_certificate};
 /// The kernel would try a filtered port for two minutes, at the end only once a minute.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Who we are on the wire.
+/// This hub's identity on the wire.
 #[derive(Clone)]
 pub struct Identity {
     /// Our hub.
@@ -65,7 +65,7 @@ pub struct Identity {
     pub authentication_keys: Vec<KeyName>,
 }
 
-/// A transport and the name under which it speaks.
+/// A transport with its peer id.
 pub(crate) struct Built {
     pub(crate) transport: Boxed<(PeerId, StreamMuxerBox)>,
     pub(crate) peer: PeerId,
@@ -121,7 +121,7 @@ where
     Ok((peer, StreamMuxerBox::new(muxer)))
 }
 
-/// Waiting for a place counts against the time, so that a flood of half-open connections drains within the limit.
+/// Waiting for a slot counts towards the timeout, so that a flood of half-open connections drains in time.
 async fn authenticate<S>(
     handshaker: &Handshaker,
     places: &connection_limit::Places,
@@ -136,7 +136,7 @@ where
         return handshaker.dial(stream).await;
     };
     let _counted = places.count(send_back_addr)?;
-    // A sender that says nothing takes no place from those that speak.
+    // A silent sender takes no handshake slot.
     let limit = Duration::from_secs(CLIENT_HELLO_SECONDS_MAX);
     let client = tokio::time::timeout(limit, handshaker.client_hello(stream)).await;
     let client = client.map_err(|_| HandshakeError::TimedOut).flatten()?;

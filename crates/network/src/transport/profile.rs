@@ -15,7 +15,7 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use self::oid::{CLIENT_AUTH, EC_PUBLIC_KEY, SECP384R1, SERVER_AUTH};
 
-/// Extensions that may be critical, since something here obeys them.
+/// Extensions that may be critical, because they are enforced here.
 const UNDERSTOOD: [ObjectIdentifier; 5] =
     [BasicConstraints::OID, ExtendedKeyUsage::OID, KeyUsage::OID, NameConstraints::OID, SubjectAltName::OID];
 
@@ -256,13 +256,13 @@ pub enum ProfileError {
     /// A CA's key must never speak for a hub.
     #[error("the certificate is a CA's")]
     BasicConstraints,
-    /// A critical extension that nothing here obeys.
+    /// A critical extension that is not enforced here.
     #[error("a certificate of the path has an unknown critical extension")]
     Critical,
     /// No path to the root that the roster names.
     #[error("the certificate does not chain to the consortium's root")]
     Path,
-    /// A certificate above the hub's is no proper CA's.
+    /// An issuer in the path is not a valid CA.
     #[error("a certificate above it is not that of a certification authority")]
     Issuer,
     /// Missing, critical or different key identifiers.

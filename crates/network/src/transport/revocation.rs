@@ -1,7 +1,8 @@
-//! What the issuing CA has revoked, as far as it counts between hubs.
+//! Certificate revocation between hubs.
 //!
-//! An entry refuses a certificate full sessions until a newer roster still lists the hub's key: then the officers have decided, and a
-//! stolen CA revokes nobody for long (`protocol-spec/05-membership.md` section 10). That roster travels over limited sessions.
+//! A revoked certificate gets no full session until a newer roster lists the hub's key again. So the officers have the
+//! last word, and a stolen CA key cannot revoke anybody for long (`protocol-spec/05-membership.md` section 10). That
+//! roster travels over limited sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -32,7 +33,7 @@ impl Serial {
     }
 }
 
-/// Revoked certificates, each with the last roster version under which that counts.
+/// Revoked certificates, each with the last roster version under which the revocation applies.
 #[derive(Debug, Default)]
 pub struct Revocations {
     entries: BTreeMap<Serial, RosterVersion>,
@@ -46,7 +47,7 @@ impl Revocations {
         Self { entries: entries.into_iter().collect(), refused: Mutex::default() }
     }
 
-    /// The last roster version under which an entry counts.
+    /// The last roster version under which an entry applies.
     pub fn counts_until(&self, serial: &Serial) -> Option<RosterVersion> {
         self.entries.get(serial).copied()
     }
@@ -61,7 +62,7 @@ impl Revocations {
         self.counts_until(serial).is_some_and(|last| version <= last)
     }
 
-    /// Notes that a hub was refused; true the first time.
+    /// Records that a hub was refused; true the first time.
     pub fn note(&self, hub: HubId, serial: Serial) -> bool {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner).insert((hub, serial))
     }
@@ -162,7 +163,7 @@ fn extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(extensi
 /// The rule that a revocation list breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ListError {
-    /// Not DER, or no revocation list.
+    /// Not a DER revocation list.
     #[error("the revocation list cannot be parsed")]
     Encoding,
     /// Another issuer, or one that may not sign lists.

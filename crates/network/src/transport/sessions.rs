@@ -1,4 +1,4 @@
-//! Carries what a hello found out past libp2p, whose transports yield nothing but a peer id.
+//! Passes the result of a hello around libp2p, whose transports yield only a peer id.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,8 +34,8 @@ impl From<&ConnectedPoint> for Route {
     }
 }
 
-/// Finished hellos that the swarm has not taken over yet. What a dial leaves that lost against one to another address, the next dial
-/// replaces.
+/// Finished hellos that the swarm has not taken over yet. An entry left by a losing parallel dial is replaced by the
+/// next dial.
 #[derive(Clone, Default)]
 pub(crate) struct Sessions(Arc<Mutex<BTreeMap<Route, Authenticated>>>);
 

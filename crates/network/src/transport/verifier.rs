@@ -1,4 +1,4 @@
-//! Judges the peer's certificate, the same way on both sides of a connection.
+//! Verifies the peer's certificate, in the same way on both sides of a connection.
 
 use std::fmt;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(crate) static SIGNATURE_ALGORITHMS: WebPkiSupportedAlgorithms =
 /// The signature algorithms that certificates and revocation lists may use.
 pub const ALL: &[&dyn SignatureVerificationAlgorithm] = &[webpki::aws_lc_rs::ECDSA_P384_SHA384];
 
-/// Judges a certificate of our own the way peers will, in both roles.
+/// Verifies a certificate of our own as peers will, in both roles.
 pub fn judge_certificate(
     membership: MembershipReader,
     leaf: &CertificateDer<'_>,
@@ -185,7 +185,7 @@ pub enum CertificateRefused {
 }
 
 impl CertificateRefused {
-    /// Finds our own verdict again in the error that rustls made of it.
+    /// Extracts our verdict from the I/O error that rustls wrapped it in.
     pub(crate) fn in_io_error(error: &std::io::Error) -> Option<Self> {
         match error.get_ref()?.downcast_ref::<Error>()? {
             Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref::<Self>().copied(),
