@@ -29,7 +29,7 @@ mod swarm_task;
 pub mod transport;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cresset_protocol::ids::HubId;
 use cresset_protocol::signing::SignatureVerifier;
@@ -110,7 +110,7 @@ impl Network {
         let (command_sender, commands) = mpsc::channel(COMMANDS_WAITING_MAX);
         let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let peers = peers::Peers::default();
-        let budgets = Arc::new(Mutex::new(rate_limit::Budgets::default()));
+        let rate_limits = Arc::new(rate_limit::RateLimits::default());
         let consortium = parts.membership.borrow().consortium;
         let built = transport::build(&parts.identity, parts.membership.clone(), parts.clock, parts.verifier)?;
         let handshaker = built.handshaker.clone();
@@ -124,7 +124,7 @@ impl Network {
             server: serve::Server::new(parts.serve),
             networks: parts.networks,
             peers: peers.clone(),
-            budgets,
+            rate_limits,
             commands,
             events: event_sender,
             control: control.clone(),

@@ -1,10 +1,11 @@
 //! The table of connected hubs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use cresset_protocol::ids::{HubId, RosterVersion};
 use libp2p::PeerId;
+use parking_lot::RwLock;
 
 /// A connected hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +32,7 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn get(&self, hub: &HubId) -> Option<Peer> {
-        self.hubs.read().unwrap_or_else(PoisonError::into_inner).get(hub).copied()
+        self.hubs.read().get(hub).copied()
     }
 
     pub(crate) fn by_peer(&self, peer: &PeerId) -> Option<Peer> {
@@ -39,32 +40,32 @@ impl Peers {
     }
 
     pub(crate) fn all(&self) -> Vec<Peer> {
-        self.hubs.read().unwrap_or_else(PoisonError::into_inner).values().copied().collect()
+        self.hubs.read().values().copied().collect()
     }
 
     /// Returns the previous entry.
     pub(crate) fn insert(&self, peer: Peer) -> Option<Peer> {
-        self.hubs.write().unwrap_or_else(PoisonError::into_inner).insert(peer.hub, peer)
+        self.hubs.write().insert(peer.hub, peer)
     }
 
     pub(crate) fn remove(&self, hub: &HubId) -> Option<Peer> {
-        self.hubs.write().unwrap_or_else(PoisonError::into_inner).remove(hub)
+        self.hubs.write().remove(hub)
     }
 
     pub(crate) fn wire_version(&self, hub: &HubId) -> Option<u16> {
-        self.wire_versions.read().unwrap_or_else(PoisonError::into_inner).get(hub).copied()
+        self.wire_versions.read().get(hub).copied()
     }
 
     pub(crate) fn set_wire_version(&self, hub: HubId, version: u16) {
-        self.wire_versions.write().unwrap_or_else(PoisonError::into_inner).insert(hub, version);
+        self.wire_versions.write().insert(hub, version);
     }
 
     pub(crate) fn listens(&self, peer: &PeerId) -> bool {
-        self.listening.read().unwrap_or_else(PoisonError::into_inner).contains(peer)
+        self.listening.read().contains(peer)
     }
 
     pub(crate) fn set_listens(&self, peer: PeerId, listens: bool) {
-        let mut listening = self.listening.write().unwrap_or_else(PoisonError::into_inner);
+        let mut listening = self.listening.write();
         if listens {
             listening.insert(peer)
         } else {

@@ -1,90 +1,76 @@
-//! Token buckets: what one peer may ask of us before any signature is checked or any disk is read.
+//! Per-peer rate limits, applied before any signature is checked or any disk is read.
 
-use std::collections::BTreeMap;
-use std::time::Instant;
+use std::num::NonZeroU32;
 
 use cresset_protocol::ids::HubId;
+use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 
-/// What a budget is spent on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Spending {
+/// What is limited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resource {
     /// Gossip messages that a neighbour forwards, whoever wrote them.
     GossipMessages,
-    /// Their bytes.
-    GossipBytes,
+    /// Their size in KiB.
+    GossipKib,
     /// Requests of the log protocol.
     LogRequests,
-    /// Requests of the roster protocol that bring or fetch something: a verification of up to 64 hybrid signatures each.
+    /// Roster requests that send or fetch something. Each may cost up to 64 hybrid signature checks.
     RosterRequests,
     /// Streams opened.
     Streams,
 }
 
-impl Spending {
-    /// Burst and units per second.
-    const fn allowance(self) -> (f64, f64) {
-        match self {
-            Self::GossipMessages => (4_000.0, 1_000.0),
-            Self::GossipBytes => (256.0 * 1_048_576.0, 64.0 * 1_048_576.0),
-            Self::LogRequests => (200.0, 50.0),
-            Self::RosterRequests => (60.0, 2.0),
-            Self::Streams => (1_000.0, 500.0),
+/// The limits of all peers. Reconnecting does not reset them, and the roster bounds their number.
+pub(crate) struct RateLimits {
+    gossip_messages: DefaultKeyedRateLimiter<HubId>,
+    gossip_kib: DefaultKeyedRateLimiter<HubId>,
+    log_requests: DefaultKeyedRateLimiter<HubId>,
+    roster_requests: DefaultKeyedRateLimiter<HubId>,
+    streams: DefaultKeyedRateLimiter<HubId>,
+}
+
+impl Default for RateLimits {
+    fn default() -> Self {
+        let limit = |per_second: u32, burst: u32| {
+            let [per_second, burst] = [per_second, burst].map(|n| NonZeroU32::new(n).unwrap_or(NonZeroU32::MIN));
+            RateLimiter::keyed(Quota::per_second(per_second).allow_burst(burst))
+        };
+        Self {
+            gossip_messages: limit(1_000, 4_000),
+            gossip_kib: limit(64 << 10, 256 << 10),
+            log_requests: limit(50, 200),
+            roster_requests: limit(2, 60),
+            streams: limit(500, 1_000),
         }
     }
 }
 
-/// The buckets of all peers. A peer that reconnects finds its buckets as it left them.
-#[derive(Default)]
-pub(crate) struct Budgets {
-    buckets: BTreeMap<(HubId, Spending), Bucket>,
-}
-
-struct Bucket {
-    tokens: f64,
-    filled: Instant,
-}
-
-impl Budgets {
-    /// Takes `amount` from a peer's bucket, or says that it is empty. The map is bounded by the roster.
-    pub(crate) fn spend(&mut self, peer: HubId, on: Spending, amount: usize, now: Instant) -> bool {
-        let (burst, per_second) = on.allowance();
-        let bucket = self.buckets.entry((peer, on)).or_insert(Bucket { tokens: burst, filled: now });
-        let elapsed = now.saturating_duration_since(bucket.filled).as_secs_f64();
-        bucket.tokens = (bucket.tokens + elapsed * per_second).min(burst);
-        bucket.filled = now;
-        let amount = amount as f64;
-        let enough = bucket.tokens >= amount;
-        if enough {
-            bucket.tokens -= amount;
-        }
-        enough
-    }
-
-    /// Forgets hubs that are no longer in the roster.
-    pub(crate) fn retain(&mut self, keep: impl Fn(&HubId) -> bool) {
-        self.buckets.retain(|(hub, _), _| keep(hub));
+impl RateLimits {
+    /// Charges `amount` to a peer, and returns whether that is within its limit.
+    pub(crate) fn allow(&self, peer: HubId, resource: Resource, amount: usize) -> bool {
+        let limiter = match resource {
+            Resource::GossipMessages => &self.gossip_messages,
+            Resource::GossipKib => &self.gossip_kib,
+            Resource::LogRequests => &self.log_requests,
+            Resource::RosterRequests => &self.roster_requests,
+            Resource::Streams => &self.streams,
+        };
+        let amount = NonZeroU32::new(u32::try_from(amount).unwrap_or(u32::MAX));
+        amount.is_none_or(|amount| matches!(limiter.check_key_n(&peer, amount), Ok(Ok(()))))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
-    fn a_bucket_empties_refills_and_is_per_peer() {
-        let (a, b) = (HubId([1; 16]), HubId([2; 16]));
-        let start = Instant::now();
-        let mut budgets = Budgets::default();
-        assert!((0..60).all(|_| budgets.spend(a, Spending::RosterRequests, 1, start)));
-        assert!(!budgets.spend(a, Spending::RosterRequests, 1, start));
-        assert!(budgets.spend(b, Spending::RosterRequests, 1, start));
-        assert!(budgets.spend(a, Spending::LogRequests, 1, start));
-        let later = start + Duration::from_secs(1);
-        assert!((0..2).all(|_| budgets.spend(a, Spending::RosterRequests, 1, later)));
-        assert!(!budgets.spend(a, Spending::RosterRequests, 1, later));
-        budgets.retain(|hub| *hub != a);
-        assert!(budgets.spend(a, Spending::RosterRequests, 60, later));
+    fn limits_are_per_peer_and_per_resource() {
+        let (a, b, limits) = (HubId([1; 16]), HubId([2; 16]), RateLimits::default());
+        assert!(!limits.allow(a, Resource::RosterRequests, 61), "more than the burst");
+        assert!(limits.allow(a, Resource::RosterRequests, 60));
+        assert!(!limits.allow(a, Resource::RosterRequests, 60));
+        assert!(limits.allow(b, Resource::RosterRequests, 60));
+        assert!(limits.allow(a, Resource::LogRequests, 1));
     }
 }

@@ -1,8 +1,8 @@
 //! The serving side of `entries`, `envelopes` and `deliver`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::{
@@ -20,7 +20,7 @@ use super::frame::{self, Frame, FrameError};
 use super::messages::{Delivery, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, RangeHead, Refusal};
 use super::peers::{Peer, Peers};
 use super::serve::{EnvelopeBytes, Serve, Server};
-use crate::rate_limit::{Budgets, Spending};
+use crate::rate_limit::{RateLimits, Resource};
 
 /// The longest life of a stream, so that a peer that drips bytes frees its slot.
 const STREAM_LIFETIME_MAX: Duration = Duration::from_secs(600);
@@ -50,7 +50,7 @@ pub(crate) struct StreamServer {
     pub(crate) kind: StreamKind,
     pub(crate) server: Server,
     pub(crate) peers: Peers,
-    pub(crate) budgets: Arc<Mutex<Budgets>>,
+    pub(crate) rate_limits: Arc<RateLimits>,
 }
 
 impl StreamServer {
@@ -81,14 +81,9 @@ impl StreamServer {
         // Dropping a stream resets it, which is what a hub without full membership gets.
         let Some(peer) = self.peers.by_peer(&peer).filter(|peer| !peer.limited) else { return };
         let count = open.entry(peer.hub).or_default();
-        let affordable = self.budgets.lock().unwrap_or_else(PoisonError::into_inner).spend(
-            peer.hub,
-            Spending::Streams,
-            1,
-            Instant::now(),
-        );
-        if *count >= STREAMS_PER_PEER_MAX || !affordable {
-            tracing::debug!(hub = %peer.hub, kind = ?self.kind, "stream refused: over its budget");
+        let allowed = self.rate_limits.allow(peer.hub, Resource::Streams, 1);
+        if *count >= STREAMS_PER_PEER_MAX || !allowed {
+            tracing::debug!(hub = %peer.hub, kind = ?self.kind, "stream refused: over its rate limit");
             return;
         }
         *count += 1;

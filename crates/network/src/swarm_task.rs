@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::HubId;
@@ -26,7 +26,7 @@ use super::peers::{Peer, Peers};
 use super::serve::Server;
 use super::streams::{StreamKind, StreamServer};
 use super::{EVENTS_WAITING_MAX, NetworkError, NetworkEvent, gossip, multiaddr, resolve};
-use crate::rate_limit::{Budgets, Spending};
+use crate::rate_limit::{RateLimits, Resource};
 use crate::transport::{Authenticated, Built, Member, MembershipReader, peer_id};
 
 const TICK: Duration = Duration::from_millis(250);
@@ -45,7 +45,7 @@ pub(crate) struct SwarmParts {
     pub(crate) server: Server,
     pub(crate) networks: Vec<String>,
     pub(crate) peers: Peers,
-    pub(crate) budgets: Arc<Mutex<Budgets>>,
+    pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) events: mpsc::Sender<NetworkEvent>,
     pub(crate) control: Control,
@@ -58,7 +58,7 @@ pub(crate) struct SwarmTask {
     server: Server,
     networks: Vec<String>,
     peers: Peers,
-    budgets: Arc<Mutex<Budgets>>,
+    rate_limits: Arc<RateLimits>,
     commands: mpsc::Receiver<Command>,
     events: mpsc::Sender<NetworkEvent>,
     control: Control,
@@ -99,7 +99,7 @@ impl SwarmTask {
             server: parts.server,
             networks: parts.networks,
             peers: parts.peers,
-            budgets: parts.budgets,
+            rate_limits: parts.rate_limits,
             commands: parts.commands,
             events: parts.events,
             control: parts.control,
@@ -164,7 +164,7 @@ impl SwarmTask {
                 kind,
                 server: self.server.clone(),
                 peers: self.peers.clone(),
-                budgets: self.budgets.clone(),
+                rate_limits: self.rate_limits.clone(),
             };
             if let Some(incoming) = server.register(&mut self.control) {
                 servers.spawn(server.run(incoming));
@@ -187,7 +187,6 @@ impl SwarmTask {
         }
         self.allowed = allowed;
         self.dialer.set_targets(membership.admitted().map(|member| member.hub), Instant::now());
-        self.budgets.lock().unwrap_or_else(PoisonError::into_inner).retain(|hub| membership.hub(hub).is_some());
         self.close(|live| !live.session.stands(&membership));
     }
 
@@ -335,7 +334,7 @@ impl SwarmTask {
         let known = self.peers.by_peer(&propagation_source);
         let id = <[u8; 32]>::try_from(message_id.0.as_slice()).map(MessageId);
         let admitted = match (known, id) {
-            (Some(peer), Ok(id)) if self.gossip_is_affordable(peer.hub, message.data.len()) => Some((peer.hub, id)),
+            (Some(peer), Ok(id)) if self.gossip_is_allowed(peer.hub, message.data.len()) => Some((peer.hub, id)),
             _ => None,
         };
         match admitted {
@@ -347,10 +346,9 @@ impl SwarmTask {
         }
     }
 
-    fn gossip_is_affordable(&self, hub: HubId, bytes: usize) -> bool {
-        let now = Instant::now();
-        let mut budgets = self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
-        budgets.spend(hub, Spending::GossipMessages, 1, now) && budgets.spend(hub, Spending::GossipBytes, bytes, now)
+    fn gossip_is_allowed(&self, hub: HubId, bytes: usize) -> bool {
+        self.rate_limits.allow(hub, Resource::GossipMessages, 1)
+            && self.rate_limits.allow(hub, Resource::GossipKib, bytes.div_ceil(1_024))
     }
 
     fn report(&mut self, id: &gossipsub::MessageId, from: &PeerId, acceptance: MessageAcceptance) {
@@ -361,7 +359,7 @@ impl SwarmTask {
         match event {
             request_response::Event::Message { peer, message, .. } => match message {
                 request_response::Message::Request { request, channel, .. } => {
-                    match self.admit(&peer, Spending::LogRequests) {
+                    match self.admit(&peer, Resource::LogRequests) {
                         Ok(peer) => {
                             let server = self.server.clone();
                             self.answers.spawn(async move {
@@ -419,10 +417,9 @@ impl SwarmTask {
     }
 
     /// The requesting peer, if it is within the concurrency and rate limits.
-    fn admit(&self, peer: &PeerId, on: Spending) -> Result<Peer, Refusal> {
+    fn admit(&self, peer: &PeerId, on: Resource) -> Result<Peer, Refusal> {
         let peer = self.peers.by_peer(peer).ok_or(Refusal::Busy)?;
-        let mut budgets = self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.answers.len() < ANSWERS_PENDING_MAX && budgets.spend(peer.hub, on, 1, Instant::now()) {
+        if self.answers.len() < ANSWERS_PENDING_MAX && self.rate_limits.allow(peer.hub, on, 1) {
             Ok(peer)
         } else {
             Err(Refusal::Busy)
@@ -490,10 +487,10 @@ impl SwarmTask {
 }
 
 /// An empty push only reads this hub's state, so it counts as a cheap request.
-fn cost(request: &RosterRequest) -> Spending {
+fn cost(request: &RosterRequest) -> Resource {
     match request {
-        RosterRequest::Suspensions(all) if all.is_empty() => Spending::LogRequests,
-        _ => Spending::RosterRequests,
+        RosterRequest::Suspensions(all) if all.is_empty() => Resource::LogRequests,
+        _ => Resource::RosterRequests,
     }
 }
 

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use cresset_protocol::limits::{HANDSHAKES_CONCURRENT_MAX, HANDSHAKES_PER_SOURCE_MAX};
 use libp2p::Multiaddr;
 use libp2p::core::multiaddr::Protocol;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::handshake::HandshakeError;
@@ -18,7 +19,7 @@ const SUBNET_BITS: u32 = 64;
 
 /// All places.
 #[derive(Clone)]
-pub(crate) struct Places {
+pub(crate) struct HandshakeSlots {
     inbound: Arc<Semaphore>,
     outbound: Arc<Semaphore>,
     sources: Sources,
@@ -34,7 +35,7 @@ pub(crate) struct Counted {
     source: Option<IpAddr>,
 }
 
-impl Places {
+impl HandshakeSlots {
     pub(crate) fn new() -> Self {
         let places = || Arc::new(Semaphore::new(HANDSHAKES_CONCURRENT_MAX));
         Self { inbound: places(), outbound: places(), sources: Sources::default() }
@@ -53,7 +54,7 @@ impl Places {
     pub(crate) fn count(&self, from: &Multiaddr) -> Result<Counted, HandshakeError> {
         let source = ip(from).filter(|ip| !ip.is_loopback()).map(subnet);
         if let Some(source) = source {
-            let mut counts = self.sources.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut counts = self.sources.0.lock();
             let count = counts.entry(source).or_default();
             if *count >= HANDSHAKES_PER_SOURCE_MAX {
                 return Err(HandshakeError::TooMany { sender: source });
@@ -67,7 +68,7 @@ impl Places {
 impl Drop for Counted {
     fn drop(&mut self) {
         let Some(source) = self.source else { return };
-        let mut counts = self.sources.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.sources.0.lock();
         if let Some(count) = counts.get_mut(&source) {
             *count = count.saturating_sub(1);
             if *count == 0 {
@@ -96,13 +97,13 @@ fn subnet(ip: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn fill(places: &Places, from: impl Fn(usize) -> String) -> Result<Vec<Counted>, HandshakeError> {
+    fn fill(places: &HandshakeSlots, from: impl Fn(usize) -> String) -> Result<Vec<Counted>, HandshakeError> {
         (0..=HANDSHAKES_PER_SOURCE_MAX).map(|n| places.count(&from(n).parse().unwrap())).collect()
     }
 
     #[test]
     fn one_source_has_no_more_than_its_share_and_gets_it_back() {
-        let places = Places::new();
+        let places = HandshakeSlots::new();
         let full = |from: fn(usize) -> String| matches!(fill(&places, from), Err(HandshakeError::TooMany { .. }));
         // The counts of a failed attempt are dropped with it, so each line starts afresh.
         assert!(full(|n| format!("/ip4/192.0.2.1/tcp/{}", 1_000 + n)));
@@ -111,12 +112,12 @@ mod tests {
         assert!(full(|n| format!("/ip6/::ffff:192.0.2.1/tcp/{}", 1_000 + n)));
         assert!(!full(|n| format!("/ip4/192.0.2.{n}/tcp/1")));
         assert!(!full(|n| format!("/ip4/127.0.0.1/tcp/{}", 1_000 + n)));
-        assert!(places.sources.0.lock().unwrap().is_empty());
+        assert!(places.sources.0.lock().is_empty());
     }
 
     #[tokio::test]
     async fn a_flood_from_outside_leaves_every_place_for_dialling() {
-        let places = Places::new();
+        let places = HandshakeSlots::new();
         let mut taken = Vec::new();
         for _ in 0..HANDSHAKES_CONCURRENT_MAX {
             taken.push(places.take(Role::Listener).await.unwrap());

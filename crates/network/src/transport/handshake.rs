@@ -5,7 +5,7 @@
 //! itself connected before its certificate was judged).
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use cresset_protocol::ids::{HubId, SpkiDigest};
 use cresset_protocol::limits::{CERTIFICATE_CHAIN_MAX, HELLO_FRAME_BYTES_MAX};
@@ -14,6 +14,7 @@ use cresset_token::error::KeyStoreError;
 use cresset_token::keystore::{KeyName, KeyStore};
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use futures_rustls::{LazyConfigAcceptor, StartHandshake, TlsConnector, TlsStream};
+use parking_lot::RwLock;
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
 
@@ -76,12 +77,12 @@ impl Handshaker {
     /// Presents another certificate or other keys from the next handshake on.
     pub(crate) fn present(&self, identity: &Identity) -> Result<(), TlsError> {
         let presence = Presence::new(identity, self.membership.clone(), self.clock.clone())?;
-        *self.presence.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(presence);
+        *self.presence.write() = Arc::new(presence);
         Ok(())
     }
 
     pub(crate) fn presence(&self) -> Arc<Presence> {
-        self.presence.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.presence.read().clone()
     }
 
     /// Runs TLS and hello as the dialler. The caller bounds the time of this and of the following two.

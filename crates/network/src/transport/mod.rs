@@ -83,7 +83,7 @@ pub(crate) fn build(
     let handshaker = Arc::new(Handshaker::new(identity, membership, clock, verifier)?);
     let (greeter, own_key) = (handshaker.clone(), handshaker.presence().own_key);
     let sessions = Sessions::default();
-    let places = connection_limit::Places::new();
+    let places = connection_limit::HandshakeSlots::new();
     let table = sessions.clone();
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
     let transport = TransportTimeout::with_outgoing_timeout(tcp, CONNECT_TIMEOUT)
@@ -94,7 +94,7 @@ pub(crate) fn build(
 
 async fn upgrade<S>(
     handshaker: Arc<Handshaker>,
-    places: connection_limit::Places,
+    places: connection_limit::HandshakeSlots,
     sessions: Sessions,
     stream: S,
     endpoint: ConnectedPoint,
@@ -124,7 +124,7 @@ where
 /// Waiting for a slot counts towards the timeout, so that a flood of half-open connections drains in time.
 async fn authenticate<S>(
     handshaker: &Handshaker,
-    places: &connection_limit::Places,
+    places: &connection_limit::HandshakeSlots,
     stream: S,
     endpoint: &ConnectedPoint,
 ) -> Result<(Authenticated, TlsStream<S>), HandshakeError>

@@ -5,10 +5,10 @@
 //! roster travels over limited sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
 use cresset_protocol::ids::{HubId, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
+use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 use x509_cert::Certificate;
 use x509_cert::crl::CertificateList;
@@ -64,12 +64,12 @@ impl Revocations {
 
     /// Records that a hub was refused; true the first time.
     pub fn note(&self, hub: HubId, serial: Serial) -> bool {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner).insert((hub, serial))
+        self.refused.lock().insert((hub, serial))
     }
 
     /// Hubs that were refused and still would be.
     pub fn refused(&self, version: RosterVersion) -> BTreeSet<HubId> {
-        let refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let refused = self.refused.lock();
         refused.iter().filter(|(_, serial)| self.refuses(serial, version)).map(|(hub, _)| *hub).collect()
     }
 }

@@ -1,10 +1,11 @@
 //! Passes the result of a hello around libp2p, whose transports yield only a peer id.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use libp2p::Multiaddr;
 use libp2p::core::ConnectedPoint;
+use parking_lot::Mutex;
 
 use super::hello::Authenticated;
 
@@ -48,8 +49,7 @@ impl Sessions {
         self.lock().remove(route)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<Route, Authenticated>> {
-        // A panic elsewhere cannot leave a half-written map behind.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<Route, Authenticated>> {
+        self.0.lock()
     }
 }

@@ -362,7 +362,7 @@ async fn a_stale_roster_gives_a_limited_session_on_both_sides() {
 async fn a_silent_connection_takes_no_place_and_ends_soon() {
     let consortium = Consortium::found(2);
     let listener = consortium.handshaker(1, consortium.membership());
-    let places = connection_limit::Places::new();
+    let places = connection_limit::HandshakeSlots::new();
     let endpoint = ConnectedPoint::Listener {
         local_addr: "/ip4/192.0.2.1/tcp/1".parse().unwrap(),
         send_back_addr: "/ip4/192.0.2.2/tcp/2".parse().unwrap(),
