@@ -1,4 +1,4 @@
-//! Effective markings of real documents, checked by reading: the file was opened and judged by the rules before any code was.
+//! Effective markings of real documents. The expected values are model-labelled: a model read each file and applied the rules.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
