@@ -1,32 +1,198 @@
-//! The objects that this hub stores: their versions, their content, and search.
+//! The objects that this hub stores: their current version, summaries, search and the change feed.
+//!
+//! The catalog applies no policy. Gateways read through [`crate::access`].
 
+mod indexing;
+pub mod observables;
+pub mod ownership;
+pub mod stored_view;
+mod summary;
+mod terms;
+#[cfg(test)]
+mod tests;
+pub mod unreadable;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use cresset_interop::Formats;
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::proven::Proven;
-use cresset_provenance::Store;
+use cresset_protocol::object::view::VerifiedView;
+pub use cresset_provenance::catalog::{Change, ChangeKind, Current, Cursor, Page, Scan};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+use cresset_provenance::{Store, StoreError};
+use tokio::sync::watch;
 
-/// The stored objects.
+use stored_view::StoredViewError;
+pub use summary::{Classification, Summary, SummaryTag, source_name, title};
+use terms::Hasher;
+pub use terms::{ELEMENT_PREFIX_BYTES, Term};
+
+/// Which objects a scan yields. The default is all of them.
+pub type Query = cresset_provenance::catalog::Query<Term>;
+
+/// The stored objects. Its methods fail with the store's errors.
 pub struct Catalog {
     /// This hub.
     pub me: HubId,
     /// The database.
     pub store: Arc<Store>,
-    /// The formats that this hub reads and writes.
+    /// The formats that this hub knows.
     pub formats: Formats,
     /// Views that were verified since the start.
     pub(crate) proven: Proven,
+    changed: watch::Sender<()>,
+    is_indexing: AtomicBool,
+    objects_opened: AtomicU64,
+    summaries_read: AtomicU64,
+}
+
+/// Work done since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// Objects decrypted and parsed.
+    pub objects_opened: u64,
+    /// Summaries read.
+    pub summaries_read: u64,
+    /// Rows of indexes and of the change feed.
+    pub rows_read: u64,
 }
 
 impl Catalog {
     /// Builds the service from its dependencies.
     pub(crate) fn new(me: HubId, store: Arc<Store>, formats: Formats) -> Self {
-        Self { proven: Proven::default(), me, store, formats }
+        let changed = watch::Sender::new(());
+        let sender = changed.clone();
+        store.on_change(move || sender.send_replace(()));
+        let is_indexed = store.unindexed(&ObjectUuid([0; 16]), 1).is_ok_and(|found| found.is_empty());
+        Self {
+            me,
+            store,
+            formats,
+            proven: Proven::default(),
+            changed,
+            is_indexing: AtomicBool::new(!is_indexed),
+            objects_opened: AtomicU64::new(0),
+            summaries_read: AtomicU64::new(0),
+        }
+    }
+
+    /// The current version of an object. Records from the catalog have no title: the summary has it.
+    pub fn current(&self, uuid: &ObjectUuid) -> Result<Current, StoreError> {
+        self.store.current(uuid)
+    }
+
+    /// One record for each version that was published or admitted, oldest first, withdrawn ones included.
+    pub fn versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+        self.store.version_history(uuid)
+    }
+
+    /// Decrypts and verifies a version. `None` if there is none.
+    pub fn open(&self, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
+        stored_view::open(self, object)
+    }
+
+    /// Like [`Catalog::open`], but `None` also if the version is erased, lost or damaged: one such object must not stop a list.
+    pub fn open_if_readable(&self, object: &ObjectRef) -> Result<Option<VerifiedView>, StoreError> {
+        match self.open(object) {
+            Ok(view) => Ok(view),
+            Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
+            Err(StoredViewError::Store(error)) => Err(error),
+            Err(error) => {
+                tracing::error!(object = %object.uuid.hyphenated(), %error, "a stored object does not verify and is left out");
+                Ok(None)
+            }
+        }
+    }
+
+    /// The summary of a version. `None` if it is erased or unreadable, or has no container.
+    pub fn summary(&self, record: &ObjectRecord) -> Result<Option<Summary>, StoreError> {
+        self.summaries_read.fetch_add(1, Ordering::Relaxed);
+        let Some(details) = self.store.details(record)? else { return Ok(None) };
+        if let Some(summary) = details.summary().and_then(|bytes| Summary::from_bytes(details.title.clone(), bytes)) {
+            return Ok(Some(summary));
+        }
+        let view = self.open_if_readable(&record.object)?;
+        Ok(view.and_then(|view| Summary::of(view.units(), self.formats.schema(&record.format))))
+    }
+
+    /// The current, live version of each object that a query may select, in UUID order. Only its content says whether it has the terms.
+    pub fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectRecord, StoreError>> + use<'_> {
+        let (scan, failure) = match self.start_scan(query) {
+            Ok(scan) => (Some(scan), None),
+            Err(error) => (None, Some(Err(error))),
+        };
+        failure.into_iter().chain(scan.into_iter().flatten())
+    }
+
+    fn start_scan(&self, query: &Query) -> Result<Scan<'_>, StoreError> {
+        let hasher = self.hasher()?;
+        let group = |terms: &Vec<Term>| terms.iter().flat_map(|term| hasher.lookups(term)).collect();
+        let mut groups: Vec<Vec<_>> = query.terms.iter().map(group).collect();
+        if !query.origins.is_empty() {
+            groups.push(query.origins.iter().map(|hub| hasher.origin(hub)).collect());
+        }
+        // Most objects have the same format: beside another group its postings would only add work.
+        if let Some(format) = query.format.as_ref().filter(|_| groups.is_empty()) {
+            groups.push(vec![hasher.format(format)]);
+        }
+        self.store.scan(query.with_terms(groups))
+    }
+
+    /// For each term, the objects of which some version may have it, whatever their state. `None` if there are too many to hold in
+    /// memory: [`Catalog::scan`] has no such limit.
+    pub fn candidates_each(&self, terms: &[Term]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
+        let hasher = self.hasher()?;
+        self.store.candidates(&terms.iter().map(|term| hasher.lookups(term)).collect::<Vec<_>>())
+    }
+
+    /// Up to `limit` changes after a position, oldest first.
+    pub fn changes(&self, after: Cursor, limit: usize) -> Result<Page<Change>, StoreError> {
+        self.store.changes(after, limit)
+    }
+
+    /// Up to `limit` changes before a position, newest first.
+    pub fn changes_before(&self, before: Cursor, limit: usize) -> Result<Page<Change>, StoreError> {
+        self.store.changes_before(before, limit)
+    }
+
+    /// The position after the newest change.
+    pub fn head(&self) -> Result<Cursor, StoreError> {
+        self.store.changes_head()
+    }
+
+    /// The last position that precedes every version stored at or after a time.
+    pub fn cursor_at(&self, time: UnixSeconds) -> Result<Cursor, StoreError> {
+        self.store.cursor_at(time)
+    }
+
+    /// Is notified after each commit that adds to the change feed.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    /// A position as opaque text for clients.
+    pub fn encode_cursor(&self, cursor: Cursor) -> Result<String, StoreError> {
+        self.store.encode_cursor(cursor)
+    }
+
+    /// `None` for text that this hub did not make, or whose position a restore replaced.
+    pub fn decode_cursor(&self, text: &str) -> Result<Option<Cursor>, StoreError> {
+        self.store.decode_cursor(text)
+    }
+
+    /// Work done since the start.
+    pub fn counters(&self) -> Counters {
+        Counters {
+            objects_opened: self.objects_opened.load(Ordering::Relaxed),
+            summaries_read: self.summaries_read.load(Ordering::Relaxed),
+            rows_read: self.store.catalog_rows_read(),
+        }
+    }
+
+    fn hasher(&self) -> Result<Hasher<'_>, StoreError> {
+        self.store.term_hasher().map(Hasher)
     }
 }
-
-pub mod observables;
-pub mod ownership;
-pub mod stored_view;
-pub mod unreadable;

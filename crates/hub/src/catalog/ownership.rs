@@ -10,7 +10,7 @@ use super::Catalog;
 /// The versions of an object that say whose it is. What is itself held for review, or was dropped after it, proves no ownership: a
 /// stranger's copy must not lock the owner out.
 pub fn versions_taken(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
-    let mut versions = store.object_versions(uuid)?;
+    let mut versions = store.object_records(uuid)?;
     versions.retain(|record| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped));
     Ok(versions)
 }

@@ -1,7 +1,8 @@
 //! Views as the store keeps them: the share that each verifies against, and behind it the payload. A large one is read and written without
 //! being in memory.
 
-use std::io::{self, Cursor, Read, Write};
+use std::io::{self, BufRead, Cursor, Read, Write};
+use std::sync::atomic::Ordering;
 
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -32,7 +33,14 @@ pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write)
 
 /// Opens a stored object, and verifies it unless these very bytes were verified before. `None` if there is none.
 pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
-    let Some(stored) = catalog.store.read_payload(object)? else { return Ok(None) };
+    let Some(mut stored) = catalog.store.read_payload(object)? else { return Ok(None) };
+    catalog.objects_opened.fetch_add(1, Ordering::Relaxed);
+    // A small payload is decrypted as a whole, and need not be fetched again for each pass.
+    let length = stored.len();
+    let start = stored.fill_buf().map_err(StoreError::of_stream)?;
+    if start.len() as u64 == length {
+        return read(catalog, start).map(Some);
+    }
     let (share, _) = split(stored)?;
     let payload = || match catalog.store.read_payload(object).map_err(io::Error::other)? {
         Some(stored) => split(stored).map(|(_, payload)| payload).map_err(io::Error::other),

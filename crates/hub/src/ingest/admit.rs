@@ -19,7 +19,7 @@ use cresset_provenance::{Reception, StoreError};
 
 use super::open::OpenedView;
 use super::{Disposition, Ingest, Intake, ReceiveError, Received, checks};
-use crate::catalog::{observables, ownership};
+use crate::catalog::ownership;
 use crate::review::not_taken::NotTaken;
 use crate::review::{Case, ReceivedCase};
 use crate::sightings;
@@ -47,7 +47,7 @@ impl Intake<'_> {
         if origin == self.ingest.me {
             // An own view that another hub kept: it was decided on when it was published.
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
-            reception.object = Some(object_of(self.ingest, received, origin, ObjectStanding::Own, &view, stored));
+            reception.object = Some(object_of(self.ingest, received, origin, ObjectStanding::Own, &view, stored)?);
             reception.opening = Some(opening);
             return Ok(Disposition::Admitted);
         }
@@ -87,7 +87,7 @@ impl Intake<'_> {
         if standing == ObjectStanding::Admitted {
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
         }
-        let object = object_of(self.ingest, received, origin, standing, &view, stored);
+        let object = object_of(self.ingest, received, origin, standing, &view, stored)?;
         let (outcome, disposition) = match &held {
             Some(_) => (Outcome::Held, Disposition::Held),
             None => (Outcome::Admitted, Disposition::Admitted),
@@ -242,27 +242,24 @@ fn object_of(
     standing: ObjectStanding,
     view: &VerifiedView,
     stored: NewPayload,
-) -> NewObject {
+) -> Result<NewObject, StoreError> {
     let share = view.share();
-    NewObject {
-        record: ObjectRecord {
-            object: ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index },
-            origin,
-            standing,
-            stored: ingest.log.now(),
-            object_root: share.object_root,
-            header: Some(received.digest()),
-            format: share.media_type.clone(),
-            title: observables::title(view.units()),
-            marking: codec::encode(&share.marking),
-            units: view.units().len() as u64,
-            data_key: None,
-            observables: Vec::new(),
-            retain_until: share.retention,
-        },
-        payload: stored,
-        observables: observables::of(view.units()),
-    }
+    let record = ObjectRecord {
+        object: ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index },
+        origin,
+        standing,
+        stored: ingest.log.now(),
+        object_root: share.object_root,
+        header: Some(received.digest()),
+        format: share.media_type.clone(),
+        title: String::new(),
+        marking: codec::encode(&share.marking),
+        units: view.units().len() as u64,
+        data_key: None,
+        observables: Vec::new(),
+        retain_until: share.retention,
+    };
+    ingest.catalog.new_object(record, view.units(), stored)
 }
 
 pub(super) fn refuse(

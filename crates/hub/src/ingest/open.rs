@@ -164,7 +164,7 @@ pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader
 /// The complete object, or this view of it.
 fn own_object(ingest: &Ingest, index: LeafIndex, opening: &Opening) -> Result<bool, StoreError> {
     let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(false) };
-    for record in ingest.store.object_versions(&share.uuid)? {
+    for record in ingest.store.object_records(&share.uuid)? {
         let of_this_log = record.object.log == ingest.log.id && record.object.version == share.version;
         let is_it = of_this_log && (record.header.is_none() || record.object.index == index);
         if is_it && !ingest.store.has_lost_payload(&record)? {

@@ -70,7 +70,7 @@ fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> 
     let opening = local.store.opening(&local.id, target)?;
     let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
     let Some(share) = share else { return Ok(()) };
-    for record in local.store.object_versions(&share.uuid)? {
+    for record in local.store.object_records(&share.uuid)? {
         if record.object.log == local.id && record.object.version == share.version {
             local.store.erase_object(&record.object)?;
         }

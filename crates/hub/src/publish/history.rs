@@ -37,7 +37,7 @@ impl Published {
     /// The newest version, with what its releases decided.
     pub fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Self, ServiceError> {
         let own = |record: &ObjectRecord| record.standing == ObjectStanding::Own;
-        let versions = service.store.object_versions(uuid)?.into_iter().filter(own).map(|record| record.object);
+        let versions = service.store.object_records(uuid)?.into_iter().filter(own).map(|record| record.object);
         let mut copies: Vec<ObjectRef> = versions.collect();
         copies.sort_by_key(|object| Reverse((object.version, object.index)));
         let newest = copies.first().cloned().ok_or_else(|| {

@@ -30,7 +30,6 @@ use cresset_provenance::{Bulk, NewLeaf, StoreError};
 
 use super::supersede::{Notice, notice_key};
 use super::{Planned, PublishError, PublishedViewLeaf, Publisher};
-use crate::catalog::observables;
 use crate::catalog::ownership::versions_taken;
 use crate::catalog::stored_view::{self, StoredViewError};
 use crate::log::audiences::{Audiences, named_keys, roster_terms};
@@ -254,30 +253,27 @@ fn own_object(
     let written = stored_view::write_front(&share.to_bytes(), full.bytes(), &mut payload);
     written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
     service.catalog.proven.note(&full, share);
-    Ok(NewObject {
-        record: ObjectRecord {
-            object: name,
-            origin: service.me,
-            standing: ObjectStanding::Own,
-            stored: service.log.now(),
-            object_root: tree.object_root(),
-            header: None,
-            format: object.media_type.clone(),
-            title: observables::title(&object.units),
-            marking: codec::encode(strictest),
-            units: object.units.len() as u64,
-            data_key: None,
-            observables: Vec::new(),
-            retain_until: strictest.destroy_by,
-        },
-        payload: payload.finish()?,
-        observables: observables::of(&object.units),
-    })
+    let record = ObjectRecord {
+        object: name,
+        origin: service.me,
+        standing: ObjectStanding::Own,
+        stored: service.log.now(),
+        object_root: tree.object_root(),
+        header: None,
+        format: object.media_type.clone(),
+        title: String::new(),
+        marking: codec::encode(strictest),
+        units: object.units.len() as u64,
+        data_key: None,
+        observables: Vec::new(),
+        retain_until: strictest.destroy_by,
+    };
+    Ok(service.catalog.new_object(record, &object.units, payload.finish()?)?)
 }
 
 /// The seed of this version: the same document published to further hubs has the same root everywhere.
 fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
-    let published = service.store.object_versions(&object.uuid)?;
+    let published = service.store.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
     for record in published.iter().filter(is_it) {
         match stored_view::open(&service.catalog, &record.object) {
@@ -313,7 +309,7 @@ fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(),
 
 /// A version has one content and one set of markings: recipients hold any other for review, for good.
 fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoot) -> Result<(), PublishError> {
-    let versions = service.store.object_versions(&object.uuid)?;
+    let versions = service.store.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
     match versions.iter().filter(is_it).any(|record| record.object_root != root) {
         true => Err(PublishError::OtherContent { uuid: object.uuid.hyphenated(), version: object.version }),

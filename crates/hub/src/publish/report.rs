@@ -247,7 +247,7 @@ pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish)
     // Before its time nothing of it is out.
     let is_tried = held.refused.is_some() || held.due <= service.log.now();
     let objects = held.objects.iter().map(|(uuid, version)| {
-        let versions = if is_tried { service.store.object_versions(uuid).unwrap_or_default() } else { Vec::new() };
+        let versions = if is_tried { service.store.object_records(uuid).unwrap_or_default() } else { Vec::new() };
         let out = versions.iter().any(|r| r.object.version == *version && r.standing == ObjectStanding::Own);
         HeldObject { uuid: uuid.hyphenated(), version: version.0, out }
     });

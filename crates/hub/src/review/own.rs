@@ -15,8 +15,8 @@ use minicbor::{Decode, Encode};
 
 use super::answer::element_of;
 use super::{CASES_MAX, Case, ReviewQueue};
-use crate::catalog::observables;
 use crate::catalog::ownership::versions_taken;
+use crate::catalog::{source_name, title};
 use crate::order::{PublishOrder, distribution_words};
 
 /// Names the question about a MISP distribution, where others name a rule.
@@ -248,8 +248,8 @@ fn case(
     is_open.then(|| OwnCase {
         uuid: object.uuid,
         version: object.version,
-        title: observables::title(&object.units),
-        source: observables::source(&object.units),
+        title: title(planned.format.schema(), &object.units),
+        source: source_name(planned.format.schema(), &object.units),
         questions,
         order: order.without_amendments(),
         since: since.unwrap_or_else(|| queue.log.now()),

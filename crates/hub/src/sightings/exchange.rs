@@ -15,7 +15,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use tokio::time::MissedTickBehavior;
 
@@ -145,12 +145,7 @@ struct Reach {
 impl Reach {
     /// Nobody hears anything of an event that is not here, or whose copy is damaged.
     fn of(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
-        let counts = |record: &ObjectRecord| {
-            matches!(record.standing, ObjectStanding::Own | ObjectStanding::Admitted)
-                && record.format != SIGHTINGS_MEDIA_TYPE
-        };
-        let versions = service.store.object_versions(event)?.into_iter().filter(counts);
-        let newest = versions.max_by_key(|record| (record.object.version, record.units, record.object.index));
+        let newest = service.store.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
         let reach = match newest {
             Some(record) if record.origin == service.me => Self::of_own(service, event),
             Some(record) => Self::of_others(service, &record),

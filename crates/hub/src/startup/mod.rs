@@ -24,7 +24,7 @@ use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use crate::catalog::{Catalog, observables, unreadable};
+use crate::catalog::{Catalog, unreadable};
 use crate::config::HubConfig;
 use crate::ingest::{self, Ingest};
 use crate::lifecycle::{Lifecycle, current_log, leaving, own_envelopes, pull, renewal, repair, republish, succession};
@@ -197,7 +197,7 @@ impl Services {
             "certificate",
             on(&lifecycle, move |service| renewal::certificate::run(service, issuer.clone())),
         );
-        tasks.job("search index", on(&catalog, observables::keep_current));
+        tasks.job("search index", on(&catalog, Catalog::index_remaining));
         tasks.job("earlier refusals", on(&ingest, ingest::revisit_refusals));
         tasks.job("log recovery", on(&lifecycle, pull::run));
         tasks.job("leaving", on(&lifecycle, leaving::run));

@@ -1,11 +1,8 @@
-//! Search over a whole node: spellings, networks, large objects, and an index of an older version.
+//! Search over a whole node: spellings, networks, and large objects.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use cresset_hub::catalog::observables;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_protocol::ids::ObjectUuid;
 use serde_json::json;
 
 use crate::control::Control;
@@ -59,7 +56,7 @@ async fn a_value_is_found_in_any_spelling_and_by_its_network() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_with_more_values_than_the_index_takes_is_looked_into() {
+async fn every_value_of_a_large_object_is_found() {
     let alone = TestNode::start(|_| ()).await;
     let values: Vec<String> = (0..5_000).map(|n| format!("203.1.{}.{}", n / 250, n % 250 + 1)).collect();
     publish(&alone.node.control, EVENT, "1", &values).await;
@@ -68,7 +65,7 @@ async fn an_object_with_more_values_than_the_index_takes_is_looked_into() {
 
 /// Where `erase/` was lost, what others can still open goes on being found.
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_that_cannot_be_opened_stop_neither_search_nor_its_index() {
+async fn objects_that_cannot_be_opened_do_not_stop_a_search() {
     let mut keys = PathBuf::new();
     let alone = TestNode::start(|config| keys = config.erase_dir()).await;
     publish(&alone.node.control, EVENT, "1", &["203.0.114.7".into()]).await;
@@ -76,32 +73,4 @@ async fn objects_that_cannot_be_opened_stop_neither_search_nor_its_index() {
     let segments = std::fs::read_dir(&keys).unwrap().map(|entry| entry.unwrap().path());
     segments.filter(|path| path.file_name().unwrap() != "kek").for_each(|path| std::fs::remove_file(path).unwrap());
     assert_eq!(counts(&search(&alone.node.control, &["203.0.114.7"])), [0]);
-
-    let services = &alone.node.services;
-    services.log.store.set_cursor("observables", &[0]).unwrap();
-    observables::keep_current(services.catalog.clone()).await;
-    assert!(observables::is_current(&services.log.store).unwrap());
-}
-
-/// Older versions had values in the index as they were written, in small letters.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_index_of_an_older_version_is_made_anew() {
-    let alone = TestNode::start(|_| ()).await;
-    publish(&alone.node.control, EVENT, "1", &["203.0.114.7".into()]).await;
-    let store = &alone.node.services.log.store;
-    let object = store.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap()[0].object;
-    store.index_anew(&object, &["203.0.114.7".into()]).unwrap();
-    store.set_cursor("observables", &[0]).unwrap();
-    let before = search(&alone.node.control, &["203.0.114.7"]);
-    assert!(before.indexing && counts(&before) == [0]);
-
-    let again = alone.restart().await;
-    let found = async {
-        while search(&again.node.control, &["203.0.114.7"]).indexing {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), found).await.unwrap();
-    assert_eq!(counts(&search(&again.node.control, &["203.0.114.7"])), [1]);
-    assert!(again.node.services.log.store.search("203.0.114.7", 10).unwrap().is_empty());
 }

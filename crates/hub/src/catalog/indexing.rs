@@ -1,0 +1,98 @@
+//! Gives objects their catalog entry: new ones as they are stored, and after a migration or repair those that have none.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use cresset_interop::fields::last_modified;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::units::Units;
+use cresset_provenance::catalog::CatalogEntry;
+use cresset_provenance::objects::{NewObject, ObjectRecord};
+use cresset_provenance::{NewPayload, StoreError};
+
+use super::summary::Summary;
+use super::terms::Collector;
+use super::{Catalog, title};
+
+/// Objects that are looked up at a time.
+const BATCH: usize = 256;
+const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
+
+impl Catalog {
+    /// An object ready for the store, with its title, summary and index terms.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] without data keys.
+    pub fn new_object(
+        &self,
+        record: ObjectRecord,
+        units: &Units,
+        payload: NewPayload,
+    ) -> Result<NewObject, StoreError> {
+        let (title, entry) = self.entry(&record, units)?;
+        let record = ObjectRecord { title, ..record };
+        Ok(NewObject { record, payload: payload.with_entry(entry), observables: Vec::new() })
+    }
+
+    fn entry(&self, record: &ObjectRecord, units: &Units) -> Result<(String, CatalogEntry), StoreError> {
+        let schema = self.formats.schema(&record.format);
+        let (bytes, title) = match Summary::of(units, schema) {
+            Some(summary) => (summary.to_bytes(), summary.title),
+            None => (Vec::new(), title(schema, units)),
+        };
+        let entry = CatalogEntry::new(bytes, last_modified(schema, record.object.version, units));
+        let mut terms = Collector::new(self.hasher()?, schema, record, entry);
+        units.iter().for_each(|unit| terms.add(&unit));
+        Ok((title, terms.finish()))
+    }
+
+    /// Whether objects from before a migration or repair are still being indexed. Results are complete meanwhile, but slow.
+    pub fn is_indexing(&self) -> bool {
+        self.is_indexing.load(Ordering::Relaxed)
+    }
+
+    /// Indexes every object that is unindexed, and ends. The next start continues where this one stopped.
+    pub async fn index_remaining(self: Arc<Self>) {
+        match self.index_all().await {
+            Ok(()) => self.is_indexing.store(false, Ordering::Relaxed),
+            Err(error) => tracing::error!(%error, "indexing failed: searches stay slow until the next start"),
+        }
+    }
+
+    async fn index_all(&self) -> Result<(), StoreError> {
+        let (mut from, mut objects, mut logged) = (Some(ObjectUuid([0; 16])), 0u64, Instant::now());
+        while let Some(start) = from.take() {
+            for uuid in self.store.unindexed(&start, BATCH)? {
+                if objects == 0 || logged.elapsed() >= PROGRESS_PERIOD {
+                    tracing::info!(
+                        done = objects,
+                        "indexing stored objects: searches are complete, but slow until this ends"
+                    );
+                    logged = Instant::now();
+                }
+                for record in self.store.object_records(&uuid)? {
+                    tokio::task::block_in_place(|| self.index(&record))?;
+                    // Lets the node stop.
+                    tokio::task::yield_now().await;
+                }
+                objects += 1;
+                from = u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()));
+            }
+        }
+        if objects > 0 {
+            tokio::task::block_in_place(|| self.store.finish_indexing());
+            tracing::info!(objects, "indexing finished");
+        }
+        Ok(())
+    }
+
+    /// A version that cannot be opened stays unindexed: its key or content may come back.
+    fn index(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+        if self.store.details(record)?.is_none_or(|details| details.summary().is_some()) {
+            return Ok(());
+        }
+        let Some(view) = self.open_if_readable(&record.object)? else { return Ok(()) };
+        self.store.set_catalog_entry(&record.object, self.entry(record, view.units())?.1)
+    }
+}

@@ -1,0 +1,173 @@
+//! Summaries: what a reader needs to decide policy and to list an object without opening it.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_interop::fields::{of_object, states_pap_amber, texts};
+use cresset_policy::MarkingClass;
+use cresset_policy::detectors::{Victims, stated_kind_in};
+use cresset_protocol::codec;
+use cresset_protocol::object::cti::{ObjectKind, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::units::Units;
+use minicbor::{Decode, Encode};
+
+/// Raise this whenever the same object gets another summary, for example because detectors find more. Stored summaries of another
+/// version are ignored, and computed from the object.
+const SUMMARY_VERSION: u8 = 1;
+/// Longest title and creator's name.
+const TITLE_CHARS_MAX: usize = 120;
+/// Tags in a summary.
+const TAGS_MAX: usize = 256;
+/// Longer tags and sources are left to the object.
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// The marking classes of an object's units.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Classification {
+    /// The distinct classes, in order of first use.
+    pub classes: Vec<MarkingClass>,
+    /// Index of the container's class. Whoever may not see the container sees nothing.
+    pub container: usize,
+    /// Index of each unit's class.
+    pub by_unit: Vec<usize>,
+}
+
+impl Classification {
+    /// Classifies every unit. `None` for a view without its container.
+    pub fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
+        Self::visiting(units, schema, |_, _| {})
+    }
+
+    /// The same, showing each unit with the index of its class.
+    fn visiting(units: &Units, schema: &dyn Schema, mut visit: impl FnMut(&Unit, usize)) -> Option<Self> {
+        let position = units.iter().position(|unit| unit.kind == UnitKind::Container)?;
+        let outer = units.get(position)?.marking.clone();
+        let victims = Victims::of_in(schema, units);
+        let (mut numbers, mut classes) = (HashMap::<MarkingClass, usize>::new(), Vec::new());
+        let mut by_unit = Vec::with_capacity(units.len());
+        for unit in units.iter() {
+            // Nothing is weaker than its container, whatever the parser said.
+            let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking.merge(&outer), &victims);
+            let number = *numbers.entry(class).or_insert_with_key(|class| {
+                classes.push(class.clone());
+                classes.len() - 1
+            });
+            by_unit.push(number);
+            visit(&unit, number);
+        }
+        Some(Self { container: *by_unit.get(position)?, classes, by_unit })
+    }
+}
+
+/// One version of an object, without its content. Title, tags and source are as the object has them: if policy attaches obligations
+/// to their class, only the redacted object says what may be shown.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Summary {
+    /// Shortened, and without control characters.
+    #[cbor(skip)]
+    pub title: String,
+    /// Index of the title's class.
+    #[n(0)]
+    pub title_class: usize,
+    /// Identifier of the organisation that created it.
+    #[n(1)]
+    pub source: Option<String>,
+    /// Name of that organisation; empty if the object does not say.
+    #[n(2)]
+    pub source_name: String,
+    /// What its tags say that it is.
+    #[n(3)]
+    pub kind: ObjectKind,
+    /// As [`Classification::classes`].
+    #[n(4)]
+    pub classes: Vec<MarkingClass>,
+    /// As [`Classification::container`].
+    #[n(5)]
+    pub container: usize,
+    /// Distinct tags, those on the object as a whole first.
+    #[n(6)]
+    pub tags: Vec<SummaryTag>,
+    /// Whether it has tags that are not listed.
+    #[n(7)]
+    pub more_tags: bool,
+    /// Whether PAP:AMBER is stated somewhere, and not only assumed.
+    #[n(8)]
+    pub states_pap_amber: bool,
+}
+
+/// A tag in a [`Summary`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct SummaryTag {
+    /// Its text.
+    #[n(0)]
+    pub name: String,
+    /// Index of its class.
+    #[n(1)]
+    pub class: usize,
+    /// Whether it is on the object as a whole.
+    #[n(2)]
+    pub on_container: bool,
+}
+
+impl Summary {
+    /// `None` for a view without its container.
+    pub(super) fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
+        let (mut tags, mut more_tags, mut title_class) = (BTreeSet::new(), false, None);
+        let Classification { classes, container, .. } = Classification::visiting(units, schema, |unit, class| {
+            let has = |role| texts(schema, unit, role).next().is_some();
+            match unit.kind {
+                UnitKind::Container | UnitKind::Other if title_class.is_none() => {
+                    title_class = has(FieldRoles::TITLE).then_some(class);
+                }
+                UnitKind::Tag => {
+                    let on_container = has(FieldRoles::OBJECT_LABEL);
+                    for name in texts(schema, unit, FieldRoles::LABEL) {
+                        more_tags |= name.len() > NAME_BYTES_MAX;
+                        let tag = || (!on_container, SummaryTag { name: name.to_string(), class, on_container });
+                        tags.extend((name.len() <= NAME_BYTES_MAX).then(tag));
+                        more_tags |= tags.len() > TAGS_MAX && tags.pop_last().is_some();
+                    }
+                }
+                _ => {}
+            }
+        })?;
+        Some(Self {
+            title: title(schema, units),
+            title_class: title_class.unwrap_or(container),
+            source: of_object(schema, units, FieldRoles::CREATOR_ID).filter(|id| id.len() <= NAME_BYTES_MAX),
+            source_name: source_name(schema, units),
+            kind: stated_kind_in(schema, units),
+            classes,
+            container,
+            tags: tags.into_iter().map(|(_, tag)| tag).collect(),
+            more_tags,
+            states_pap_amber: states_pap_amber(schema, units),
+        })
+    }
+
+    /// Without the title, which the store keeps beside it.
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        [&[SUMMARY_VERSION], codec::encode(self).as_slice()].concat()
+    }
+
+    /// `None` if another version wrote it.
+    pub(super) fn from_bytes(title: String, bytes: &[u8]) -> Option<Self> {
+        let summary: Self = minicbor::decode(bytes.strip_prefix(&[SUMMARY_VERSION])?).ok()?;
+        Some(Self { title, ..summary })
+    }
+}
+
+/// An object's title for lists; empty if it has none.
+pub fn title(schema: &dyn Schema, units: &Units) -> String {
+    printable(&of_object(schema, units, FieldRoles::TITLE).unwrap_or_default())
+}
+
+/// The name of the organisation that created an object; empty if it does not say.
+pub fn source_name(schema: &dyn Schema, units: &Units) -> String {
+    printable(of_object(schema, units, FieldRoles::CREATOR_NAME).unwrap_or_default().trim())
+}
+
+fn printable(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(TITLE_CHARS_MAX).collect()
+}

@@ -1,0 +1,145 @@
+//! What the index finds an object by.
+
+use std::collections::BTreeSet;
+
+use cresset_interop::fields::texts;
+use cresset_interop::observable::{IndexKey, Sought, mentioned_in, of_unit_in, readings, values_in};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_provenance::catalog::{CatalogEntry, Term as Hashed, TermHasher};
+use cresset_provenance::objects::ObjectRecord;
+
+/// Bytes of a UUID by which an element can be found, too.
+pub const ELEMENT_PREFIX_BYTES: usize = 6;
+
+// Kinds of term. They are stored; lower numbers are those of `IndexKind`.
+const TAG: u8 = 32;
+const TYPE: u8 = 33;
+const ELEMENT: u8 = 34;
+const TLP: u8 = 35;
+const ORIGIN: u8 = 36;
+const FORMAT: u8 = 37;
+
+/// Something that an object has. Letter case never matters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Term {
+    /// A value, or an indicator mentioned in a text, that [`Sought::accepts`]: networks and names below a domain included.
+    Value(Sought),
+    /// The same, spelled like this text in any of its [`readings`].
+    Exact(String),
+    /// A tag on the object or on anything in it.
+    Tag(String),
+    /// The type name of a unit other than the container or a tag.
+    Type(String),
+    /// The UUID of the object or of a unit.
+    Element(ObjectUuid),
+    /// The start of such a UUID.
+    ElementPrefix([u8; ELEMENT_PREFIX_BYTES]),
+    /// The TLP of any unit.
+    Tlp(Tlp),
+}
+
+/// Hashes terms for one store.
+#[derive(Clone, Copy)]
+pub(super) struct Hasher<'a>(pub(super) TermHasher<'a>);
+
+impl Hasher<'_> {
+    /// An object with the term has one of these in the index.
+    pub(super) fn lookups(self, term: &Term) -> Vec<Hashed> {
+        match term {
+            Term::Value(sought) => self.distinct(sought.index_keys()),
+            Term::Exact(text) => self.distinct(readings(text).map(|reading| reading.index_key()).collect()),
+            Term::Tag(name) => vec![self.name(TAG, name)],
+            Term::Type(name) => vec![self.name(TYPE, name)],
+            Term::Element(uuid) => vec![self.element(&uuid.0)],
+            Term::ElementPrefix(prefix) => vec![self.element(prefix)],
+            Term::Tlp(tlp) => vec![self.tlp(*tlp)],
+        }
+    }
+
+    pub(super) fn origin(self, hub: &HubId) -> Hashed {
+        self.0.term(ORIGIN, hub.as_bytes())
+    }
+
+    pub(super) fn format(self, media_type: &str) -> Hashed {
+        self.name(FORMAT, media_type)
+    }
+
+    fn distinct(self, mut keys: Vec<IndexKey>) -> Vec<Hashed> {
+        keys.sort_unstable();
+        keys.dedup();
+        keys.iter().map(|key| self.key(key)).collect()
+    }
+
+    fn key(self, key: &IndexKey) -> Hashed {
+        let levels: Vec<_> = key.levels.iter().map(|(bytes, width)| (bytes.as_slice(), *width)).collect();
+        self.0.nested(key.kind as u8, &levels)
+    }
+
+    fn name(self, kind: u8, name: &str) -> Hashed {
+        self.0.term(kind, name.trim().to_lowercase().as_bytes())
+    }
+
+    fn tlp(self, tlp: Tlp) -> Hashed {
+        self.name(TLP, &tlp.to_string())
+    }
+
+    /// Of a whole UUID or of its prefix.
+    fn element(self, uuid: &[u8]) -> Hashed {
+        match uuid.get(..ELEMENT_PREFIX_BYTES).filter(|prefix| *prefix != uuid) {
+            Some(prefix) => self.0.nested(ELEMENT, &[(prefix, 3), (uuid, 4)]),
+            None => self.0.nested(ELEMENT, &[(uuid, 3)]),
+        }
+    }
+}
+
+/// Adds the terms of an object to its entry, unit by unit.
+pub(super) struct Collector<'a> {
+    hasher: Hasher<'a>,
+    schema: &'a dyn Schema,
+    entry: CatalogEntry,
+    /// Repeated by most units, and hashed once.
+    types: BTreeSet<String>,
+    tlps: BTreeSet<Tlp>,
+}
+
+impl<'a> Collector<'a> {
+    pub(super) fn new(
+        hasher: Hasher<'a>,
+        schema: &'a dyn Schema,
+        record: &ObjectRecord,
+        mut entry: CatalogEntry,
+    ) -> Self {
+        entry.add(hasher.origin(&record.origin));
+        entry.add(hasher.format(&record.format));
+        entry.add(hasher.element(&record.object.uuid.0));
+        Self { hasher, schema, entry, types: BTreeSet::new(), tlps: BTreeSet::new() }
+    }
+
+    pub(super) fn add(&mut self, unit: &Unit) {
+        let Self { hasher, schema, entry, .. } = self;
+        if self.tlps.insert(unit.marking.tlp) {
+            entry.add(hasher.tlp(unit.marking.tlp));
+        }
+        if unit.kind == UnitKind::Tag {
+            return texts(*schema, unit, FieldRoles::LABEL).for_each(|name| entry.add(hasher.name(TAG, &name)));
+        }
+        if unit.kind != UnitKind::Container && !self.types.contains(&unit.type_name) {
+            entry.add(hasher.name(TYPE, &unit.type_name));
+            self.types.insert(unit.type_name.clone());
+        }
+        unit.uuid.iter().for_each(|uuid| entry.add(hasher.element(&uuid.0)));
+        // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
+        let folded = values_in(*schema, unit).filter(|value| !value.is_ascii());
+        let folded = folded.flat_map(|value| readings(&value.to_lowercase()));
+        for observable in of_unit_in(*schema, unit).into_iter().chain(folded).chain(mentioned_in(*schema, unit)) {
+            entry.add(hasher.key(&observable.index_key()));
+        }
+    }
+
+    pub(super) fn finish(self) -> CatalogEntry {
+        self.entry
+    }
+}

@@ -1,0 +1,161 @@
+use std::path::Path;
+use std::time::Duration;
+
+use cresset_interop::observable::Sought;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::objects::NewObject;
+use cresset_provenance::{NewPayload, Reception};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::publish::request::PublishQuery;
+use crate::startup::fixture::TestHub;
+
+fn uuid(n: u8) -> ObjectUuid {
+    ObjectUuid::parse_hyphenated(&format!("{n:08x}-0d3c-4a3d-9f5e-1f0a2b3c4d5e")).unwrap()
+}
+
+fn attribute(type_name: &str, value: &str) -> Value {
+    json!({ "type": type_name, "category": "Network activity", "value": value })
+}
+
+async fn publish(hub: &TestHub, n: u8, version: u64, attributes: Vec<Value>) {
+    let event = json!({ "Event": {
+        "uuid": uuid(n).hyphenated(), "info": "Beacons", "timestamp": version.to_string(), "Attribute": attributes,
+        "Orgc": { "name": "Grid SOC", "uuid": uuid(99).hyphenated() }, "Tag": [{ "name": "tlp:green" }],
+    } });
+    hub.services.publisher.publish(Some(1_001), event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
+}
+
+fn scan(hub: &TestHub, query: &Query) -> Vec<u8> {
+    hub.services.catalog.scan(query).map(|record| record.unwrap().object.uuid.0[3]).collect()
+}
+
+fn find(hub: &TestHub, term: Term) -> Vec<u8> {
+    scan(hub, &Query { terms: vec![vec![term]], ..Query::default() })
+}
+
+fn value(text: &str) -> Term {
+    Term::Value(Sought::read(text))
+}
+
+fn live(hub: &TestHub, n: u8) -> ObjectRecord {
+    hub.services.catalog.current(&uuid(n)).unwrap().live().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_are_found_and_summarised_without_being_opened() {
+    let hub = TestHub::start(|_| ()).await;
+    let catalog = &hub.services.catalog;
+    let changed = catalog.subscribe();
+    let mut tagged = attribute("ip-dst", "203.0.114.7");
+    tagged["Tag"] = json!([{ "name": "Campaign:Heron" }, { "name": "tlp:red" }]);
+    (tagged["uuid"], tagged["timestamp"]) = (uuid(50).hyphenated().into(), "900".into());
+    let mut commented = attribute("url", "https://a.evil.example/Éa");
+    commented["comment"] = "Redirects to 198.52.100[.]9, see CVE-2024-3094.".into();
+    publish(&hub, 1, 100, vec![tagged]).await;
+    publish(&hub, 2, 200, vec![commented, attribute("ip-dst", "203.0.112.0/22")]).await;
+    assert!(changed.has_changed().unwrap());
+
+    let opened = catalog.counters().objects_opened;
+    for (term, expected) in [
+        (value("203[.]0.114[.]7"), vec![1, 2]),
+        (Term::Exact("203.0.114.7".into()), vec![1]),
+        (Term::Exact("https://a.evil.example/éa".into()), vec![2]),
+        (value("203.0.0.0/8"), vec![1, 2]),
+        (value("203.1.0.0/16"), vec![]),
+        (value("*.evil.example"), vec![2]),
+        (value("198.52.100.9"), vec![2]),
+        (value("cve-2024-3094"), vec![2]),
+        (Term::Tag("campaign:heron".into()), vec![1]),
+        (Term::Type("url".into()), vec![2]),
+        (Term::Tlp(Tlp::Red), vec![1]),
+        (Term::Element(uuid(50)), vec![1]),
+        (Term::ElementPrefix(*uuid(2).0.first_chunk().unwrap()), vec![2]),
+    ] {
+        assert_eq!(find(&hub, term.clone()), expected, "{term:?}");
+    }
+    assert_eq!(scan(&hub, &Query { modified_since: 800, ..Query::default() }), [1]);
+    assert_eq!(scan(&hub, &Query { origins: vec![catalog.me], versions: 150..=250, ..Query::default() }), [2]);
+    assert_eq!(scan(&hub, &Query { format: Some(live(&hub, 1).format), ..Query::default() }), [1, 2]);
+    assert!(scan(&hub, &Query { origins: vec![HubId([9; 16])], ..Query::default() }).is_empty());
+
+    let summary = catalog.summary(&live(&hub, 1)).unwrap().unwrap();
+    assert_eq!(catalog.counters().objects_opened, opened);
+    assert_eq!((summary.title.as_str(), summary.source_name.as_str()), ("Beacons", "Grid SOC"));
+    let tags: Vec<_> =
+        summary.tags.iter().map(|tag| (tag.name.as_str(), summary.classes[tag.class].tlp, tag.on_container)).collect();
+    assert_eq!(tags[..2], [("tlp:green", Tlp::Green, true), ("Campaign:Heron", Tlp::Red, false)]);
+    let view = catalog.open(&live(&hub, 1).object).unwrap().unwrap();
+    assert_eq!(Some(summary), Summary::of(view.units(), catalog.formats.schema(&view.share().media_type)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_value_of_a_large_object_is_indexed() {
+    let hub = TestHub::start(|_| ()).await;
+    let address = |n: usize| format!("203.1.{}.{}", n / 250, n % 250 + 1);
+    publish(&hub, 1, 1, (0..4_200).map(|n| attribute("ip-dst", &address(n))).collect()).await;
+    assert_eq!([0, 4_199, 9_000].map(|n| find(&hub, value(&address(n))).len()), [1, 1, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unindexed_object_is_never_missed_and_is_indexed_after_a_start() {
+    let hub = TestHub::start(|_| ()).await;
+    publish(&hub, 1, 1, vec![attribute("ip-dst", "203.0.114.7")]).await;
+    let (record, catalog) = (live(&hub, 1), &hub.services.catalog);
+    let summary = catalog.summary(&record).unwrap();
+    let nothing = Reception::nothing(record.object.log, record.object.index);
+    let payload = NewPayload::from(catalog.store.payload(&record.object).unwrap().unwrap());
+    let record = ObjectRecord { title: "Beacons".into(), ..record };
+    let object = NewObject { record, payload, observables: Vec::new() };
+    catalog.store.receive(vec![Reception { object: Some(object), ..nothing }]).unwrap();
+    assert_eq!([find(&hub, value("203.0.114.7")), find(&hub, value("203.0.114.8"))], [[1], [1]]);
+    assert_eq!(catalog.summary(&live(&hub, 1)).unwrap(), summary);
+
+    let hub = hub.restart().await;
+    let indexed = async {
+        while hub.services.catalog.is_indexing() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), indexed).await.unwrap();
+    assert_eq!([find(&hub, value("203.0.114.7")), find(&hub, value("203.0.114.8"))], [vec![1], vec![]]);
+    assert_eq!(hub.services.catalog.summary(&live(&hub, 1)).unwrap(), summary);
+}
+
+fn holds_canary(path: &Path) -> bool {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().any(|entry| holds_canary(&entry.path())),
+        Err(_) => std::fs::read(path).is_ok_and(|bytes| bytes.windows(6).any(|window| window == b"canary")),
+    }
+}
+
+/// The write-ahead log is not compressed, and has every row that was written until the backup flushes it.
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_the_data_directory_nor_a_backup_holds_a_title_or_a_value() {
+    let hub = TestHub::start(|_| ()).await;
+    let mut value = attribute("domain", "canary.example");
+    (value["comment"], value["Tag"]) = ("canary comment".into(), json!([{ "name": "canary-tag" }]));
+    // With an unknown TLP the second one waits for review, and the third is on hold.
+    for (n, tags, hold) in [
+        (1, json!([{ "name": "tlp:green" }]), None),
+        (2, json!([{ "name": "tlp:purple" }]), None),
+        (3, json!([{ "name": "tlp:green" }]), Some(3_600)),
+    ] {
+        let event = json!({ "Event": {
+            "uuid": uuid(n).hyphenated(), "info": "canary title", "timestamp": "1", "Attribute": [value], "Tag": tags,
+            "Orgc": { "name": "canary source", "uuid": uuid(99).hyphenated() },
+        } });
+        let query = PublishQuery { hold_s: hold, ..PublishQuery::default() };
+        hub.services.publisher.publish(Some(1_001), event.to_string().into_bytes(), query).await.unwrap();
+    }
+    let store = &hub.services.catalog.store;
+    assert_eq!(
+        (crate::review::cases(&hub.services.review).unwrap().len(), find(&hub, Term::Tag("canary-tag".into()))[0]),
+        (1, 1)
+    );
+    assert!(!holds_canary(store.path().parent().unwrap()));
+    let backups = tempfile::tempdir().unwrap();
+    store.back_up(backups.path(), "1", &[], UnixSeconds(1)).unwrap();
+    assert!(!holds_canary(backups.path()));
+}
