@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
@@ -103,20 +103,18 @@ pub trait Format {
         Ok(BTreeMap::from([(self.parse(native)?.native_digest, native)]))
     }
 
-    /// An empty version of an object, for hubs that hold an earlier one and get nothing of the newest. By default its document is
-    /// `{"superseded":"UUID/VERSION"}`.
+    /// An empty version of an object, for hubs that hold an earlier one and get nothing of the newest. By default it is a
+    /// container without fields, which every obligation leaves as it is.
     ///
     /// # Errors
     /// As [`Format::parse`].
     fn superseded(&self, uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
-        let value = format!(r#""{}/{version}""#, uuid.hyphenated());
-        let native_digest = NATIVE.digest(&[format!(r#"{{"superseded":{value}}}"#).as_bytes()]);
         let container = Unit {
             kind: UnitKind::Container,
             type_name: "superseded".to_owned(),
             uuid: Some(uuid),
             marking: marking.clone(),
-            attributes: vec![Attribute { path: vec![PathStep::Key("superseded".into())], value }],
+            attributes: Vec::new(),
         };
         Ok(CtiObject {
             uuid,
@@ -126,7 +124,7 @@ pub trait Format {
             source: None,
             marking: marking.clone(),
             units: vec![container].into(),
-            native_digest,
+            native_digest: NATIVE.digest(&[b"superseded", &uuid.0, &version.0.to_be_bytes()]),
         })
     }
 
