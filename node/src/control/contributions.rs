@@ -14,6 +14,7 @@ use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
 };
+use cresset_protocol::object::schema::MispSchema;
 use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
@@ -100,7 +101,8 @@ impl Submissions {
         let (summary, native) = self.contributions.inspect(accounts, id)?;
         let object = self.publisher.parse_one(&native)?;
         let units = object.units.iter().enumerate();
-        let units = units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(&unit) });
+        let units =
+            units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(&MispSchema, &unit) });
         let native = String::from_utf8(native).map_err(|error| ServiceError::integrity(error.to_string()))?;
         Ok(ContributionAnswer { summary, units: units.collect(), native })
     }

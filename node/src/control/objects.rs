@@ -115,7 +115,7 @@ impl Objects {
         let record = record.await.unwrap_or_else(|_| self.newest(&uuid, version))?;
         let view =
             stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        let native = cresset_interop::rebuild(&view).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let native = self.catalog.formats.rebuild(&view).map_err(|error| ServiceError::internal(error.to_string()))?;
         let native = serde_json::from_slice(&native).map_err(|error| ServiceError::internal(error.to_string()))?;
         let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
         Ok(ObjectAnswer {

@@ -160,7 +160,8 @@ impl Plans {
 
     /// Whether a file would go out as planned.
     fn check_fit(&self, file: &[u8], plan: &ApprovedPlan) -> Result<(), PublishError> {
-        let (native, _) = intake::take_in(&self.publisher, file.to_vec(), Options::of_plan(&plan.file), None)?;
+        let format = self.publisher.format(plan.file.media_type.as_deref());
+        let (native, _) = intake::take_in(&self.publisher, format, file.to_vec(), Options::of_plan(&plan.file), None)?;
         publish::plan_again(&self.publisher, &native, plan).map(drop)
     }
 

@@ -30,11 +30,6 @@ pub(super) fn classification(view: &VerifiedView) -> Option<String> {
     has_mark.then(|| "classification mark".to_owned())
 }
 
-/// Why this program could not give the object back.
-pub fn format_fault(view: &VerifiedView) -> Option<String> {
-    format_error(&Formats::default(), view)
-}
-
 /// Why none of these formats could give the object back.
 pub fn format_error(formats: &Formats, view: &VerifiedView) -> Option<String> {
     match formats.check(view) {

@@ -39,7 +39,7 @@ use crate::sightings::{self, Reported};
 use open::{Opened, ReceivedContacts};
 
 pub use admit::{contradiction, refusal};
-pub use checks::{format_error, format_fault};
+pub use checks::format_error;
 pub use error::ReceiveError;
 pub use inbox::entries;
 pub(crate) use inbox::{wake_missing, work_off};

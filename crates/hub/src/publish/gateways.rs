@@ -1,8 +1,8 @@
 //! What gateways ask of the publisher, besides publishing. They have no access to the store.
 
 use cresset_crypto::random_bytes;
-use cresset_interop::misp::warninglist::WarningLists;
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_interop::warninglist::WarningLists;
+use cresset_protocol::ids::{GroupId, HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::view::VerifiedView;
@@ -12,7 +12,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
 use cresset_provenance::queues::QueueNumber;
 
 use super::hold::{HeldPublish, HoldError};
-use super::{PublishError, Publisher, group_ids, hold, intake, read_one};
+use super::{PublishError, Publisher, hold, intake, read_one};
 use crate::catalog::stored_view::StoredViewError;
 use crate::catalog::{ownership, stored_view};
 
@@ -69,19 +69,19 @@ impl Publisher {
         self.checks.lists()
     }
 
-    /// See [`intake::normalise`].
+    /// [`intake::normalise`] for a document without a media type.
     pub fn normalise(&self, document: Vec<u8>) -> Result<Vec<u8>, PublishError> {
-        intake::normalise(self, document)
+        intake::normalise(self, self.format(None), document)
     }
 
-    /// See [`group_ids::resolve`].
-    pub fn resolve_group_ids(&self, document: &mut [u8]) {
-        group_ids::resolve(self, document);
+    /// The sharing groups that this hub knows.
+    pub fn group_ids(&self) -> Vec<GroupId> {
+        self.membership.snapshot().groups.keys().copied().collect()
     }
 
-    /// Parses a document of one object, and marks it as a release would now.
+    /// Parses a document of one object without a media type, and marks it as a release would now.
     pub fn parse_one(&self, document: &[u8]) -> Result<CtiObject, PublishError> {
-        read_one(self, document)
+        read_one(self, self.format(None), document)
     }
 
     /// The same as a view, for a reader to filter.

@@ -42,18 +42,8 @@ impl Options {
     }
 }
 
-/// [`take_in_as`] for a file without a media type.
-pub fn take_in(
-    service: &Publisher,
-    bytes: Vec<u8>,
-    options: Options,
-    user: Option<u32>,
-) -> Result<(Vec<u8>, Amendments), PublishError> {
-    take_in_as(service, service.format(None), bytes, options, user)
-}
-
 /// A file as it was saved becomes objects that all have a UUID and a version.
-pub fn take_in_as(
+pub fn take_in(
     service: &Publisher,
     format: &dyn Format,
     bytes: Vec<u8>,
@@ -89,13 +79,8 @@ pub fn take_in_as(
     Ok((format.amend(normalised.document, &edits)?, amendments))
 }
 
-/// The same for a connector, which sets versions itself and states no media type.
-pub fn normalise(service: &Publisher, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
-    normalise_as(service, service.format(None), bytes)
-}
-
-/// [`normalise`] in any format.
-pub fn normalise_as(service: &Publisher, format: &dyn Format, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
+/// The same for a connector, which sets versions itself.
+pub fn normalise(service: &Publisher, format: &dyn Format, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
     Ok(normalise_with(service, format, bytes, &secret(service)?)?.document)
 }
 
@@ -105,8 +90,7 @@ fn normalise_with(
     bytes: Vec<u8>,
     secret: &[u8; 32],
 ) -> Result<Normalised, PublishError> {
-    let groups: Vec<_> = service.membership.snapshot().groups.keys().copied().collect();
-    Ok(format.normalise(decode(bytes, DOCUMENT_BYTES_MAX)?, &Context { secret, groups: &groups })?)
+    Ok(format.normalise(decode(bytes, DOCUMENT_BYTES_MAX)?, &Context { secret, groups: &service.group_ids() })?)
 }
 
 fn unapplied(event: &Summary, options: Options) -> Option<Warning> {

@@ -4,7 +4,6 @@ mod again;
 pub mod approvals;
 mod error;
 mod gateways;
-pub mod group_ids;
 pub mod history;
 pub mod hold;
 pub mod intake;
@@ -206,13 +205,8 @@ fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]
     Ok(objects)
 }
 
-/// [`read_as`] for a document without a media type.
-pub fn read_one(service: &Publisher, native: &[u8]) -> Result<CtiObject, PublishError> {
-    read_as(service, service.format(None), native)
-}
-
 /// The object of a document that holds one, marked as it would be for a release now.
-pub fn read_as(service: &Publisher, format: &dyn Format, native: &[u8]) -> Result<CtiObject, PublishError> {
+pub fn read_one(service: &Publisher, format: &dyn Format, native: &[u8]) -> Result<CtiObject, PublishError> {
     let mut objects = read(service, &service.policy.current(), format, native)?;
     match (objects.pop(), objects.len()) {
         (Some(one), 0) => Ok(one.object),

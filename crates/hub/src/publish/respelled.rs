@@ -3,7 +3,7 @@
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::units::Units;
 
-use super::{PublishError, Publisher, intake, read_as};
+use super::{PublishError, Publisher, intake, read_one};
 use crate::catalog::ownership::own_versions;
 use crate::catalog::stored_view;
 
@@ -23,8 +23,8 @@ pub(super) fn adopt_stored_digest(service: &Publisher, object: &mut CtiObject) -
     let Some(digest) = view.native_digest().filter(|digest| **digest != object.native_digest) else { return Ok(false) };
     let is_same_when_normalised = || {
         let format = service.catalog.formats.get(&object.media_type).ok()?;
-        let document = intake::normalise_as(service, format, format.rebuild(&view).ok()?).ok()?;
-        Some(are_equal(&read_as(service, format, &document).ok()?.units, &object.units))
+        let document = intake::normalise(service, format, format.rebuild(&view).ok()?).ok()?;
+        Some(are_equal(&read_one(service, format, &document).ok()?.units, &object.units))
     };
     let is_same = are_equal(view.units(), &object.units)
         || (view.units().len() <= REBUILT_UNITS_MAX && is_same_when_normalised() == Some(true));

@@ -112,7 +112,7 @@ impl Publisher {
         let service = self.clone();
         blocking(move || {
             let format = service.format(order.media_type.as_deref());
-            let (native, amendments) = intake::take_in_as(&service, format, bytes, options, user)?;
+            let (native, amendments) = intake::take_in(&service, format, bytes, options, user)?;
             Ok((native, PublishOrder { amendments, ..order }))
         })
         .await

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_interop::misp::{CorrectError, Corrected, Correction, correct as correct_event};
+use cresset_interop::{CorrectError, Corrected, Correction, Format};
 use cresset_policy::detectors::answering_element;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
@@ -27,7 +27,13 @@ pub enum Answer {
 }
 
 /// Puts an answer into the document of a case; `object` is what it comes to.
-pub fn correct(case: &OwnCase, native: &[u8], object: &CtiObject, answer: &Answer) -> Result<Corrected, AnswerError> {
+pub fn correct(
+    format: &dyn Format,
+    case: &OwnCase,
+    native: &[u8],
+    object: &CtiObject,
+    answer: &Answer,
+) -> Result<Corrected, AnswerError> {
     let correction = match answer {
         Answer::Label(tlp) => Correction::Label(*tlp),
         Answer::Role { units, role } => {
@@ -39,7 +45,7 @@ pub fn correct(case: &OwnCase, native: &[u8], object: &CtiObject, answer: &Answe
             Correction::Role { elements: elements(object, units)?, role: *role }
         }
     };
-    Ok(correct_event(native, &correction)?)
+    Ok(format.correct(native, &correction)?)
 }
 
 /// The elements whose tags answer for these units.

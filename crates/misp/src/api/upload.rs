@@ -8,10 +8,10 @@ use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::Caller;
-use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, has_push_mark, is_true, restore_pushed_distribution,
 };
+use cresset_interop::misp::{intake, resolve_groups};
 use cresset_policy::ClientKind;
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
@@ -80,7 +80,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
             if is_push {
                 restore_pushed_distribution(&mut body);
             }
-            publisher.resolve_group_ids(&mut body);
+            resolve_groups(&mut body, &publisher.group_ids());
             Ok((is_push, body))
         };
         let prepared = tokio::task::spawn_blocking(prepare).await.unwrap_or_else(|_| Err(ApiError::interrupted()));

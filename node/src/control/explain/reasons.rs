@@ -104,7 +104,8 @@ enum Subject {
 }
 
 fn plan_file(control: &Explainer, file: Vec<u8>, order: &PublishOrder) -> Result<Vec<Planned>, ServiceError> {
-    let (native, _) = intake::take_in(&control.publisher, file, Options::default(), None)?;
+    let format = control.publisher.format(order.media_type.as_deref());
+    let (native, _) = intake::take_in(&control.publisher, format, file, Options::default(), None)?;
     Ok(publish::plan(&control.publisher, &native, order)?)
 }
 

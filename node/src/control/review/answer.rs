@@ -6,8 +6,7 @@ use cresset_hub::publish::intake::Options;
 use cresset_hub::publish::submit::{Request, Terms, options};
 use cresset_hub::publish::{self, PublishError};
 use cresset_hub::review::{self, Answer, Case, OwnCase};
-use cresset_interop::misp::Corrected;
-use cresset_interop::misp::intake::summarise;
+use cresset_interop::{Corrected, Format};
 use cresset_policy::Overrides;
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::marking::IdentifierRole;
@@ -39,8 +38,11 @@ impl Reviews {
             .hint(format!("`cresset review show {}` says what is open", request.id)));
         }
         let native = self.document(number)?;
+        let format = self.publisher.format(own.order.media_type.as_deref());
         let Corrected { native, at_the_source } = match &answer {
-            Some(answer) => review::correct(own, &native, &publish::read_one(&self.publisher, &native)?, answer)?,
+            Some(answer) => {
+                review::correct(format, own, &native, &publish::read_one(&self.publisher, format, &native)?, answer)?
+            }
             None => Corrected { native, at_the_source: String::new() },
         };
         let widen = options.distribution.map(|level| format!("set the event's distribution to {level}"));
@@ -53,7 +55,7 @@ impl Reviews {
             let document = String::from_utf8(native).map_err(|error| ServiceError::internal(error.to_string()))?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
         }
-        let terms = Terms::Order(with_overrides(order, own, &native, options, uid)?);
+        let terms = Terms::Order(with_overrides(format, order, own, &native, options, uid)?);
         let publish =
             Request { native: native.into(), terms, publisher: caller.uid, hold_s: None, keep_at_home: false };
         let published = self.publisher.release(publish).await?;
@@ -64,13 +66,14 @@ impl Reviews {
 
 /// The release record names all that people changed in the document's handling: now, and when it was first published.
 fn with_overrides(
+    format: &dyn Format,
     mut order: PublishOrder,
     case: &OwnCase,
     native: &[u8],
     options: Options,
     user: u32,
 ) -> Result<PublishOrder, ServiceError> {
-    let events = summarise(native).map_err(PublishError::from)?;
+    let events = format.summarise(native).map_err(PublishError::from)?;
     let version = events.first().and_then(|event| event.timestamp).map_or(case.version, ObjectVersion);
     let amended = order.amendments.entry((case.uuid, version)).or_default();
     let (before, now) = (case.overrides.unwrap_or_default(), amended.overrides.unwrap_or_default());

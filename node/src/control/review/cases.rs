@@ -4,15 +4,17 @@ use std::sync::PoisonError;
 
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
-use cresset_hub::ingest::{contradiction, format_fault, refusal};
+use cresset_hub::ingest::{contradiction, format_error, refusal};
 use cresset_hub::review::{self, Case, OwnCase, ReceivedCase, by_source};
 use cresset_hub::{publish, sightings};
-use cresset_interop::misp::intake::{StatedLabel, summarise};
+use cresset_interop::Format;
+use cresset_interop::intake::StatedLabel;
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
-use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
+use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::desk::{Desk, Ruling};
 use cresset_provenance::objects::ObjectStanding;
 use cresset_provenance::queues::QueueNumber;
@@ -43,8 +45,13 @@ impl Reviews {
             Case::Received(received) => self.received_details(id, received)?,
             Case::Own(own) => {
                 let native = self.document(number)?;
-                let object = publish::read_one(&self.publisher, &native)?;
-                Details { units: asked_units(own, &object), advice: own_advice(id, own, &object, &native), native }
+                let format = self.publisher.format(own.order.media_type.as_deref());
+                let object = publish::read_one(&self.publisher, format, &native)?;
+                Details {
+                    units: asked_units(format.schema(), own, &object),
+                    advice: own_advice(format, id, own, &object, &native),
+                    native,
+                }
             }
         };
         let native = serde_json::from_slice(&native).map_err(|error| ServiceError::internal(error.to_string()))?;
@@ -168,7 +175,7 @@ impl Reviews {
             return Err(ServiceError::usage(format!("the policy in force refuses it: {words}"))
                 .hint("`cresset review drop` clears it away"));
         }
-        if let Some(fault) = format_fault(&view) {
+        if let Some(fault) = format_error(&self.catalog.formats, &view) {
             return Err(ServiceError::usage(fault).hint("update this hub first"));
         }
         Ok(())
@@ -180,17 +187,20 @@ impl Reviews {
 
     fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<Details, ServiceError> {
         let view = self.stored(case)?;
-        let rule = case.reason.code();
+        let (rule, schema) = (case.reason.code(), self.catalog.formats.schema(&view.share().media_type));
         let units = view.units().iter().enumerate();
-        let units =
-            units.map(|(at, unit)| CaseUnit { unit: label(at, &unit), value: value(&unit), rule: rule.to_owned() });
+        let units = units.map(|(at, unit)| CaseUnit {
+            unit: label(at, &unit),
+            value: value(schema, &unit),
+            rule: rule.to_owned(),
+        });
         let mut advice = match case.reason.remedy() {
             Some(remedy) => vec![remedy.to_owned()],
             None => vec![format!("`cresset review release {id} --reason ...` takes it as it is")],
         };
         advice.push(format!("`cresset review drop {id} --reason ...` destroys it and tells its owner"));
         // Where this version cannot give it back there is nothing to show but its units.
-        let native = cresset_interop::rebuild(&view).unwrap_or_else(|_| b"null".to_vec());
+        let native = self.catalog.formats.rebuild(&view).unwrap_or_else(|_| b"null".to_vec());
         Ok(Details { native, units: units.collect(), advice })
     }
 
@@ -244,25 +254,25 @@ impl Reviews {
     }
 }
 
-fn asked_units(own: &OwnCase, object: &CtiObject) -> Vec<CaseUnit> {
+fn asked_units(schema: &dyn Schema, own: &OwnCase, object: &CtiObject) -> Vec<CaseUnit> {
     let asked = own.questions.iter().flat_map(|question| {
         object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
             unit: label(position as usize, &unit),
-            value: value(&unit),
+            value: value(schema, &unit),
             rule: question.rule.clone(),
         })
     });
     asked.collect()
 }
 
-fn own_advice(id: u64, own: &OwnCase, object: &CtiObject, native: &[u8]) -> Vec<String> {
+fn own_advice(format: &dyn Format, id: u64, own: &OwnCase, object: &CtiObject, native: &[u8]) -> Vec<String> {
     let is_unlabelled = |unit: &Unit| unit.marking.tlp_is_default;
     let is_unread = |unit: &Unit| unit.marking.held.is_some();
     let asked = own.units();
     let any = |what: &dyn Fn(&Unit) -> bool| object.units.numbered(&asked).any(|(_, unit)| what(&unit));
     let mut advice = Vec::new();
     if own.asks_distribution() {
-        let events = summarise(native).unwrap_or_default();
+        let events = format.summarise(native).unwrap_or_default();
         let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
         let label = if has_label { "" } else { " --label green" };
         advice.push(format!("`cresset review answer {id}{label} --distribution connected --reason ...` lets it leave"));
@@ -280,11 +290,15 @@ fn own_advice(id: u64, own: &OwnCase, object: &CtiObject, native: &[u8]) -> Vec<
 }
 
 /// The value that an analyst recognises a unit by, and every text that an answer about the unit speaks for as well.
-pub(crate) fn value(unit: &Unit) -> String {
-    const SHOWN: [&str; 7] = ["value", "name", "comment", "info", "description", "content", "note"];
-    let is_shown = |step: Option<&PathStep>| matches!(step, Some(PathStep::Key(key)) if SHOWN.contains(&key.as_str()));
+pub(crate) fn value(schema: &dyn Schema, unit: &Unit) -> String {
+    let shown = FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
+    // A reviewer must see what the format does not explain, too.
+    let is_shown = |field: &Attribute| {
+        let roles = schema.roles(unit, field);
+        field.coarser_of().is_none() && (roles.has(shown) || roles.is_empty())
+    };
     let is_alone = unit.attributes.len() == 1;
-    let shown = unit.attributes.iter().filter(|attribute| is_alone || is_shown(attribute.path.last()));
+    let shown = unit.attributes.iter().filter(|attribute| is_alone || is_shown(attribute));
     let texts = shown.filter_map(|attribute| serde_json::from_str::<String>(&attribute.value).ok());
     texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" | ")
 }
