@@ -28,11 +28,11 @@ pub struct PublishOrder {
 
 impl PublishOrder {
     /// What was asked for when a decision table was made.
-    pub fn of(table: &ReleaseAudit) -> Self {
+    pub fn of(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
         let asked = &table.situation;
         let addressing =
             Addressing { groups: asked.addressed_groups.clone(), to: table.named.clone(), only: asked.only };
-        let amendments = Self::amendments_of(table).collect();
+        let amendments = Self::amendments_of(table, overrides).collect();
         Self { addressing, urgent: asked.lane == Lane::Urgent, media_type: None, amendments }
     }
 
@@ -42,8 +42,11 @@ impl PublishOrder {
         Self { addressing, urgent: self.urgent, media_type, amendments: Amendments::new() }
     }
 
-    pub(crate) fn amendments_of(table: &ReleaseAudit) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), Amended)> {
-        let amended = table.overrides.map(|overrides| Amended { overrides: Some(overrides), warning: None });
+    pub(crate) fn amendments_of(
+        table: &ReleaseAudit,
+        overrides: Option<Overrides>,
+    ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), Amended)> {
+        let amended = overrides.map(|overrides| Amended { overrides: Some(overrides), warning: None });
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }
 }

@@ -24,6 +24,22 @@ pub struct Overrides {
     pub user: Option<u32>,
 }
 
+impl Overrides {
+    /// Their key in a release record.
+    pub(crate) const KEY: u32 = 1000;
+
+    /// What an encoded release record says was overridden.
+    pub fn of_record(record: &[u8]) -> Option<Self> {
+        #[derive(Decode)]
+        #[cbor(map)]
+        struct Extensions {
+            #[n(1000)]
+            overrides: Option<Overrides>,
+        }
+        minicbor::decode::<Extensions>(record).ok()?.overrides
+    }
+}
+
 impl fmt::Display for Overrides {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let label = self.label.map(|label| format!("labelled it {label}"));

@@ -66,9 +66,6 @@ pub struct ReleaseAudit {
     /// [`crate::detectors::DETECTORS_VERSION`] of those whose findings stand in the classes.
     #[n(14)]
     pub detectors: String,
-    /// What the operator overrode. An extension: it is no input of a decision, so a reader that skips it replays the table all the same.
-    #[n(1000)]
-    pub overrides: Option<Overrides>,
 }
 
 /// Consecutive units of one class.
@@ -111,7 +108,21 @@ impl ReleaseAudit {
     /// # Errors
     /// A table beyond [`RELEASE_AUDIT_BYTES_MAX`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, ReleaseError> {
-        let bytes = codec::encode(self);
+        self.to_bytes_with(None)
+    }
+
+    /// The canonical bytes, with what the operator overrode as an extension. That is no input of a decision:
+    /// [`ReleaseAudit::from_bytes`] skips it, and [`Overrides::of_record`] reads it.
+    ///
+    /// # Errors
+    /// As [`ReleaseAudit::to_bytes`].
+    pub fn to_bytes_with(&self, overrides: Option<Overrides>) -> Result<Vec<u8>, ReleaseError> {
+        let mut bytes = codec::encode(self);
+        if let (Some(overrides), Some(head)) = (overrides, bytes.first_mut()) {
+            // The map has fewer than 24 entries, so its first byte holds their number; the extension's key sorts last.
+            *head += 1;
+            bytes.extend([codec::encode(&Overrides::KEY), codec::encode(&overrides)].concat());
+        }
         if bytes.len() > RELEASE_AUDIT_BYTES_MAX {
             return Err(ReleaseError::TooLarge { len: bytes.len() });
         }

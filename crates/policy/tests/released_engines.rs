@@ -127,7 +127,6 @@ fn table(engine: &Engine, inputs: &[DecisionInput]) -> ReleaseAudit {
         answers,
         decisions,
         approval: None,
-        overrides: None,
         detectors: DETECTORS_VERSION.to_owned(),
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::{Parsed, fields};
+use cresset_policy::Overrides;
 use cresset_policy::plan::approval::Approval;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -141,6 +142,7 @@ fn read(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<Asked, String> 
         units: view.units().clone(),
         native_digest: *view.native_digest().ok_or("the object is not complete")?,
     };
-    let (order, was_kept_at_home) = (PublishOrder::of(&asked), asked.groups_of_recipients().is_empty());
+    let (order, was_kept_at_home) =
+        (PublishOrder::of(&asked, Overrides::of_record(&closed.audit.audit)), asked.groups_of_recipients().is_empty());
     Ok(Asked { object, order, seed: view.seed().cloned(), approval: asked.approval, was_kept_at_home })
 }

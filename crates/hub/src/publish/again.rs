@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_crypto::random_bytes;
+use cresset_policy::Overrides;
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::{Changed, PlanFile, PlannedObject};
 
@@ -31,7 +32,9 @@ pub(crate) fn write_down(
         return Err(PublishError::RosterChanged);
     }
     let object = |planned: &Planned| {
-        Ok(PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?))
+        let mut object = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
+        object.overrides = planned.overrides.map(|overrides| Overrides { user: None, ..overrides });
+        Ok(object)
     };
     let objects = plans.iter().map(object).collect::<Result<_, PublishError>>()?;
     let mut file = PlanFile::new(service.me, service.log.now(), (roster.version(), roster.digest()), objects);
@@ -47,8 +50,13 @@ pub fn plan_again(
     approved: &ApprovedPlan,
 ) -> Result<(Vec<Planned>, PublishOrder), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
-    let mut order = file.objects.first().map(|object| PublishOrder::of(&object.table)).ok_or(Changed::Document)?;
-    order.amendments = file.objects.iter().flat_map(|object| PublishOrder::amendments_of(&object.table)).collect();
+    let mut order = file
+        .objects
+        .first()
+        .map(|object| PublishOrder::of(&object.table, object.overrides))
+        .ok_or(Changed::Document)?;
+    order.amendments =
+        file.objects.iter().flat_map(|object| PublishOrder::amendments_of(&object.table, object.overrides)).collect();
     order.media_type.clone_from(&file.media_type);
     let mut plans = plan(service, native, &order)?;
     if plans.len() != file.objects.len() {
@@ -60,7 +68,7 @@ pub fn plan_again(
         if now.roster != file.roster && (is_approved || now.plan.audit.needs_second_person()) {
             return Err(Changed::Roster.into());
         }
-        now.plan.audit.overrides.iter_mut().for_each(|overrides| overrides.user = *publisher);
+        now.overrides.iter_mut().for_each(|overrides| overrides.user = *publisher);
         now.plan.audit.approval =
             publisher.filter(|_| is_approved).map(|publisher| then.approval(file.roster, publisher, approvers));
     }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cresset_interop::Parsed;
+use cresset_policy::Overrides;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::CtiObject;
@@ -31,6 +32,7 @@ pub struct Release {
     pub at: UnixSeconds,
     /// Who got what.
     pub table: ReleaseAudit,
+    overrides: Option<Overrides>,
 }
 
 impl Published {
@@ -74,7 +76,7 @@ impl Published {
             units: self.units.clone(),
             native_digest: self.native_digest,
         };
-        Ok((Parsed { object, warnings: Vec::new() }, PublishOrder::of(&newest.table)))
+        Ok((Parsed { object, warnings: Vec::new() }, PublishOrder::of(&newest.table, newest.overrides)))
     }
 }
 
@@ -88,8 +90,9 @@ impl Release {
         let at = object.index.0;
         let entry = service.store.entries(&object.log, at..at + 1)?.pop();
         let audit = service.store.audit_part(&object.log, object.index)?;
+        let overrides = audit.as_ref().and_then(|audit| Overrides::of_record(&audit.audit));
         let table = audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok());
-        Ok(entry.zip(table).map(|(entry, table)| Self { at: entry.leaf.time, table }))
+        Ok(entry.zip(table).map(|(entry, table)| Self { at: entry.leaf.time, table, overrides }))
     }
 
     /// Positions of the units that a recipient was given.

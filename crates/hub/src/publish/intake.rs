@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
 
 use super::{PublishError, Publisher};
-use crate::catalog::ownership::{own_versions, release_table};
+use crate::catalog::ownership::own_versions;
 use crate::order::{Amended, Amendments};
 
 /// Largest document, unpacked.
@@ -34,7 +34,7 @@ pub struct Options {
 impl Options {
     /// The options that a plan was made with, as far as they had any effect.
     pub fn of_plan(plan: &PlanFile) -> Self {
-        let overrides = || plan.objects.iter().filter_map(|object| object.table.overrides);
+        let overrides = || plan.objects.iter().filter_map(|object| object.overrides);
         Self {
             label: overrides().find_map(|overrides| overrides.label),
             distribution: overrides().find_map(|overrides| overrides.distribution).map(|(_, to)| to),
@@ -111,7 +111,8 @@ fn version_with(
     wanted: &Overrides,
 ) -> Result<ObjectVersion, PublishError> {
     let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(stated) };
-    let before = release_table(&service.catalog, &newest)?.and_then(|table| table.overrides).unwrap_or_default();
+    let record = service.store.audit_part(&newest.object.log, newest.object.index)?;
+    let before = record.and_then(|record| Overrides::of_record(&record.audit)).unwrap_or_default();
     let newest = newest.object.version;
     Ok(if before.stated_version.unwrap_or(newest) != stated {
         stated

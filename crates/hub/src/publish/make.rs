@@ -8,7 +8,6 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Draft, Payload, encrypt_direct, encrypt_for_audience};
 use cresset_crypto::random_bytes;
-use cresset_policy::ReleasePlan;
 use cresset_policy::plan::{Carriage, PlannedView};
 use cresset_protocol::envelope::Relay;
 use cresset_protocol::ids::{Binding, HubId, LeafIndex, ObjectRoot};
@@ -115,7 +114,7 @@ fn leaves_of(
     let published = || PublishedObject::new(object, tree);
     let strictest = object.strictest_marking();
     // The RELEASE comes first: every PUBLISH names it, and a replay meets the decision before what it permits.
-    let release = release_leaf(maker, snapshot, &planned.plan)?;
+    let release = release_leaf(maker, snapshot, planned)?;
     let release_commitment = release.entry.leaf.commitment;
     let mut leaves = vec![release];
     let mut granted = Vec::new();
@@ -215,8 +214,9 @@ fn direct_view(
     Ok(NewLeaf { envelope: Some(body.into()), deliveries, ..leaf })
 }
 
-fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, plan: &ReleasePlan) -> Result<NewLeaf, PublishError> {
-    let audit = plan.audit.to_bytes()?;
+fn release_leaf(maker: &LeafMaker<'_>, snapshot: &Snapshot, planned: &Planned) -> Result<NewLeaf, PublishError> {
+    let plan = &planned.plan;
+    let audit = plan.audit.to_bytes_with(planned.overrides)?;
     let share = ReleaseShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,

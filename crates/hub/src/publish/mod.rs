@@ -23,7 +23,7 @@ use std::sync::Arc;
 use cresset_interop::{Format, ParseError, Parsed, Warning};
 use cresset_policy::detectors::{Detectors, Repeat};
 use cresset_policy::plan::Origin;
-use cresset_policy::{Engine, Lane, Recipient, ReleasePlan, plan_release_in};
+use cresset_policy::{Engine, Lane, Overrides, Recipient, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
@@ -121,6 +121,8 @@ pub struct Planned {
     pub parsed: Parsed,
     /// Who gets what.
     pub plan: ReleasePlan,
+    /// What the operator overrode in its document.
+    pub(crate) overrides: Option<Overrides>,
     /// What its readers would miss in it, and which of its values are likely false positives.
     pub quality: Quality,
     /// Seed of its attribute tree, where this version was published before and the store does not know it any more.
@@ -272,15 +274,14 @@ fn plan_under(
     let origin = Origin { hub: service.me, country: own.country, now: service.log.now(), lane };
     let planned = objects.into_iter().map(|mut parsed| {
         let schema = service.catalog.formats.schema(&parsed.object.media_type);
-        let mut plan = plan_release_in(schema, engine, &parsed.object, &recipients, &order.addressing, &origin)?;
-        if let Some(amended) = order.amendments.get(&(plan.object, plan.version)) {
-            plan.audit.overrides = amended.overrides;
-            parsed.warnings.extend(amended.warning.clone());
-        }
+        let plan = plan_release_in(schema, engine, &parsed.object, &recipients, &order.addressing, &origin)?;
+        let amended = order.amendments.get(&(plan.object, plan.version));
+        parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
         Ok(Planned {
             roster: snapshot.roster.digest(),
             parsed,
             plan,
+            overrides: amended.and_then(|amended| amended.overrides),
             quality: Quality::default(),
             seed: None,
             obstacle: None,
@@ -318,6 +319,7 @@ fn decided<'a>(service: &'a Publisher, plans: &'a [Planned]) -> Vec<Decided<'a>>
             format: service.format(Some(&planned.parsed.object.media_type)),
             object: &planned.parsed.object,
             plan: &planned.plan,
+            overrides: planned.overrides,
             distribution: distribution(planned),
         })
         .collect()

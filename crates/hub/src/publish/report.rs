@@ -81,7 +81,7 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
             .collect(),
         quality: planned.quality.clone(),
         warnings: planned.parsed.warnings.iter().map(ToString::to_string).collect(),
-        overridden: plan.audit.overrides.map(|overrides| overrides.to_string()),
+        overridden: planned.overrides.map(|overrides| overrides.to_string()),
         not_released,
         earlier: earlier.collect(),
     }
@@ -122,7 +122,7 @@ pub fn drawn_answer(service: &Publisher, object: &PlannedObject) -> PublishedObj
             .collect(),
         quality: Quality::default(),
         warnings: Vec::new(),
-        overridden: table.overrides.map(|overrides| overrides.to_string()),
+        overridden: object.overrides.map(|overrides| overrides.to_string()),
         not_released: None,
         earlier: Vec::new(),
     }

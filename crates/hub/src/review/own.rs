@@ -253,7 +253,7 @@ fn case(
         questions,
         order: order.without_amendments(),
         since: since.unwrap_or_else(|| queue.log.now()),
-        overrides: planned.plan.audit.overrides,
+        overrides: planned.overrides,
     })
 }
 
@@ -265,6 +265,8 @@ pub struct Decided<'a> {
     pub object: &'a CtiObject,
     /// Who gets which of its units.
     pub plan: &'a ReleasePlan,
+    /// What the operator overrode in its document.
+    pub overrides: Option<Overrides>,
     /// The distribution level that keeps it at this hub, if one does.
     pub distribution: Option<u8>,
 }

@@ -16,7 +16,6 @@ use crate::decision::Rule;
 use crate::engine::Engine;
 use crate::input::Situation;
 use crate::obligation::Obligation;
-use crate::overrides::Overrides;
 use crate::release::{Answer, ReleaseAudit};
 
 /// A person who approved.
@@ -55,16 +54,13 @@ pub struct Approval {
 impl ReleaseAudit {
     /// Digest of what is decided here for a document under a roster, whatever the clock says.
     pub fn plan_digest(&self, roster: &RosterDigest, content: &[u8; 32]) -> PlanDigest {
-        // `content` commits to the document with its overrides applied. Readers that skip them must get the same digest.
-        let table = Self { overrides: None, ..self.timeless() };
-        PlanDigest(domain::PLAN.digest(&[roster.as_bytes(), content, &codec::encode(&table)]))
+        PlanDigest(domain::PLAN.digest(&[roster.as_bytes(), content, &codec::encode(&self.timeless())]))
     }
 
-    /// The table without what changes by itself: the clock, who has approved since, and who publishes in the end.
+    /// The table without what changes by itself: the clock, and who has approved since.
     pub(crate) fn timeless(&self) -> Self {
         let situation = Situation { now: UnixSeconds(0), ..self.situation.clone() };
-        let overrides = self.overrides.map(|overrides| Overrides { user: None, ..overrides });
-        Self { situation, approval: None, overrides, ..self.clone() }
+        Self { situation, approval: None, ..self.clone() }
     }
 
     /// Whether a rule wants a second person for anything that is released.

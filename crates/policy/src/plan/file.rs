@@ -14,6 +14,7 @@ use thiserror::Error;
 use super::ReleasePlan;
 use super::approval::{Approval, Approver};
 use crate::input::HubPrincipal;
+use crate::overrides::Overrides;
 use crate::release::{ReleaseAudit, ReleaseError, UnitRun};
 
 /// Encoded size of a plan file.
@@ -66,6 +67,9 @@ pub struct PlannedObject {
     /// Who would get what.
     #[n(4)]
     pub table: ReleaseAudit,
+    /// What the operator overrode, without the user: who publishes is not known yet. An extension.
+    #[n(1000)]
+    pub overrides: Option<Overrides>,
 }
 
 /// What a unit is, for people; never a value.
@@ -130,7 +134,7 @@ impl PlannedObject {
     pub fn new(plan: &ReleasePlan, native: &[u8; 32], blinding: [u8; 32]) -> Self {
         let (names, names_of_units) = names(plan);
         let content = content(native, &blinding, &names, &names_of_units);
-        Self { blinding, content, names, names_of_units, table: plan.audit.timeless() }
+        Self { blinding, content, names, names_of_units, table: plan.audit.timeless(), overrides: None }
     }
 
     /// Name of every unit, in document order.
@@ -175,6 +179,9 @@ impl PlannedObject {
         let fault = |fault| Err(PlanFileError::Inconsistent(fault));
         if self.table != self.table.timeless() {
             return fault("its decisions are dated or approved");
+        }
+        if self.overrides.is_some_and(|overrides| overrides.user.is_some()) {
+            return fault("it names who publishes");
         }
         let count: u64 = self.names_of_units.iter().map(|run| u64::from(run.count)).sum();
         let is_named = |run: &UnitRun| (run.class as usize) < self.names.len();

@@ -69,7 +69,6 @@ pub(super) fn decide(
         decisions: indices,
         relay,
         approval: None,
-        overrides: None,
         detectors: DETECTORS_VERSION.to_owned(),
     };
     audit.check().and_then(|()| audit.to_bytes()).map_err(PlanError::TooLarge)?;

@@ -52,13 +52,12 @@ pub(super) async fn publish(hub: &Control, file: Vec<u8>, line: &str) -> Publish
     hub.publishing.publish(ALICE, file, options(line)).await.unwrap().objects.remove(0)
 }
 
-pub(super) fn table_at(hub: &Control, index: u64) -> ReleaseAudit {
-    ReleaseAudit::from_bytes(&hub.status.store.audit_part(&hub.status.log.id, LeafIndex(index)).unwrap().unwrap().audit)
-        .unwrap()
+fn record_at(hub: &Control, index: u64) -> Vec<u8> {
+    hub.status.store.audit_part(&hub.status.log.id, LeafIndex(index)).unwrap().unwrap().audit.to_vec()
 }
 
 fn recorded(hub: &Control, object: &PublishedObject) -> Option<Overrides> {
-    table_at(hub, object.release.as_ref().unwrap().index.unwrap()).overrides
+    Overrides::of_record(&record_at(hub, object.release.as_ref().unwrap().index.unwrap()))
 }
 
 fn state(object: &PublishedObject) -> &str {
@@ -175,11 +174,11 @@ async fn overrides_hold_through_plan_approval_and_hold_window() {
     alone.pass(60);
     tokio::task::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
     let stored = hub.status.store.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
-    let table = table_at(hub, stored.unwrap()[0].object.index.0);
-    let overrides = table.overrides.unwrap();
+    let record = record_at(hub, stored.unwrap()[0].object.index.0);
+    let overrides = Overrides::of_record(&record).unwrap();
     assert_eq!((overrides.label, overrides.distribution, overrides.user), (Some(Tlp::Green), Some((1, 2)), bob.uid));
     // A reader that does not know the extension finds the approval in order too.
-    assert_eq!(ReleaseAudit { overrides: None, ..table }.check_approval(), Ok(()));
+    assert_eq!(ReleaseAudit::from_bytes(&record).unwrap().check_approval(), Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -98,3 +98,18 @@ fn a_file_that_contradicts_itself_is_refused() {
     assert!(matches!(check(&|f| f.objects[0].table.decisions.truncate(1)), PlanFileError::Table(_)));
     assert!(matches!(PlanFile::from_bytes(b"a plan"), Err(PlanFileError::Codec(_))));
 }
+
+#[test]
+fn overrides_travel_as_an_extension_of_record_and_plan() {
+    let overrides = Overrides { label: Some(Tlp::Green), distribution: Some((1, 2)), ..Overrides::default() };
+    let mut file = file();
+    let table = &file.objects[0].table;
+    let record = table.to_bytes_with(Some(overrides)).unwrap();
+    assert_eq!((&ReleaseAudit::from_bytes(&record).unwrap(), Overrides::of_record(&record)), (table, Some(overrides)));
+    assert_eq!(Overrides::of_record(&table.to_bytes().unwrap()), None);
+
+    (file.objects[0].overrides, file.media_type) = (Some(overrides), Some("application/example".to_owned()));
+    assert_eq!(PlanFile::from_bytes(&file.to_bytes().unwrap()).unwrap(), file);
+    file.objects[0].overrides = Some(Overrides { user: Some(1_001), ..overrides });
+    assert!(PlanFile::from_bytes(&file.to_bytes().unwrap()).is_err());
+}
