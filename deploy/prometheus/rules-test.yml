@@ -1,0 +1,74 @@
+rule_files: [rules.yml]
+evaluation_interval: 5m
+tests:
+  - name: a healthy, busy hub raises nothing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cresset"}', values: 1+0x3000}
+      - {series: 'cresset_ready', values: 1+0x3000}
+      - {series: 'cresset_writer_outstanding_leaves', values: 3+0x3000}
+      - {series: 'cresset_log_signed_leaves', values: 0+1x3000}
+      - {series: 'cresset_disk_trouble{reason="full"}', values: 0+0x3000}
+      - {series: 'cresset_unreadable_objects', values: 0+0x3000}
+      - {series: 'cresset_unreadable_documents', values: 0+0x3000}
+      - {series: 'cresset_peer_log_frozen{peer="ee"}', values: 0+0x3000}
+      - {series: 'cresset_peers_connected', values: 1+0x3000}
+      - {series: 'cresset_peers_known', values: 1+0x3000}
+      - {series: 'cresset_peer_connected{peer="ee"}', values: 1+0x3000}
+      - {series: 'cresset_peer_barred{peer="ee"}', values: 0+0x3000}
+      - {series: 'cresset_peer_log_stale{peer="ee"}', values: 0+0x3000}
+      - {series: 'cresset_replication_lag_leaves', values: 0+0x3000}
+      - {series: 'cresset_envelopes_missing', values: 0+0x3000}
+      - {series: 'cresset_roster_expires_timestamp_seconds', values: 2000000+0x3000}
+      - {series: 'cresset_certificate_expires_timestamp_seconds', values: 2000000+0x3000}
+      - {series: 'cresset_last_backup_timestamp_seconds', values: 90000+0x3000}
+      - {series: 'cresset_review_overdue', values: 0+0x3000}
+      - {series: 'cresset_objects_deferred', values: 0+0x3000}
+      - {series: 'cresset_releases_stopped', values: 0+0x3000}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50h
+        exp_samples: []
+  - name: each fault raises its alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cresset"}', values: 0+0x3000}
+      - {series: 'cresset_ready', values: 0+0x3000}
+      - {series: 'cresset_writer_outstanding_leaves', values: 3+0x3000}
+      - {series: 'cresset_log_signed_leaves', values: 7+0x3000}
+      - {series: 'cresset_disk_trouble{reason="full"}', values: 1+0x3000}
+      - {series: 'cresset_unreadable_objects', values: 2+0x3000}
+      - {series: 'cresset_unreadable_documents', values: 0+0x3000}
+      - {series: 'cresset_peer_log_frozen{peer="ee"}', values: 1+0x3000}
+      - {series: 'cresset_peers_connected', values: 0+0x3000}
+      - {series: 'cresset_peers_known', values: 1+0x3000}
+      - {series: 'cresset_peer_connected{peer="ee"}', values: 0+0x3000}
+      - {series: 'cresset_peer_barred{peer="ee"}', values: 0+0x3000}
+      - {series: 'cresset_peer_log_stale{peer="ee"}', values: 1+0x3000}
+      - {series: 'cresset_replication_lag_leaves', values: 5+0x3000}
+      - {series: 'cresset_envelopes_missing', values: 0+0x3000}
+      - {series: 'cresset_roster_expires_timestamp_seconds', values: 900000+0x3000}
+      - {series: 'cresset_certificate_expires_timestamp_seconds', values: 900000+0x3000}
+      - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x3000}
+      - {series: 'cresset_review_overdue', values: 1+0x3000}
+      - {series: 'cresset_objects_deferred', values: 1+0x3000}
+      - {series: 'cresset_releases_stopped', values: 1+0x3000}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50h
+        exp_samples:
+          - {labels: '{alertname="CressetDown"}', value: 1}
+          - {labels: '{alertname="CressetNotReady"}', value: 1}
+          - {labels: '{alertname="CressetNotSigning"}', value: 1}
+          - {labels: '{alertname="CressetDiskTrouble"}', value: 1}
+          - {labels: '{alertname="CressetObjectsUnreadable"}', value: 1}
+          - {labels: '{alertname="CressetPeerForked"}', value: 1}
+          - {labels: '{alertname="CressetIsolated"}', value: 1}
+          - {labels: '{alertname="CressetPeerDisconnected"}', value: 1}
+          - {labels: '{alertname="CressetReplicationLag"}', value: 1}
+          - {labels: '{alertname="CressetRosterExpiring"}', value: 1}
+          - {labels: '{alertname="CressetCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="CressetBackupOld"}', value: 1}
+          - {labels: '{alertname="CressetReviewOverdue"}', value: 1}
+          - {labels: '{alertname="CressetUpgradeNeeded"}', value: 1}
+          - {labels: '{alertname="CressetReleasesStopped"}', value: 1}

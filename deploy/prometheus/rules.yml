@@ -1,0 +1,108 @@
+# Alerts for Cresset hubs that Prometheus scrapes as the job "cresset".
+groups:
+  - name: cresset
+    rules:
+      - alert: CressetDown
+        expr: up{job="cresset"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The hub does not answer."
+          description: "Run `systemctl status cresset`. Exit code 77 means that the token refused the PIN."
+      - alert: CressetNotReady
+        expr: cresset_ready == 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The hub runs but cannot publish."
+          description: "/readyz and `cresset status` give the reason."
+      - alert: CressetNotSigning
+        expr: cresset_writer_outstanding_leaves > 0 and changes(cresset_log_signed_leaves[5m]) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Publishes wait for a signature."
+          description: "Check the token with `cresset doctor`."
+      - alert: CressetDiskTrouble
+        expr: cresset_disk_trouble == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Disk error: {{ $labels.reason }}."
+          description: "Free space, or run `cresset log fsck`."
+      - alert: CressetObjectsUnreadable
+        expr: cresset_unreadable_objects + cresset_unreadable_documents > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Stored objects cannot be decrypted."
+          description: "Run `cresset log fsck` and keep all backups."
+      - alert: CressetPeerForked
+        expr: cresset_peer_log_frozen == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.peer }} signed two different histories."
+          description: "Send the output of `cresset evidence --write DIRECTORY` to the officers."
+      - alert: CressetIsolated
+        expr: cresset_peers_connected == 0 and cresset_peers_known > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "No other hub is connected."
+          description: "Check the firewall and `cresset doctor`."
+      - alert: CressetPeerDisconnected
+        expr: cresset_peer_connected == 0 and cresset_peer_barred == 0 and cresset_peer_log_stale == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nothing arrives from {{ $labels.peer }}."
+          description: "Call its operator; `cresset contacts` lists them."
+      - alert: CressetReplicationLag
+        expr: cresset_replication_lag_leaves + cresset_envelopes_missing > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The hub is behind the other hubs."
+          description: "`cresset peers` shows which log is behind."
+      - alert: CressetRosterExpiring
+        expr: cresset_roster_expires_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The roster expires within 14 days."
+          description: "Ask the officers to sign the next version."
+      - alert: CressetCertificateExpiring
+        expr: cresset_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The hub's certificate expires within 14 days."
+          description: "Run `cresset renew --certificate-only -o FILE` and send the file to the officers."
+      - alert: CressetBackupOld
+        expr: time() - cresset_last_backup_timestamp_seconds > 2 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "No backup in the last two days."
+          description: "Run `cresset backup DIRECTORY` daily."
+      - alert: CressetReviewOverdue
+        expr: cresset_review_overdue > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Items in the review queue are overdue."
+          description: "Run `cresset review list`."
+      - alert: CressetUpgradeNeeded
+        expr: cresset_objects_deferred > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Objects from newer hubs cannot be read by this version."
+          description: "Upgrade Cresset."
+      - alert: CressetReleasesStopped
+        expr: cresset_releases_stopped == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "An operator stopped all releases."
+          description: "`cresset orders` says who and why; `cresset release start` resumes them."
