@@ -5,10 +5,10 @@ export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build softtoken demo test test-long test-clients guides lint fuzz-check docs deny bench bench-micro bench-large oracle
+.PHONY: help setup build programs softtoken demo package install test-install test-monitoring test test-long test-clients guides lint fuzz-check docs deny bench bench-micro bench-large oracle
 
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
 
 setup: ## system packages and the Rust version check
 	@./.ci/setup
@@ -20,8 +20,33 @@ build: setup ## all programs
 softtoken: setup ## the PKCS#11 software token for demonstrations and tests
 	@testnet/softtoken/build.sh >/dev/null
 
-demo: build softtoken ## three national hubs share an event, crash, recover and are audited
-	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) $(CRESSET_BIN)/cresset-testnet scenario first-light
+# One small test target keeps the dependencies' features as `build` has them, so that `make test` reuses all of this.
+programs: setup ## the four programs, without the tests
+	cargo build --release --locked --bins --test releases
+
+demo: ## three national hubs share an event, crash, recover and are audited
+	@echo "[1/2] Building the programs. A first build takes about half an hour on two cores; RocksDB (librocksdb-sys) is half of it."
+	@$(MAKE) --no-print-directory programs
+	@echo "[2/2] Running the demo, about two minutes."
+	@$(CRESSET_BIN)/cresset-testnet scenario first-light
+
+# BIN=DIRECTORY packages or installs programs that are already built.
+BIN ?= $(CRESSET_BIN)
+PREFIX ?= /usr/local
+BUILD_UNLESS_GIVEN := $(if $(filter file,$(origin BIN)),programs)
+
+package: $(BUILD_UNLESS_GIVEN) ## Debian packages and a tarball in dist/
+	deploy/package/build "$(BIN)" dist
+
+install: $(BUILD_UNLESS_GIVEN) ## install below PREFIX (default /usr/local)
+	for part in cresset cresset-pki cresset-audit; do DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" deploy/package/stage "$(BIN)" $$part || exit; done
+
+test-install: package ## the packages under systemd in a fresh Debian 12 (root, debootstrap, systemd-container)
+	deploy/package/test-install dist
+
+test-monitoring: ## the alert rules and their tests (promtool, from Debian's prometheus)
+	promtool check rules deploy/prometheus/rules.yml
+	promtool test rules deploy/prometheus/rules-test.yml
 
 test: build softtoken ## all tests, the demo and one more scenario in rotation
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/test
