@@ -12,6 +12,7 @@ use crate::load;
 use crate::network::Network;
 use crate::process::{self, Lifetime, Programs};
 use crate::release::{self, ReleaseCommand};
+use crate::samples;
 use crate::scenario::{
     desk, disk_loss, files, first_light, fork, large, members, national, policy, policy_examples, renewal, restore,
     ring, standing, token_faults, upgrade,
@@ -43,9 +44,12 @@ enum Command {
         /// Directory of the network; must not exist.
         #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
         dir: PathBuf,
-        /// Also create a sharing group of this name, with every hub in it.
-        #[arg(long, value_name = "NAME")]
-        group: Option<String>,
+        /// Name of the sharing group, which has every hub in it.
+        #[arg(long, value_name = "NAME", default_value = "demo")]
+        group: String,
+        /// Add accounts at every hub and publish a sample event.
+        #[arg(long)]
+        samples: bool,
     },
     /// Stop the hubs that `up` left running and remove the network.
     Down {
@@ -177,7 +181,7 @@ pub(crate) fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<()> {
     match command {
-        Command::Up { hubs, dir, group } => up(hubs, &dir, group.as_deref()),
+        Command::Up { hubs, dir, group, samples } => up(hubs, &dir, &group, samples),
         Command::Down { dir, keep } => down(&dir, keep),
         Command::Status { dir } => status(&dir),
         Command::Scenario { scenario: Scenario::FirstLight, dir, keep, seed, .. } => {
@@ -241,29 +245,34 @@ fn run(command: Command) -> Result<()> {
     }
 }
 
-fn up(hubs: usize, directory: &Path, group: Option<&str>) -> Result<()> {
-    let programs = Programs::locate()?;
+fn up(hubs: usize, directory: &Path, group: &str, with_samples: bool) -> Result<()> {
+    let programs = Programs::with_any_token()?;
     let mut topology = Topology::create(&absolute(directory)?, hubs, OFFICERS)?;
     let story = Story::new();
     let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
-    let group = group.map(|name| founding::GroupPlan { name, members: &members });
-    let founded = founding::found(&story, &programs, &topology, group)?;
-    if let Some(id) = &founded.group {
-        story.say(&format!("The sharing group has the UUID {}.", crate::fixture::hyphenated(id)?));
-    }
-    let pids = story.step("Start the hubs", || {
+    let group = founding::GroupPlan { name: group, members: &members };
+    let founded = founding::found(&story, &programs, &topology, Some(group))?;
+    let group = founded.group.context("the roster has no group")?;
+    story.say(&format!("The sharing group has the UUID {}.", crate::fixture::hyphenated(&group)?));
+    let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, Lifetime::Detached)?;
         network.wait_until_connected()?;
         for hub in network.hubs() {
             story.say(&format!("{}: cresset --config {}", hub.site.name, hub.site.config().display()));
         }
-        Ok(network.detach())
+        Ok(network)
     })?;
+    if with_samples {
+        story.step("Add accounts and an event", || samples::add(&story, &mut network, &topology, &group))?;
+    }
+    let pids = network.detach();
     topology.hubs.iter_mut().zip(pids).for_each(|(site, pid)| site.pid = pid);
     topology.consortium = Some(founded.consortium);
     topology.save()?;
-    story.say(&format!("In front of each: {}=DIRECTORY OF THE HUB/token.conf", token::CONFIGURATION_VARIABLE));
-    story.say(&format!("Stop and remove everything: cresset-testnet down --dir {}", topology.root.display()));
+    println!("\nTry:\n    export PATH={}:$PATH", programs.directory().display());
+    samples::suggestions(&topology, with_samples).iter().for_each(|line| println!("    {line}"));
+    println!("`doctor` opens the token, and needs {} in front.", token::environment_hint());
+    println!("Stop and remove everything: cresset-testnet down --dir {}", topology.root.display());
     Ok(())
 }
 
@@ -284,7 +293,7 @@ fn down(directory: &Path, keep: bool) -> Result<()> {
 }
 
 fn status(directory: &Path) -> Result<()> {
-    let programs = Programs::locate()?;
+    let programs = Programs::with_keys_in_files()?;
     let topology = Topology::load(&absolute(directory)?)?;
     for site in &topology.hubs {
         match Hub::new(&programs, site).status() {

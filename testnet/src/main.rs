@@ -21,6 +21,7 @@ mod network;
 mod preload;
 mod process;
 mod release;
+mod samples;
 mod scenario;
 mod sim;
 mod simulate;

@@ -18,6 +18,9 @@ use crate::preload::ShiftedClock;
 const COMMAND_DEADLINE: Duration = Duration::from_secs(900);
 /// The hub's unit of systemd.
 const SERVICE: &str = include_str!("../../deploy/systemd/cresset.service");
+/// Where distributions install SoftHSM2.
+const SOFTHSM: [&str; 3] =
+    ["/usr/lib/softhsm/libsofthsm2.so", "/usr/lib64/pkcs11/libsofthsm2.so", "/usr/local/lib/softhsm/libsofthsm2.so"];
 /// How long a daemon may take to end after SIGTERM.
 const STOP_DEADLINE: Duration = Duration::from_secs(20);
 
@@ -50,6 +53,20 @@ impl Programs {
         Ok(Self { softtoken: Some(softtoken), ..programs })
     }
 
+    /// For demonstrations, which run anywhere: the module in `CRESSET_SOFTTOKEN`, else SoftHSM2, else keys in files.
+    pub(crate) fn with_any_token() -> Result<Self> {
+        if std::env::var_os("CRESSET_SOFTTOKEN").is_some() {
+            return Self::locate();
+        }
+        let softtoken = SOFTHSM.iter().map(PathBuf::from).find(|module| module.is_file());
+        Ok(Self { softtoken, ..Self::with_keys_in_files()? })
+    }
+
+    /// The directory of the programs.
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     /// The same without tokens, for networks whose keys do not matter.
     pub(crate) fn with_keys_in_files() -> Result<Self> {
         let beside = || Some(std::env::current_exe().ok()?.parent()?.to_owned());
@@ -63,7 +80,10 @@ impl Programs {
         let directory = std::path::absolute(directory)?;
         for program in ["cresset", "cresset-pki", "cresset-audit"] {
             if !directory.join(program).is_file() {
-                bail!("`{program}` is not in `{}`\nhint: make build", directory.display());
+                bail!(
+                    "`{program}` is not in `{}`\nhint: make build, or install all of Cresset's programs",
+                    directory.display()
+                );
             }
         }
         Ok(Self { directory, softtoken: None, clock: None })

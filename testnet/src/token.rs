@@ -14,6 +14,12 @@ use crate::topology::pin_file;
 pub(crate) const CONFIGURATION_VARIABLE: &str = "KRYOPTIC_CONF";
 const SOFTHSM_VARIABLE: &str = "SOFTHSM2_CONF";
 
+/// The variables that let a command typed by hand find the token in the directory `HUB`.
+pub(crate) fn environment_hint() -> String {
+    let file = configuration_file(Path::new("HUB"));
+    format!("{CONFIGURATION_VARIABLE}={} {SOFTHSM_VARIABLE}={}", file.display(), softhsm_file(&file).display())
+}
+
 /// The module's configuration file for the token of a folder.
 pub(crate) fn configuration_file(directory: &Path) -> PathBuf {
     directory.join("token.conf")

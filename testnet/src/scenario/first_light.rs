@@ -33,7 +33,7 @@ const CONFIRM_DEADLINE: Duration = Duration::from_secs(150);
 
 /// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
-    let programs = Programs::locate()?;
+    let programs = Programs::with_any_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = Story::new();
     println!("First light: three national hubs share one event under TLP, and an auditor checks what happened.");
@@ -49,6 +49,8 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
 
     println!("\nThe story in short");
     figures.tell(&story);
+    println!("\nNext: keep three hubs running, with accounts and this event. It prints commands to try.");
+    println!("    {} up --samples", programs.directory().join("cresset-testnet").display());
     Ok(())
 }
 
@@ -411,7 +413,7 @@ impl Figures {
                 "signing",
                 self.sign_ms.map_or_else(
                     || "not measured".to_owned(),
-                    |ms| format!("about {:.0} ms for a head on the software token, both signatures", ms.max(1.0)),
+                    |ms| format!("about {:.0} ms for a head, both signatures", ms.max(1.0)),
                 ),
             ),
             ("logs", format!("{} leaves in three logs, {} objects", self.leaves, self.objects)),
