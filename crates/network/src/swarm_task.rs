@@ -117,7 +117,14 @@ impl SwarmTask {
 
     pub(crate) fn listen(&mut self, address: SocketAddr) -> Result<(), NetworkError> {
         let listening = self.swarm.listen_on(multiaddr(address));
-        listening.map(drop).map_err(|error| NetworkError::Listen { address, reason: error.to_string() })
+        listening.map(drop).map_err(|error| {
+            // libp2p displays an I/O error as an empty string.
+            let reason = match error {
+                libp2p::TransportError::Other(cause) => cause.to_string(),
+                error => error.to_string(),
+            };
+            NetworkError::Listen { address, reason }
+        })
     }
 
     /// Runs until every [`super::NetworkHandle`] is gone.
