@@ -1,6 +1,9 @@
 //! Configuration: one TOML file, every key documented, unknown keys refused.
 
+mod paths;
+
 use std::collections::BTreeSet;
+use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -9,7 +12,8 @@ use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish,
 use cresset_hub::review::quality::{Checks, ListsError};
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
 use cresset_policy::detectors::{Detectors, Internal, InternalError, NationalSources, NetworkTable, NetworkTableError};
-use cresset_token::KeyStoreConfig;
+use cresset_token::pin::PromptSource;
+use cresset_token::{KeyStoreConfig, PinSource};
 
 use serde::Deserialize;
 use thiserror::Error;
@@ -135,8 +139,14 @@ impl Config {
     pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
         let text =
             std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-        let config = Self::parse(&text)
+        let mut config = Self::parse(&text)
             .map_err(|source| ConfigError::Parse { path: path.to_owned(), source: Box::new(source) })?;
+        // Without a working directory, `path` is absolute.
+        let working_directory = std::env::current_dir().unwrap_or_default();
+        paths::resolve(&mut config, working_directory.join(path).parent().unwrap_or(path), &working_directory);
+        if std::env::var_os("CREDENTIALS_DIRECTORY").is_none() && std::io::stdin().is_terminal() {
+            config.prompt_for_credentials();
+        }
         let servers = config.misp.iter().map(|server| (&server.name, &server.id));
         let links: Vec<_> = servers.chain(config.feed.iter().map(|feed| (&feed.name, &feed.id))).collect();
         let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
@@ -150,6 +160,17 @@ impl Config {
         match &config.hub.former_keys {
             Some(former) if former.overlaps(&config.hub.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
             _ => Ok(config),
+        }
+    }
+
+    /// A systemd credential exists only inside the service. A person who runs `enrol` or `doctor` types the PIN instead.
+    fn prompt_for_credentials(&mut self) {
+        for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
+            if let KeyStoreConfig::Pkcs11(token) = keys
+                && matches!(token.pin, PinSource::Credential(_))
+            {
+                token.pin = PinSource::Prompt(PromptSource {});
+            }
         }
     }
 
@@ -218,7 +239,7 @@ pub(crate) enum ConfigError {
         path: PathBuf,
     },
     /// Two servers or feeds could not be told apart.
-    #[error("`{}` calls two of [[misp]] and [[feed]] `{name}`", path.display())]
+    #[error("`{}` uses the name `{name}` for two [[misp]] or [[feed]] entries", path.display())]
     SameName {
         /// The file.
         path: PathBuf,
@@ -229,7 +250,7 @@ pub(crate) enum ConfigError {
     #[error(transparent)]
     Internal(#[from] InternalError),
     /// The table of networks.
-    #[error("`{}` is no table of networks", path.display())]
+    #[error("`{}` is not a valid network table", path.display())]
     Networks {
         /// The file.
         path: PathBuf,

@@ -20,5 +20,7 @@ mod control;
 mod gateways;
 mod key_stores;
 mod metrics;
+mod monitoring;
+mod service;
 mod startup;
 mod telemetry;

@@ -1,6 +1,6 @@
 use std::process::ExitCode;
 
-/// What one thread frees of a large event, the next one uses or the system gets back (decision 188; options in `.cargo/config.toml`).
+/// jemalloc, also for RocksDB. Its options are in `allocator.c`.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

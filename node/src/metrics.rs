@@ -1,14 +1,9 @@
-//! Prometheus metrics on their own address, read from the hub at each scrape.
+//! Prometheus metrics read from the hub at each scrape.
 //!
 //! Peers are named by the domain in the roster, refusals by our own reason words: labels are bounded by both.
 
 use std::fmt;
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use cresset_hub::sync::evidence::LogStanding;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -17,25 +12,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::control::status::Status;
 use crate::control::status::figures::Figures;
-
-const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Every one is always there, so that an alert can rely on it.
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
-
-/// The one route.
-pub(crate) fn router(status: Status) -> Router {
-    Router::new().route("/metrics", get(scrape)).with_state(status)
-}
-
-async fn scrape(State(status): State<Status>) -> Response {
-    match render(&status.figures()) {
-        Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
-        Err(fmt::Error) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
-    }
-}
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Peer {
@@ -47,7 +27,8 @@ struct Reason {
     reason: String,
 }
 
-fn render(figures: &Figures) -> Result<String, fmt::Error> {
+/// The page in the OpenMetrics text format.
+pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
     let gauge = |registry: &mut Registry, name: &str, help: &str, value: u64| {
         let gauge = Gauge::<i64>::default();
@@ -155,6 +136,20 @@ fn render(figures: &Figures) -> Result<String, fmt::Error> {
         figures.certificate_expires,
     );
 
+    gauge(
+        &mut registry,
+        "roster_expires_timestamp_seconds",
+        "POSIX time at which the roster expires",
+        figures.roster_expires,
+    );
+    gauge(
+        &mut registry,
+        "last_backup_timestamp_seconds",
+        "POSIX time of the last complete `cresset backup`; 0 for none",
+        figures.last_backup,
+    );
+    gauge(&mut registry, "ready", "Whether the hub can publish, as /readyz reports it", u64::from(figures.ready));
+
     let mut text = String::new();
     encode(&mut text, &registry)?;
     Ok(text)
@@ -195,6 +190,9 @@ mod tests {
             certificate_expires: 1_800_000_000,
             barred: ["lu.hub.example".to_owned()].into(),
             stopped: true,
+            roster_expires: 1_810_000_000,
+            last_backup: 1_790_000_001,
+            ready: false,
         };
         let text = render(&figures).unwrap();
         for line in [
@@ -222,6 +220,9 @@ mod tests {
             "cresset_review_overdue 1",
             "cresset_review_oldest_timestamp_seconds 1790000000",
             "cresset_publishes_on_hold 1",
+            "cresset_roster_expires_timestamp_seconds 1810000000",
+            "cresset_last_backup_timestamp_seconds 1790000001",
+            "cresset_ready 0",
             "# EOF",
         ] {
             assert!(text.lines().any(|have| have == line), "no `{line}` in\n{text}");

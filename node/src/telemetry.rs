@@ -1,5 +1,7 @@
 //! Log lines on stderr: text for people, JSON for collectors; never a payload, never a control character.
 
+pub(crate) mod names;
+
 use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
@@ -67,7 +69,7 @@ fn escape(line: &[u8]) -> Vec<u8> {
         Some(content) => (content, b"\n"),
         None => (line, b""),
     };
-    let mut out = cresset_hub::text::clean(&String::from_utf8_lossy(content)).into_bytes();
+    let mut out = cresset_hub::text::clean(&names::annotate(&String::from_utf8_lossy(content))).into_bytes();
     out.extend_from_slice(end);
     out
 }

@@ -195,6 +195,67 @@ fn a_welcome_that_is_none_is_refused_as_9() {
     hub.request("hub.request");
     fs::write(hub.path("welcome"), "congratulations").unwrap();
     hub.run(&["enrol", "finish", "welcome"], 9);
+    let (_, stderr) = hub.run(&["enrol", "finish", "hub.request"], 9);
+    assert!(stderr.contains("is a hub's request to join, not a welcome file"), "{stderr}");
+}
+
+#[test]
+fn a_request_takes_the_consortium_id_and_names_the_country() {
+    let hub = Hub::new();
+    fs::write(hub.path("act.pdf"), "act").unwrap();
+    let request = |id: &str, code| {
+        let line = format!(
+            "enrol request --consortium {id} --country AU --domain a.example --evidence act.pdf --recovery-key-out r -o q"
+        );
+        hub.run(&line.split_whitespace().collect::<Vec<_>>(), code)
+    };
+    assert!(request(CONSORTIUM, 0).0.contains("Australia, not an EU Member State"));
+    assert!(request(&CONSORTIUM.replace("01", "02"), 1).1.contains(CONSORTIUM));
+}
+
+#[test]
+fn errors_are_json_on_stderr_under_json() {
+    let hub = Hub::new();
+    for (arguments, code) in [(&["--json", "status"][..], 8), (&["publish", "--json"], 2), (&["--json"], 2)] {
+        let (stdout, stderr) = hub.run(arguments, code);
+        let error: serde_json::Value = serde_json::from_str(&stderr).unwrap();
+        assert!(stdout.is_empty() && error["error"].is_string() && error["exit_code"] == code, "{stderr}");
+    }
+}
+
+#[test]
+fn completions_need_no_configuration() {
+    let hub = Hub::new();
+    fs::remove_file(hub.path("cresset.toml")).unwrap();
+    assert!(hub.run(&["completions", "bash"], 0).0.contains("--recovery-key-out"));
+}
+
+#[test]
+fn relative_paths_follow_the_file_unless_the_hub_lives_in_the_working_directory() {
+    let hub = Hub::new();
+    fs::create_dir(hub.path("etc")).unwrap();
+    fs::write(hub.path("etc/c.toml"), "data_dir = \"data\"\nkeys = { kind = \"file\", directory = \"keys\" }\n")
+        .unwrap();
+    let resolves_to = |directory: &str| {
+        let mut command = Command::cargo_bin("cresset").unwrap();
+        let output = command.current_dir(hub.path("")).args(["--config", "etc/c.toml", "config", "check"]).unwrap();
+        let (stdout, base) = (String::from_utf8(output.stdout).unwrap(), hub.path(directory).canonicalize().unwrap());
+        ["data", "keys"].iter().all(|name| stdout.contains(base.join(name).to_str().unwrap()))
+    };
+    assert!(resolves_to("etc"));
+    // A hub that an earlier release set up.
+    fs::create_dir_all(hub.path("data/roster")).unwrap();
+    assert!(resolves_to(""));
+    fs::create_dir_all(hub.path("etc/data/roster")).unwrap();
+    assert!(resolves_to("etc"));
+}
+
+#[test]
+fn the_program_carries_its_allocator_options() {
+    let mut command = Command::cargo_bin("cresset").unwrap();
+    let output = command.env("MALLOC_CONF", "confirm_conf:true").arg("--version").unwrap();
+    let report = String::from_utf8(output.stderr).unwrap();
+    assert!(report.contains("global variable malloc_conf): \"narenas:1,"), "{report}");
 }
 
 #[test]

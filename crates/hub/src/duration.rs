@@ -10,7 +10,7 @@ pub fn seconds(text: &str) -> Result<u64, String> {
     }
     let duration: Option<SignedDuration> = text.parse().ok();
     let seconds = duration.and_then(|duration| u64::try_from(duration.as_secs()).ok());
-    seconds.ok_or_else(|| format!("`{text}` is no duration like 90s, 5m or 24h"))
+    seconds.ok_or_else(|| format!("`{text}` is not a valid duration; use a form like 90s, 5m or 24h"))
 }
 
 /// The same in a configuration file.

@@ -17,17 +17,17 @@ const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccountCommand {
-    /// Add an account and print its key, once.
+    /// Add an account. Its API key is printed only once.
     Add(AccountAddArguments),
-    /// All accounts, and what each may see.
+    /// List the accounts and what each may see.
     List,
-    /// Give an account a new key; the ones before count for two more weeks.
+    /// Create a new API key. Older keys stay valid for two weeks.
     Key(AccountKeyArguments),
-    /// Refuse its calls from now on.
+    /// Disable an account.
     Disable(AccountArguments),
-    /// Take its calls again.
+    /// Enable a disabled account.
     Enable(AccountArguments),
-    /// Forget it, its name and keys included.
+    /// Delete an account with its name and keys.
     Remove(AccountArguments),
 }
 
@@ -35,13 +35,13 @@ pub(crate) enum AccountCommand {
 pub(crate) struct AccountAddArguments {
     /// Name of the person or system.
     pub(crate) name: String,
-    /// What it stands for.
+    /// Type of account.
     #[arg(long, value_enum)]
     pub(crate) kind: AccountKind,
     /// Name of its organisation.
     #[arg(long, value_name = "NAME")]
     pub(crate) organisation: String,
-    /// UUID that its organisation has in MISP; made here if absent.
+    /// The organisation's UUID in MISP [default: a new one].
     #[arg(long, value_name = "UUID")]
     pub(crate) organisation_uuid: Option<String>,
     /// Sector under NIS2, for example `energy`.
@@ -50,56 +50,56 @@ pub(crate) struct AccountAddArguments {
     /// Its organisation is a public body.
     #[arg(long)]
     pub(crate) public_body: bool,
-    /// A constituent with a need to know of TLP:AMBER.
+    /// The constituent has a need to know, and may read TLP:AMBER.
     #[arg(long)]
     pub(crate) need_to_know: bool,
-    /// A person who is cleared for TLP:RED; readings are logged.
+    /// The person may read TLP:RED. Each such read is logged.
     #[arg(long)]
     pub(crate) cleared: bool,
-    /// Sharing groups whose content reaches it, by name or id.
+    /// Sharing groups whose content it may read, by name or id.
     #[arg(long, value_name = "GROUP,..", value_delimiter = ',')]
     pub(crate) group: Vec<String>,
-    /// Publish what it hands in, as this hub; own organisation only.
+    /// Publish its events in this hub's name without review. Only for your own organisation.
     #[arg(long)]
     pub(crate) publishes: bool,
-    /// Take events from it that an operator publishes or refuses: `cresset contribution list`.
+    /// Let it submit events for an operator to publish or refuse (`cresset contribution`).
     #[arg(long)]
     pub(crate) contributes: bool,
-    /// Let it look after the accounts of its organisation, over HTTPS; constituents only.
+    /// Let it manage its organisation's accounts over HTTPS. Only for constituents.
     #[arg(long)]
     pub(crate) administers: bool,
-    /// Who it is to the identity provider in [national.oidc]: its tokens then count like the key.
+    /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
     #[arg(long)]
     pub(crate) subject: Option<String>,
-    /// The key is good for reading only.
+    /// Make the key read-only.
     #[arg(long)]
     pub(crate) read_only: bool,
-    /// Client certificate in PEM, instead of or beside the key.
+    /// PEM client certificate that also authenticates this account.
     #[arg(long, value_name = "FILE")]
     pub(crate) certificate: Option<PathBuf>,
-    /// Days that the key counts.
+    /// Days until the key expires.
     #[arg(long, default_value_t = 365)]
     pub(crate) days: u64,
 }
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AccountKeyArguments {
-    /// Its id, from `account list`.
+    /// Account id, from `cresset account list`.
     pub(crate) account: String,
-    /// Days that the key counts.
+    /// Days until the key expires.
     #[arg(long, default_value_t = 365)]
     pub(crate) days: u64,
-    /// End the keys before at once: one of them is lost.
+    /// Revoke the older keys now, for example because one was lost.
     #[arg(long)]
     pub(crate) at_once: bool,
-    /// The new key is good for reading only.
+    /// Make the new key read-only.
     #[arg(long)]
     pub(crate) read_only: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct AccountArguments {
-    /// Its id, from `account list`.
+    /// Account id, from `cresset account list`.
     pub(crate) account: String,
 }
 

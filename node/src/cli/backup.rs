@@ -19,7 +19,7 @@ use crate::control::disk::{BackupAnswer, BackupRequest};
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArguments {
-    /// Directory for backups, best on another disk.
+    /// Backup directory, ideally on another disk. A running hub must be allowed to write there.
     pub(crate) directory: PathBuf,
 }
 
@@ -27,10 +27,10 @@ pub(crate) struct BackupArguments {
 pub(crate) struct RestoreArguments {
     /// Directory with backups.
     pub(crate) directory: PathBuf,
-    /// Which of them; the newest if absent.
+    /// Name of the backup [default: the newest].
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// The consortium id, or a file with it, where the data directory does not hold it any more.
+    /// The consortium id or a file that contains it. Needed if the data directory is empty.
     #[arg(long, value_name = "ID")]
     pub(crate) consortium: Option<String>,
 }
@@ -43,10 +43,11 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
     let client = Client::new(&config.api.socket);
     let made: BackupAnswer = match block_on(client.post("/v1/backup", Query::default(), body)) {
         Err(CommandError::Client(ClientError::Unreachable { .. })) => {
+            super::refuse_root(config)?;
             let store = Store::open(&config.hub.database_dir(), &StoreOptions::default())?;
             back_up(&store, &SoftwareKeys::new(&config.hub), &directory, system_clock()())?
         }
-        made => made?,
+        made => made.map_err(CommandError::with_write_hint)?,
     };
     output.print(&made, disk::backup);
     Ok(ExitCode::Ok)

@@ -104,19 +104,19 @@ pub(crate) enum ClientError {
         source: std::io::Error,
     },
     /// Connected, then nothing.
-    #[error("the daemon took the request and did not answer in {} s", ANSWER_TIMEOUT.as_secs())]
+    #[error("the hub accepted the request but did not answer within {} s", ANSWER_TIMEOUT.as_secs())]
     Silent,
     /// The connection broke.
-    #[error("the connection to the daemon broke")]
+    #[error("the connection to the hub was lost")]
     Http(#[from] hyper::Error),
     /// The answer broke off or is too long.
-    #[error("the daemon's answer broke off")]
+    #[error("the hub's response is incomplete or too long")]
     Cut,
     /// A request that HTTP cannot carry.
-    #[error("that cannot be asked over HTTP")]
+    #[error("invalid request")]
     Request(#[source] hyper::http::Error),
     /// The answer is not what this version expects.
-    #[error("the daemon answered something else than expected; is it of the same version?")]
+    #[error("unexpected response from the hub; is it the same version as this command?")]
     Answer(#[source] serde_json::Error),
     /// The daemon said no.
     #[error("{}", .0.error)]
@@ -140,8 +140,10 @@ impl ClientError {
             Self::Unreachable { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
                 Some("this user may not use the control socket; ask to be added to the group `cresset`".into())
             }
-            Self::Unreachable { .. } => Some("start it with `cresset run`, or name its file with --config".into()),
-            Self::Silent | Self::Http(_) | Self::Cut => Some("the daemon's log says more".into()),
+            Self::Unreachable { .. } => Some(
+                "start it with `systemctl start cresset` or `cresset run`, or select another hub with --config".into(),
+            ),
+            Self::Silent | Self::Http(_) | Self::Cut => Some("see the hub's log: `journalctl -u cresset`".into()),
             Self::Refused(answer) => answer.hint.clone(),
             Self::Request(_) | Self::Answer(_) => None,
         }

@@ -15,7 +15,7 @@ use crate::config::Config;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Check the configuration file and print what it comes to.
+    /// Validate the configuration and print the effective settings.
     Check,
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     output.print(&checked, |checked| {
         let mut table = Table::new(2);
         checked.settings.iter().for_each(|(key, value)| table.row([key, value]));
-        format!("{} is a valid configuration and comes to:\n{}", checked.config, table.render())
+        format!("{} is valid. Effective settings:\n{}", checked.config, table.render())
     });
     Ok(ExitCode::Ok)
 }

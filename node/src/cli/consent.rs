@@ -15,9 +15,9 @@ use crate::control::consent::ConsentAnswer;
 
 #[derive(Debug, Args)]
 pub(crate) struct RosterConsentArguments {
-    /// Unsigned body, from the new officers. `cresset-pki roster diff --body` says what it changes.
+    /// Unsigned roster from the new officers. `cresset-pki roster diff --body` shows what it changes.
     pub(crate) body: PathBuf,
-    /// Its digest, over a second channel.
+    /// Its digest, obtained through a second channel such as the telephone.
     #[arg(long, value_name = "HEX")]
     pub(crate) digest: String,
     /// Where to write the proof for the officers.

@@ -23,13 +23,13 @@ pub(crate) struct ContactsArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContactsCommand {
-    /// Tell all other hubs whom to call at this one; replaces everything stated before.
+    /// Set this hub's contacts and send them to all hubs. Replaces the previous ones.
     State(ContactsStateArguments),
-    /// Say that this hub's contacts are still right.
+    /// Confirm that this hub's contacts are still correct.
     Renew,
-    /// Destroy this hub's contacts, here and at every other hub.
+    /// Erase this hub's contacts, here and at every other hub.
     Erase,
-    /// Encrypt all contacts to a member without a log whose role may read them.
+    /// Export all contacts, encrypted for an associate member who may read them.
     Copy(ContactsCopyArguments),
 }
 

@@ -14,13 +14,13 @@ use crate::control::contributions::ContributionAnswer;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContributionCommand {
-    /// Everything that waits, oldest first.
+    /// List the waiting items, oldest first.
     List,
-    /// What is in one.
+    /// Show a contribution.
     Show(ContributionShowArguments),
-    /// Publish one, under the same rules as `cresset publish`.
+    /// Publish a contribution, under the same rules as `cresset publish`.
     Publish(ContributionPublishArguments),
-    /// Refuse one. Its author reads the reason.
+    /// Refuse a contribution. Its author sees the reason.
     Refuse(ContributionRefuseArguments),
 }
 
@@ -28,7 +28,7 @@ pub(crate) enum ContributionCommand {
 pub(crate) struct ContributionShowArguments {
     /// Its number in `cresset contribution list`.
     pub(crate) id: u64,
-    /// Also write its document into a file, for example for a plan that a second person approves.
+    /// Also save the event to a file, for example to make a plan for approval.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
@@ -43,7 +43,7 @@ pub(crate) struct ContributionPublishArguments {
     /// Hubs by country, domain or id, comma-separated.
     #[arg(long, value_name = "HUB,..")]
     pub(crate) to: Option<String>,
-    /// Decide and explain, release nothing.
+    /// Show who would receive what, and send nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -52,7 +52,7 @@ pub(crate) struct ContributionPublishArguments {
 pub(crate) struct ContributionRefuseArguments {
     /// Its number in `cresset contribution list`.
     pub(crate) id: u64,
-    /// Why; its author reads it.
+    /// Reason; shown to the author.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }

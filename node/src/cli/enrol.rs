@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::enrol::request::{Order, country, designation};
 use cresset_hub::lifecycle::enrol::{EnrolError, finish as welcome, recovery, request as requests};
@@ -24,7 +25,7 @@ use serde::Serialize;
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::output::table::Table;
-use super::{CommandError, Outcome, files};
+use super::{CommandError, Outcome, files, init};
 use crate::config::Config;
 use crate::key_stores;
 
@@ -34,33 +35,36 @@ const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EnrolCommand {
-    /// Make the hub's keys on its token and write the request for the officers.
+    /// Create the hub's keys on its token and write a request for the officers.
     Request(EnrolRequestArguments),
-    /// Take in the welcome bundle that the officers sent back.
+    /// Import the welcome file that the officers sent back.
     Finish(EnrolFinishArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct EnrolRequestArguments {
-    /// Member State, two letters.
+    /// Consortium id from an officer, or a file that contains it. Not needed after `cresset init`.
+    #[arg(long, value_name = "ID")]
+    pub(crate) consortium: Option<String>,
+    /// Two-letter country code of the Member State, such as AT.
     #[arg(long)]
     pub(crate) country: String,
-    /// Whose law governs relaying; the country if absent.
+    /// Country whose law applies to relaying [default: --country].
     #[arg(long, value_name = "COUNTRY")]
     pub(crate) jurisdiction: Option<String>,
     /// DNS name of the hub.
     #[arg(long)]
     pub(crate) domain: String,
-    /// Where other hubs reach it; repeatable. NETWORK is `internet` if absent.
+    /// Address at which other hubs reach this one; repeatable. NETWORK defaults to `internet`.
     #[arg(long, value_name = "HOST:PORT[@NETWORK]")]
     pub(crate) endpoint: Vec<Endpoint>,
-    /// The act that designated the hub; only its SHA-256 is sent.
+    /// The legal act that designates the hub. Only its SHA-256 digest is sent.
     #[arg(long, value_name = "FILE")]
     pub(crate) evidence: PathBuf,
     /// Where to write the recovery key. Keep that file offline; the hub does not need it.
     #[arg(long, value_name = "FILE")]
     pub(crate) recovery_key_out: PathBuf,
-    /// Roster chain of the consortium, to check its id and that the request fits.
+    /// The consortium's roster file, to check the request against it.
     #[arg(long, value_name = "FILE")]
     pub(crate) founding: Option<PathBuf>,
     /// Where to write the request.
@@ -70,7 +74,7 @@ pub(crate) struct EnrolRequestArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct EnrolFinishArguments {
-    /// Welcome bundle.
+    /// Welcome file from the officers.
     pub(crate) welcome: PathBuf,
 }
 
@@ -80,6 +84,7 @@ struct Requested {
     digest: String,
     hub: String,
     domain: String,
+    country: String,
     log: String,
     log_id: String,
     consortium: String,
@@ -98,13 +103,20 @@ struct Finished {
 pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> Outcome {
     let now = system_clock()();
     let home = DataDir::new(&config.hub);
+    if let Some(text) = &arguments.consortium {
+        init::create_data_dir(config, &init::consortium(text)?)?;
+    }
     let consortium = known_consortium(&home)?;
     // Everything that can be wrong with the arguments comes before any key is made.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
     let (country, jurisdiction) = (country(&arguments.country)?, country(jurisdiction)?);
     let designation = designation(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
-    let founding = arguments.founding.as_ref().map(|path| files::read(path, ROSTER_CHAIN_BYTES_MAX)).transpose()?;
+    let founding = arguments
+        .founding
+        .as_ref()
+        .map(|path| files::read_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster))
+        .transpose()?;
     let roster = founding.map(|bytes| current_roster(&consortium, &bytes, now)).transpose()?;
 
     let keys = key_stores::open(config)?;
@@ -134,6 +146,7 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
         digest: HEXLOWER.encode(checked.digest()),
         hub: checked.body().hub.to_string(),
         domain: checked.body().domain.clone(),
+        country: country.to_string(),
         log: checked.manifest().origin.as_str().to_owned(),
         log_id: checked.log_id().to_string(),
         consortium: consortium.to_string(),
@@ -147,7 +160,7 @@ pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: 
     let now = system_clock()();
     let home = DataDir::new(&config.hub);
     known_consortium(&home)?;
-    let bundle = files::read(&arguments.welcome, WELCOME_BYTES_MAX)?;
+    let bundle = files::read_kind(&arguments.welcome, WELCOME_BYTES_MAX, FileKind::Welcome)?;
     let keys: Arc<dyn KeyStore> = key_stores::open(config)?;
     let roster = welcome::finish(&home, &*keys, &bundle, now, welcome::Occasion::Enrolment)?;
     let answer = Finished {
@@ -187,6 +200,7 @@ fn requested(answer: &Requested) -> String {
     let mut table = Table::new(2);
     table.row(["request", &answer.request]);
     table.row(["digest", &answer.digest]);
+    table.row(["country", &cresset_cli::country::describe(&answer.country)]);
     table.row(["hub id", &answer.hub]);
     table.row(["log", &format!("{} ({})", answer.log, answer.log_id)]);
     table.row(["consortium", &answer.consortium]);
@@ -210,7 +224,7 @@ fn finished(answer: &Finished) -> String {
     table.row(["hubs", &format!("{} active", answer.hubs)]);
     answer.warnings.iter().for_each(|warning| table.row(["warning", warning]));
     format!(
-        "Enrolled: roster, keys and certificate fit together.\n{}\nNext: `cresset doctor`, then `cresset run`.\n",
+        "Enrolled: roster, keys and certificate fit together.\n{}\nNext: `cresset doctor`, then `systemctl enable --now cresset` or `cresset run`.\n",
         table.render()
     )
 }

@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use cresset_cli::FileKind;
 use cresset_gateway::accounts::AccountError;
 use cresset_gateway::listener::ListenerError;
 use cresset_gateway::oidc::OidcError;
@@ -18,8 +19,8 @@ use cresset_policy::{EngineError, SourceError};
 use cresset_protocol::membership::spoken::SpokenError;
 use cresset_provenance::StoreError;
 use cresset_provenance::backup::RestoreError;
-use cresset_token::KeyStoreError;
 use cresset_token::isolated::ServeError;
+use cresset_token::{KeyStoreError, PinError};
 use thiserror::Error;
 
 use super::client::ClientError;
@@ -48,13 +49,13 @@ pub(crate) enum CommandError {
     #[error(transparent)]
     Restore(#[from] RestoreError),
     /// A leaf without a signed head over it.
-    #[error("the object's leaf is not signed yet")]
+    #[error("the object's log entry is not signed yet")]
     Unsigned,
     /// Something that needs the files for itself.
-    #[error("the node runs, and only a stopped one can be repaired")]
+    #[error("the hub is running; stop it before a repair")]
     DaemonRuns,
     /// The daemon could not look through its store.
-    #[error("the store cannot be looked through: {0}")]
+    #[error("cannot check the store: {0}")]
     Inspection(String),
     /// The token.
     #[error(transparent)]
@@ -128,21 +129,40 @@ pub(crate) enum CommandError {
         bytes_max: usize,
     },
     /// A file of contacts that cannot be read.
-    #[error("`{}` holds no contacts", path.display())]
+    #[error("`{}` is not a valid contacts file", path.display())]
     Contacts {
         /// The file.
         path: PathBuf,
         /// Line and key.
         source: Box<toml::de::Error>,
     },
+    /// `--json` without a command.
+    #[error("a command is missing; see --help")]
+    NoCommand,
+    /// Root would create files that the service cannot read.
+    #[error("`{}` belongs to the user cresset, which could not read files that root writes there", .0.display())]
+    Root(PathBuf),
+    /// A reload cannot change these settings.
+    #[error("a change of data_dir, fence_dir, [keys] or [former_keys] needs a restart")]
+    NeedsRestart,
+    /// A file of another kind than the command needs.
+    #[error("`{}` is {}, not {}", path.display(), found.name(), wanted.name())]
+    WrongFile {
+        /// The file.
+        path: PathBuf,
+        /// What it is.
+        found: FileKind,
+        /// What it should be.
+        wanted: FileKind,
+    },
     /// `cresset init` has not run.
     #[error("this hub does not know its consortium yet")]
     NotInitialised,
     /// Nothing to compare a backup with.
-    #[error("nothing here says which consortium this hub belongs to")]
+    #[error("the data directory has no consortium id")]
     ConsortiumUnknown,
     /// Not a consortium id.
-    #[error("`{text}` is no consortium id, nor a file with one")]
+    #[error("`{text}` is neither a consortium id nor a file that contains one")]
     ConsortiumId {
         /// What was given.
         text: String,
@@ -153,13 +173,13 @@ pub(crate) enum CommandError {
     #[error("`{}` does not say which hub it belongs to", .0.display())]
     RecoveryFile(PathBuf),
     /// Roster and certificates are gone too.
-    #[error("this hub has neither roster nor certificates any more")]
+    #[error("this hub's roster and certificates are missing")]
     WelcomeMissing,
     /// The wrapped ML-DSA keys went with the disk.
     #[error("this hub's ML-DSA keys are not on the token, and neither this disk nor the recovery file has them")]
     SoftwareKeysMissing,
     /// New encryption keys without a copy for the recovery file.
-    #[error("new encryption keys need --recovery-out FILE: without it nobody opens them after a loss")]
+    #[error("new encryption keys need --recovery-out FILE; without that copy they cannot be recovered")]
     RecoveryOutMissing,
     /// The metrics address is taken.
     #[error("cannot serve metrics at {address}")]
@@ -170,13 +190,13 @@ pub(crate) enum CommandError {
         source: io::Error,
     },
     /// No runtime, or no signals.
-    #[error("the system refuses threads or signals")]
+    #[error("the hub's runtime failed")]
     Runtime(#[source] io::Error),
     /// The daemon's answer does not hold what it should.
-    #[error("the daemon answered something else than expected; is it of the same version?")]
+    #[error("unexpected response from the hub; is it the same version as this command?")]
     BadAnswer,
     /// A value that JSON cannot carry.
-    #[error("that cannot be written as JSON")]
+    #[error("cannot encode the request as JSON")]
     Json(#[source] serde_json::Error),
 }
 
@@ -185,12 +205,35 @@ impl CommandError {
         Self::File { path: path.to_owned(), source }
     }
 
+    /// For commands that make the running hub write somewhere: systemd lets it write to few places.
+    pub(crate) fn with_write_hint(mut self) -> Self {
+        if let Self::Client(ClientError::Refused(answer)) = &mut self
+            && answer.code == "failure"
+            && answer.hint.is_none()
+        {
+            answer.hint = Some(
+                "the hub writes this itself; as a service it can write to /var/backups/cresset, /var/spool/cresset and the \
+                 ReadWritePaths of its drop-ins (docs/install.md)"
+                    .to_owned(),
+            );
+        }
+        self
+    }
+
+    /// The message and its causes on one line, for the log.
+    pub(crate) fn with_causes(&self) -> String {
+        let causes = std::iter::successors(self.source(), |cause| (*cause).source());
+        causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
+    }
+
     /// The exit code.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::ConsortiumId { .. } | Self::RecoveryOutMissing | Self::Contacts { .. } => {
                 ExitCode::Usage
             }
+            Self::NoCommand => ExitCode::Usage,
+            Self::WrongFile { .. } => ExitCode::Integrity,
             Self::Client(error) => error.exit_code(),
             Self::Enrol(error) => enrol_exit_code(error),
             Self::KeyStore(error)
@@ -224,28 +267,37 @@ impl CommandError {
             Self::Client(error) => return error.hint(),
             Self::Input { hint, .. } => return hint.clone(),
             Self::Enrol(error) => return error.hint().map(str::to_owned),
-            Self::Config(ConfigError::Read { .. }) => "`cresset init` writes a commented one; --config names another",
-            Self::Config(ConfigError::Parse { .. }) => "the example in deploy/config/cresset.toml explains every key",
+            Self::Config(ConfigError::Read { .. }) => "`cresset init` creates the file; use --config for another path",
+            Self::Config(ConfigError::Parse { .. }) => "docs/reference/configuration.md explains every key",
             Self::Document(_) => "it reads MISP, STIX 2, CSAF, IntelMQ and IEP 2.0 as JSON",
             Self::Socket(error) => error.hint(),
             Self::KeyStore(KeyStoreError::PinRefused) => {
                 "check the PIN; it is not tried again, so that the token does not lock"
             }
             Self::KeyStore(KeyStoreError::LoginUnanswered) => {
-                "look at the token's counter of failed tries and check the PIN before you start the hub again"
+                "check the PIN and the token's count of failed logins before you start the hub again"
             }
-            Self::KeyStore(_) => "`cresset doctor` looks at the token step by step",
+            Self::KeyStore(KeyStoreError::Pin(PinError::NoCredential { .. })) => {
+                "run this at a terminal to type the PIN, or set CREDENTIALS_DIRECTORY to a directory with the PIN file"
+            }
+            Self::Root(_) => "run it as that user: `sudo -u cresset cresset ...`",
+            Self::WrongFile { .. } => {
+                "ask the officers for the right file; `cresset-pki inspect FILE` describes a file"
+            }
+            Self::KeyStore(_) => "`cresset doctor` checks the token step by step",
             Self::DataDir(DataDirError::OtherConsortium(_)) => "one data directory is one hub; use another data_dir",
             Self::Contacts { .. } => "the guide docs/guides/operator.md has an example",
             Self::Unsigned => "try again in a few seconds; `cresset status` says why signing waits",
             Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
-            Self::NotInitialised => "`cresset init --consortium ID`, with the id that the officers gave you",
+            Self::NotInitialised => {
+                "give `cresset init` or `cresset enrol request` the officers' id with --consortium ID"
+            }
             Self::ConsortiumUnknown => "add --consortium ID, with the id that the officers gave you",
             Self::ConsortiumId { .. } => {
                 "it has 64 hexadecimal digits, or 16 groups of 6 digits; the officers publish it as `consortium.id`"
             }
             Self::RecoveryFile(_) => "use the file that `cresset enrol request` completed when the request was made",
-            Self::WelcomeMissing => "name the officers' welcome bundle with --welcome; they can make it again",
+            Self::WelcomeMissing => "pass the welcome file with --welcome; the officers can create it again",
             Self::SoftwareKeysMissing => {
                 "`cresset restore` a backup first, name a newer --supplement, or put a copy of the `software_keys` directory back; \
                  without any, follow docs/guides/lose-a-token.md"
@@ -260,7 +312,10 @@ impl CommandError {
     }
 
     /// Prints message, causes and hint to stderr.
-    pub(crate) fn print(&self) {
+    pub(crate) fn print(&self, json: bool) {
+        if json {
+            return cresset_cli::print_error(true, self, self.hint().as_deref(), self.exit_code() as u8);
+        }
         let mut text = String::new();
         lines(&mut text, "error: ", &self.to_string());
         let mut cause = self.source();

@@ -13,7 +13,7 @@ use crate::control::log::{EvidenceAnswer, EvidenceItem};
 
 #[derive(Debug, Args)]
 pub(crate) struct EvidenceArguments {
-    /// Write each proof as a file for `cresset-audit evidence verify` into this directory.
+    /// Write the proofs to this directory, for `cresset-audit evidence verify`.
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) write: Option<PathBuf>,
 }

@@ -5,6 +5,8 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use cresset_cli::FileKind;
+
 use super::CommandError;
 
 /// Reads a file, or standard input for `-`, no further than the limit.
@@ -21,6 +23,15 @@ pub(crate) fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandErro
         return Err(CommandError::TooLong { path: path.to_owned(), bytes_max });
     }
     Ok(bytes)
+}
+
+/// Like [`read`], but says what the file is if it is recognisably not the wanted kind.
+pub(crate) fn read_kind(path: &Path, bytes_max: usize, wanted: FileKind) -> Result<Vec<u8>, CommandError> {
+    let bytes = read(path, bytes_max)?;
+    match FileKind::of(&bytes) {
+        Some(found) if !wanted.fits(&bytes) => Err(CommandError::WrongFile { path: path.to_owned(), found, wanted }),
+        _ => Ok(bytes),
+    }
 }
 
 /// Writes a file anew.

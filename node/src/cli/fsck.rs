@@ -28,11 +28,10 @@ const POLL: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
 pub(crate) struct FsckArguments {
-    /// Mend what can be mended; the node must be stopped. When it runs again it fetches what peers have; what only a backup
-    /// has is listed.
+    /// Repair damage; the hub must be stopped. It fetches missing data from other hubs at its next start. Data that only a backup has is listed.
     #[arg(long)]
     pub(crate) repair: bool,
-    /// Give up the objects and drafts that cannot be decrypted, so that the hub stops reporting them. Try a backup first.
+    /// Discard objects and drafts that cannot be decrypted. Try restoring a backup first.
     #[arg(long, requires = "repair")]
     pub(crate) discard_unreadable: bool,
 }
@@ -69,6 +68,7 @@ fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> R
 }
 
 fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckAnswer, CommandError> {
+    super::refuse_root(config)?;
     let home = DataDir::new(&config.hub);
     let chain = home.chain(system_clock()(), &Verifier)?;
     let roster = chain.effective();

@@ -12,13 +12,13 @@ use crate::control::recovery::GateRequest;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GateCommand {
-    /// Let the hub sign although too few hubs confirm its newest head. Takes two people: two Unix users, within ten minutes.
+    /// Allow signing although too few hubs confirmed the log. Two Unix users must run this within ten minutes.
     Open(GateOpenArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct GateOpenArguments {
-    /// Why this disk surely holds the newest state; recorded with the user's id.
+    /// Why you are sure that this disk has the newest state; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }

@@ -14,7 +14,7 @@ use crate::control::recovery::{GenerationAnswer, GenerationReason, GenerationReq
 
 #[derive(Debug, Args)]
 pub(crate) struct NextGenerationArguments {
-    /// Why the current one cannot go on.
+    /// Why the current log cannot continue.
     #[arg(long, value_enum)]
     pub(crate) reason: GenerationReason,
     /// Where to write the request.

@@ -20,7 +20,7 @@ const RELEASES_SHOWN: usize = 20;
 pub(crate) struct ImpactArguments {
     /// Country, domain or hub id.
     pub(crate) hub: String,
-    /// A day (2026-12-01) or a moment (2026-12-01T08:00:00Z), in UTC.
+    /// Start date (2026-12-01) or time (2026-12-01T08:00:00Z), in UTC.
     #[arg(long, value_name = "DATE", value_parser = moment)]
     pub(crate) since: Option<u64>,
 }

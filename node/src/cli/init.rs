@@ -1,9 +1,11 @@
-//! `cresset init`: a commented configuration and an empty home. Never overwrites anything.
+//! `cresset init`: a commented configuration and an empty data directory. Never overwrites anything.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 use clap::Args;
 use cresset_hub::state::data_dir::DataDir;
@@ -15,12 +17,13 @@ use super::exit_code::ExitCode;
 use super::output::Output;
 use super::{CommandError, Outcome, files};
 use crate::config::{Config, EXAMPLE};
+use crate::service::user::ServiceUser;
 
 const CONSORTIUM_FILE_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArguments {
-    /// Consortium id, from out of band: hexadecimal, digits, or a file with it.
+    /// Consortium id from an officer: hexadecimal, digit groups, or a file that contains it.
     #[arg(long, value_name = "ID")]
     pub(crate) consortium: String,
 }
@@ -38,11 +41,10 @@ pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Out
     let config_written = write_example(path)?;
     let config = Config::load(path)?;
     let data_dir = &config.hub.data_dir;
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir);
-    made.map_err(|source| CommandError::file(data_dir, source))?;
-    let home = DataDir::new(&config.hub);
-    home.create()?;
-    home.set_consortium(&consortium)?;
+    match ServiceUser::instead_of_root(data_dir) {
+        Some(user) => repeat_as(user, path, &consortium)?,
+        None => create_data_dir(&config, &consortium)?,
+    }
     let answer = Initialised {
         config: path.display().to_string(),
         config_written,
@@ -51,6 +53,30 @@ pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Out
     };
     output.print(&answer, text);
     Ok(ExitCode::Ok)
+}
+
+/// Creates the data directory for a consortium. Refuses one that belongs to another.
+pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Result<(), CommandError> {
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.hub.data_dir);
+    made.map_err(|source| CommandError::file(&config.hub.data_dir, source))?;
+    let data_dir = DataDir::new(&config.hub);
+    data_dir.create()?;
+    Ok(data_dir.set_consortium(consortium)?)
+}
+
+/// Runs `init` again as the service user, so that the new files are that user's.
+fn repeat_as(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Result<(), CommandError> {
+    let mut command = Command::new("/proc/self/exe");
+    command.args(["init", "--consortium", &consortium.to_string(), "--config"]).arg(config);
+    if cresset_cli::wants_json() {
+        command.arg("--json");
+    }
+    let status = command.uid(user.uid).gid(user.gid).stdout(Stdio::null()).status().map_err(CommandError::Runtime)?;
+    if !status.success() {
+        // The child has printed the error.
+        std::process::exit(status.code().unwrap_or(ExitCode::Failure as i32));
+    }
+    Ok(())
 }
 
 fn text(done: &Initialised) -> String {
@@ -80,7 +106,8 @@ fn write_example(path: &Path) -> Result<bool, CommandError> {
     if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
         fs::create_dir_all(directory).map_err(at)?;
     }
-    match OpenOptions::new().write(true).create_new(true).mode(0o640).open(path) {
+    // The service user must be able to read it, and it holds no secrets.
+    match OpenOptions::new().write(true).create_new(true).mode(0o644).open(path) {
         Ok(mut file) => file.write_all(EXAMPLE.as_bytes()).and_then(|()| file.sync_all()).map(|()| true).map_err(at),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(at(error)),

@@ -19,16 +19,16 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaveArguments {
-    /// Say what would happen, and change nothing.
+    /// Show what would happen, and change nothing.
     #[arg(long, required_unless_present = "confirm", conflicts_with = "confirm")]
     pub(crate) dry_run: bool,
-    /// Do it. Takes this hub's domain, so that nobody leaves by mistake: there is no way back.
+    /// Leave now. Give this hub's domain to confirm; this cannot be undone.
     #[arg(long, value_name = "DOMAIN", requires = "reason")]
     pub(crate) confirm: Option<String>,
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
-    /// Keep an object of another hub on a legal ground, which the log states; repeatable.
+    /// Keep another hub's object on a legal ground, which is recorded in the log; repeatable.
     #[arg(long, value_name = "UUID=GROUND", value_parser = hold)]
     pub(crate) hold: Vec<Hold>,
     /// Where to write the proof for the officers.
@@ -37,7 +37,7 @@ pub(crate) struct LeaveArguments {
 }
 
 fn hold(text: &str) -> Result<Hold, &'static str> {
-    let (object, ground) = text.split_once('=').ok_or("it takes an object and the ground: UUID=GROUND")?;
+    let (object, ground) = text.split_once('=').ok_or("expected UUID=GROUND")?;
     Ok(Hold { object: object.to_owned(), ground: ground.to_owned() })
 }
 

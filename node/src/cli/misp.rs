@@ -18,23 +18,23 @@ use super::{Outcome, block_on};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MispCommand {
-    /// The servers of the configuration.
+    /// List the configured servers and feeds.
     List,
-    /// Ask a server who it is, what this hub may do there, and whom it tells.
+    /// Test the connection and show this hub's permissions on the server.
     Test(MispArguments),
-    /// Publish now what its organisations published.
+    /// Fetch the server's published events now, and publish them.
     Pull(MispArguments),
-    /// Give it now what this hub's organisation may see.
+    /// Send the server the events that your organisation may see, now.
     Push(MispArguments),
-    /// What became of its events, one by one where somebody may have to do something.
+    /// Show the synchronisation state and the events that need attention.
     Status(MispArguments),
-    /// Take back from the other hubs what an event said that was deleted on the server.
+    /// Withdraw an event that was deleted on the server.
     Withdraw(MispWithdrawArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct MispArguments {
-    /// Its name in the configuration.
+    /// The server's name in the configuration.
     pub(crate) name: String,
 }
 

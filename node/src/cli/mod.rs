@@ -18,6 +18,7 @@ mod files;
 mod fsck;
 mod gate;
 mod generation;
+mod help;
 mod impact;
 mod init;
 mod leaving;
@@ -58,6 +59,7 @@ use self::exit_code::ExitCode;
 use self::export::ExportArguments;
 use self::gate::GateCommand;
 use self::generation::NextGenerationArguments;
+use self::help::HELP;
 use self::impact::ImpactArguments;
 use self::init::InitArguments;
 use self::leaving::LeaveArguments;
@@ -76,18 +78,12 @@ use self::roster::RosterCommand;
 use self::search::SearchArguments;
 use crate::config::{Config, DEFAULT_PATH};
 use crate::gateways::Gateways;
+use crate::service::user::ServiceUser;
 use crate::telemetry::{self, LogFormat};
 
 /// Runs the command that the process was started with.
 pub fn main() -> ProcessExitCode {
-    let cli = match Cli::try_parse() {
-        Ok(cli) => cli,
-        Err(error) => {
-            // Help goes to stdout with 0, a mistake to stderr with 2. Nobody is left to tell if that pipe is closed.
-            let _ = error.print();
-            return if error.use_stderr() { ExitCode::Usage.into() } else { ExitCode::Ok.into() };
-        }
-    };
+    let cli: Cli = cresset_cli::parse(&HELP);
     telemetry::start(cli.log_format, cli.verbose);
     let output = Output { json: cli.json };
     if cli.version {
@@ -95,35 +91,39 @@ pub fn main() -> ProcessExitCode {
         return ExitCode::Ok.into();
     }
     let Some(command) = &cli.command else {
-        eprintln!("{}", Cli::command().render_help());
+        if cli.json {
+            CommandError::NoCommand.print(true);
+        } else {
+            eprintln!("{}", HELP.apply(Cli::command()).render_help());
+        }
         return ExitCode::Usage.into();
     };
     match run(command, &cli.config, output) {
         Ok(code) => code.into(),
         Err(error) => {
-            error.print();
+            error.print(cli.json);
             error.exit_code().into()
         }
     }
 }
 
-/// A hub: share cyber threat intelligence with the hubs of your consortium.
+/// Share cyber threat intelligence with the other hubs of your consortium.
 #[derive(Debug, Parser)]
-#[command(name = "cresset", about, disable_version_flag = true, max_term_width = 100)]
+#[command(name = "cresset", disable_version_flag = true, max_term_width = 100)]
 pub(crate) struct Cli {
     /// Configuration file.
     #[arg(long, global = true, value_name = "FILE", default_value = DEFAULT_PATH)]
     pub(crate) config: PathBuf,
-    /// Print one JSON document instead of text.
+    /// Print results and errors as JSON.
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// How log lines look; people at a terminal get text, everything else JSON.
+    /// Log format [default: human at a terminal, otherwise json].
     #[arg(long, global = true, value_enum, value_name = "FORMAT")]
     pub(crate) log_format: Option<LogFormat>,
-    /// Log more; twice for everything.
+    /// Log more detail; give it twice for everything.
     #[arg(long, short, global = true, action = clap::ArgAction::Count)]
     pub(crate) verbose: u8,
-    /// Print the versions of program, protocol, store and suite.
+    /// Print the versions of the program, protocol, store and cipher suite.
     #[arg(long, short = 'V')]
     pub(crate) version: bool,
     #[command(subcommand)]
@@ -132,92 +132,92 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Write a commented configuration and make the data directory.
+    /// Create the configuration file and the data directory.
     Init(InitArguments),
     /// Join a consortium.
     #[command(subcommand)]
     Enrol(EnrolCommand),
     /// Run the hub.
     Run,
-    /// Keep a token's module away from the hub's own process. The hub starts this itself.
+    /// Run a token's PKCS#11 module in a separate process. The hub starts this itself.
     #[command(hide = true)]
     Signer,
-    /// Share a document, or see with --dry-run what would be shared with whom.
+    /// Share MISP events with other hubs.
     Publish(PublishArguments),
-    /// Plans of a release: what one would do, and a second person's approval.
+    /// Show or approve a release plan.
     #[command(subcommand)]
     Plan(PlanCommand),
-    /// What waits for a person: objects of other hubs that were not taken, and own units that nobody gets yet.
+    /// List and decide items that need a person's review.
     #[command(subcommand)]
     Review(ReviewCommand),
-    /// What is held only because it is unlabelled or unclear, by source, with a request to send.
+    /// List content that is held for a missing or unclear label.
     Held,
-    /// Say how the labels of a document are read, element by element. Needs no running hub.
+    /// Explain a document's TLP and other labels; works offline.
     Marking(MarkingArguments),
-    /// Find out which objects brought a value (an address, a network, a domain, a URL, a hash), in any spelling.
+    /// Find objects that contain an address, network, domain, URL or hash.
     Search(SearchArguments),
-    /// Show an object: its units, its native form, where it stands.
+    /// Show an object with its content and its place in the log.
     Show(ShowArguments),
-    /// Read a log: this hub's own, or the mirror of another's; look for damage.
+    /// Read, check or export the signed log of a hub.
     Log(LogArguments),
-    /// The other hubs: connection, mirror, lag.
+    /// List the other hubs with their connection and replication state.
     Peers,
-    /// Have nothing to do with another hub, at once and until further notice.
+    /// Block or unblock a hub.
     #[command(subcommand)]
     Peer(PeerCommand),
-    /// Stop everything that this hub gives out, at once and until further notice.
+    /// Stop or resume all sharing (emergency stop).
     #[command(subcommand)]
     Release(ReleaseCommand),
-    /// What this hub released to another, by marking and personal data: for the day on which that one is compromised.
+    /// Summarise what a hub received from you, for example after a breach.
     Impact(ImpactArguments),
-    /// Whom to call at each hub, at any hour.
+    /// Show or set the emergency contacts of the hubs.
     Contacts(ContactsArguments),
-    /// Leave the consortium for good: destroy what this hub holds of others, say so in its log, and end the log.
+    /// Leave the consortium permanently and erase other hubs' data.
     Leave(LeaveArguments),
-    /// The rules that decide what this hub releases: write them, put them in force, see what they decided and why.
+    /// Check, adopt and explain the rules for sharing.
     #[command(subcommand)]
     Policy(PolicyCommand),
-    /// What people ordered here that only people may decide: who, when and why.
+    /// List operators' decisions: who, when and why.
     Orders,
-    /// How this hub is doing.
+    /// Show the state of this hub.
     Status,
-    /// Who may call the national side: MISP servers, scripts and persons behind this hub.
+    /// Manage HTTPS accounts for MISP servers, scripts and people.
     #[command(subcommand)]
     Account(AccountCommand),
-    /// MISP servers that this hub exchanges events with: what their organisations publish, and what they may see.
+    /// Synchronise with the MISP servers in the configuration.
     #[command(subcommand)]
     Misp(MispCommand),
-    /// Events that accounts of the national side handed in for you to publish or refuse.
+    /// Publish or refuse events that accounts submitted.
     #[command(subcommand)]
     Contribution(ContributionCommand),
-    /// Print the description of the national side's API, for other programs (OpenAPI 3.1).
+    /// Print the OpenAPI 3.1 description of the HTTPS API.
     Openapi,
-    /// The roster of members.
+    /// Import or approve a roster (the signed list of members).
     #[command(subcommand)]
     Roster(RosterCommand),
-    /// The issuing CA's list of revoked certificates.
+    /// Import a certificate revocation list.
     #[command(subcommand)]
     Crl(CrlCommand),
-    /// Logs that signed two histories, with the proof that anybody can verify.
+    /// List hubs whose log forked, and export the proof.
     Evidence(EvidenceArguments),
-    /// The start-up gate, which keeps a restored hub from forking its log.
+    /// Override the start-up check that protects a restored log.
     #[command(subcommand)]
     Gate(GateCommand),
-    /// Ask the officers for the next generation of this hub's log, after it was lost or forked.
+    /// Request a new log after this hub's log was lost or forked.
     NextGeneration(NextGenerationArguments),
-    /// Ask the officers for new keys and a new certificate.
+    /// Request new keys and a new certificate.
     Renew(RenewArguments),
-    /// Bring a hub back whose data directory is gone: its log from peers, private openings from backups.
+    /// Rebuild a lost data directory from the other hubs.
     Recover(RecoverArguments),
-    /// Write an audit bundle into a new directory.
+    /// Export the logs as a bundle for an auditor.
     Export(ExportArguments),
-    /// Back the hub up, also while it runs; later backups in the same directory add only what is new.
+    /// Make an incremental backup, also while the hub runs.
     Backup(BackupArguments),
-    /// Bring a backup back into an empty data directory: objects, accounts and wrapped keys.
+    /// Restore a backup into an empty data directory.
     Restore(RestoreArguments),
-    /// Check token, clock, disk, ports, roster and daemon, and say what to do.
+    /// Check token, clock, disk, ports and roster, and suggest fixes.
     Doctor,
-    /// The configuration file.
+    /// Check the configuration file.
     #[command(subcommand)]
     Config(ConfigCommand),
 }
@@ -231,9 +231,9 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Init(arguments) => init::run(config, arguments, output),
         Command::Config(ConfigCommand::Check) => config::check(config, output),
         Command::Doctor => doctor::run(config, output),
-        Command::Enrol(EnrolCommand::Request(arguments)) => enrol::request(&Config::load(config)?, arguments, output),
-        Command::Enrol(EnrolCommand::Finish(arguments)) => enrol::finish(&Config::load(config)?, arguments, output),
-        Command::Run => run::run(&Config::load(config)?),
+        Command::Enrol(EnrolCommand::Request(arguments)) => enrol::request(&as_owner(config)?, arguments, output),
+        Command::Enrol(EnrolCommand::Finish(arguments)) => enrol::finish(&as_owner(config)?, arguments, output),
+        Command::Run => run::run(config, as_owner(config)?),
         Command::Signer => signer::run(),
         Command::Publish(arguments) => publish::run(&client(config)?, arguments, output),
         Command::Plan(command) => plan::run(&client(config)?, command, output),
@@ -271,10 +271,24 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Gate(GateCommand::Open(arguments)) => gate::open(&client(config)?, arguments, output),
         Command::NextGeneration(arguments) => generation::next(&client(config)?, arguments, output),
         Command::Renew(arguments) => renew::run(&client(config)?, arguments, output),
-        Command::Recover(arguments) => recover::run(&Config::load(config)?, arguments, output),
+        Command::Recover(arguments) => recover::run(&as_owner(config)?, arguments, output),
         Command::Backup(arguments) => backup::backup(&Config::load(config)?, arguments, output),
-        Command::Restore(arguments) => backup::restore(&Config::load(config)?, arguments, output),
+        Command::Restore(arguments) => backup::restore(&as_owner(config)?, arguments, output),
         Command::Export(arguments) => export::run(&client(config)?, &arguments.directory, arguments.generation, output),
+    }
+}
+
+/// The configuration, for a command that writes to the data directory.
+fn as_owner(path: &Path) -> Result<Config, CommandError> {
+    let config = Config::load(path)?;
+    refuse_root(&config)?;
+    Ok(config)
+}
+
+fn refuse_root(config: &Config) -> Result<(), CommandError> {
+    match ServiceUser::instead_of_root(&config.hub.data_dir) {
+        Some(_) => Err(CommandError::Root(config.hub.data_dir.clone())),
+        None => Ok(()),
     }
 }
 
@@ -297,6 +311,11 @@ mod tests {
 
     #[test]
     fn the_command_line_is_coherent() {
-        Cli::command().debug_assert();
+        HELP.apply(Cli::command()).debug_assert();
+    }
+
+    #[test]
+    fn every_command_has_a_group_and_an_example_that_parses() {
+        assert_eq!(HELP.problems(&Cli::command()), [""; 0]);
     }
 }

@@ -12,9 +12,9 @@ use crate::control::orders::{BrakeAnswer, BrakeOrder, GateWord, OrdersAnswer};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PeerCommand {
-    /// Close its connections and refuse new ones; grant and send it nothing. Its log is still mirrored through others.
+    /// Disconnect a hub and send it nothing. Its log is still replicated through other hubs.
     Block(PeerOrderArguments),
-    /// Deal with it again.
+    /// Unblock a hub.
     Unblock(PeerOrderArguments),
 }
 
@@ -22,22 +22,22 @@ pub(crate) enum PeerCommand {
 pub(crate) struct PeerOrderArguments {
     /// Country, domain or hub id.
     pub(crate) hub: String,
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReleaseCommand {
-    /// Refuse publishes, and hand out no content of this hub. Receiving goes on.
+    /// Stop publishing and serving this hub's content. Receiving continues.
     Stop(ReleaseOrderArguments),
-    /// Release again.
+    /// Resume sharing.
     Start(ReleaseOrderArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ReleaseOrderArguments {
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }

@@ -14,28 +14,28 @@ use crate::control::plans::PlanAnswer;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PlanCommand {
-    /// Say in words what a plan releases, and who approved it.
+    /// Show what a plan would send, and who approved it.
     Show(PlanShowArguments),
-    /// Approve a plan, as somebody else than who publishes it.
+    /// Approve a plan. You must be a different Unix user than the publisher.
     Approve(PlanApproveArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PlanShowArguments {
-    /// What `cresset publish --dry-run --plan-out` wrote.
+    /// Plan file from `cresset publish --dry-run --plan-out`.
     pub(crate) plan: PathBuf,
-    /// The document: is it the one that the plan was made for, and would it still go out like this?
+    /// The document, to check that the plan is for it and is still valid.
     pub(crate) file: Vec<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PlanApproveArguments {
-    /// What `cresset publish --dry-run --plan-out` wrote.
+    /// Plan file from `cresset publish --dry-run --plan-out`.
     pub(crate) plan: PathBuf,
-    /// The document, as you have read it.
+    /// The document that you reviewed.
     #[arg(required = true)]
     pub(crate) file: Vec<PathBuf>,
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
 }

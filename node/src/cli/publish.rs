@@ -26,7 +26,7 @@ const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timesta
 pub(crate) struct PublishArguments {
     #[command(subcommand)]
     pub(crate) command: Option<PublishCommand>,
-    /// MISP events as JSON or JSON Lines, also gzipped; a folder stands for such files in it; `-` reads standard input.
+    /// MISP events as JSON or JSON Lines, optionally gzipped; a directory of such files; or `-` for standard input.
     #[arg(required = true)]
     pub(crate) file: Vec<PathBuf>,
     /// TLP for events that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
@@ -41,34 +41,34 @@ pub(crate) struct PublishArguments {
     /// Hubs by country, domain or id, comma-separated.
     #[arg(long, value_name = "HUB,..")]
     pub(crate) to: Option<String>,
-    /// Give GREEN and CLEAR to the addressed hubs only.
+    /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
     #[arg(long)]
     pub(crate) only: bool,
-    /// Urgent is signed at once and travels inline.
+    /// Priority.
     #[arg(long, value_enum, default_value = "normal")]
     pub(crate) lane: LaneArgument,
-    /// Let it wait for so long (90s, 5m, 24h) before it goes out; 0 for not at all. `cresset publish undo` takes it back.
+    /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
     pub(crate) hold: Option<u64>,
-    /// Release exactly this plan, or nothing.
+    /// Send only if the result still matches this plan file.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
     pub(crate) plan: Option<PathBuf>,
-    /// Decide and explain, release nothing.
+    /// Show who would receive what, and send nothing.
     #[arg(long, conflicts_with = "hold")]
     pub(crate) dry_run: bool,
-    /// Decide as if these were this hub's own policies: a directory with *.cedar files, or one such file.
+    /// Try these national policies in the dry run: a .cedar file or a directory of them.
     #[arg(long, value_name = "POLICIES", requires = "dry_run", conflicts_with = "plan_out")]
     pub(crate) policy: Option<PathBuf>,
-    /// Also write the plan into a file, for approval and for --plan.
+    /// Save the plan to a file, for `cresset plan approve` and --plan.
     #[arg(long, value_name = "PLAN", requires = "dry_run")]
     pub(crate) plan_out: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PublishCommand {
-    /// Publishes that can still be taken back, and those that did not go out.
+    /// List publishes that are on hold or were not sent.
     Waiting,
-    /// Take one back before it goes out.
+    /// Cancel a publish that is on hold.
     Undo(UndoArguments),
 }
 
@@ -76,7 +76,7 @@ pub(crate) enum PublishCommand {
 pub(crate) struct UndoArguments {
     /// Its number in `cresset publish waiting`.
     pub(crate) id: u64,
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) reason: String,
 }

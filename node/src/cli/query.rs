@@ -18,10 +18,10 @@ use crate::control::status::{PeersAnswer, StatusAnswer};
 pub(crate) struct ShowArguments {
     /// UUID of the object.
     pub(crate) uuid: String,
-    /// Wait this long for it to come from another hub, 300 at most.
+    /// Wait up to this many seconds for the object to arrive (at most 300).
     #[arg(long, value_name = "SECONDS")]
     pub(crate) wait: Option<u64>,
-    /// Also write a proof file (C2SP tlog-proof) that its leaf is in its owner's log.
+    /// Also write a proof (C2SP tlog-proof) that the object is in its publisher's log.
     #[arg(long, value_name = "FILE")]
     pub(crate) proof: Option<PathBuf>,
 }
@@ -31,24 +31,25 @@ pub(crate) struct ShowArguments {
 pub(crate) struct LogArguments {
     #[command(subcommand)]
     pub(crate) command: Option<LogCommand>,
-    /// Country, domain or origin of the log; this hub's own if absent.
+    /// Country, domain or origin of the log [default: this hub's log].
     pub(crate) origin: Option<String>,
-    /// First index; the newest leaves if absent.
+    /// Index of the first entry [default: show the newest entries].
     #[arg(long, value_name = "N")]
     pub(crate) from: Option<u64>,
-    /// At most this many leaves.
+    /// Show at most this many entries.
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<u64>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
-    /// Look through everything that is stored and say what is damaged.
+    /// Check all stored data for damage.
     Fsck(FsckArguments),
-    /// Write a log as static files (layout of C2SP tlog-tiles, no Ed25519 signature) for a web server; again into the same
-    /// directory adds what is new. One log per directory.
+    /// Export a log as static files for a web server.
+    ///
+    /// The layout is C2SP tlog-tiles, without an Ed25519 signature. Use one directory per log; running it again adds the new entries.
     ExportTiles(ExportTilesArguments),
-    /// Write a proof file (layout of C2SP tlog-proof, no Ed25519 signature) for one leaf.
+    /// Write an inclusion proof for one log entry (C2SP tlog-proof, without an Ed25519 signature).
     Prove(ProveArguments),
 }
 

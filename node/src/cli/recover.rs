@@ -36,16 +36,16 @@ const THREADS_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArguments {
-    /// The file that `enrol request` wrote with --recovery-key-out.
+    /// The recovery file, from `cresset enrol request --recovery-key-out`.
     #[arg(long, value_name = "FILE")]
     pub(crate) recovery_key: PathBuf,
-    /// Only write a request for a new welcome bundle, where the one at hand is too old.
+    /// Only write a request for a new welcome file. Use this if yours is too old.
     #[arg(long, value_name = "FILE")]
     pub(crate) request: Option<PathBuf>,
-    /// What `renew` wrote with --recovery-out since then; repeatable.
+    /// A file from `cresset renew --recovery-out`; repeat for each renewal.
     #[arg(long, value_name = "FILE")]
     pub(crate) supplement: Vec<PathBuf>,
-    /// Welcome bundle of the officers, if roster and certificates are gone too, or older than the keys.
+    /// Welcome file from the officers. Needed if the roster and certificates are lost, or older than the keys.
     #[arg(long, value_name = "FILE")]
     pub(crate) welcome: Option<PathBuf>,
 }

@@ -16,7 +16,7 @@ use crate::control::renewal::{KeyKind, RenewalAnswer, RenewalOrder, RevocationAn
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CrlCommand {
-    /// Refuse the certificates that a list names, until a newer roster lists their keys all the same.
+    /// Refuse the listed certificates, unless a newer roster lists their keys again.
     Import(CrlImportArguments),
 }
 
@@ -28,16 +28,16 @@ pub(crate) struct CrlImportArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct RenewArguments {
-    /// Keep all keys: a new certificate is enough.
+    /// Keep all keys and request only a new certificate.
     #[arg(long, conflicts_with_all = ["at_once", "keys"])]
     pub(crate) certificate_only: bool,
     /// Which keys to change.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [KeyKind::Log, KeyKind::Encryption])]
     pub(crate) keys: Vec<KeyKind>,
-    /// Let the next encryption key begin as soon as the officers list it, not when the current one's time is over.
+    /// Use the new encryption key as soon as the roster lists it, without waiting for the current one to expire.
     #[arg(long)]
     pub(crate) at_once: bool,
-    /// Where to write the new encryption keys, encrypted to the recovery key, and the wrapped `software_keys`. Keep that file with the recovery file.
+    /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
     #[arg(long, value_name = "FILE")]
     pub(crate) recovery_out: Option<PathBuf>,
     /// Where to write the request.

@@ -14,15 +14,15 @@ use crate::control::review::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReviewCommand {
-    /// Everything that waits, oldest first.
+    /// List the waiting items, oldest first.
     List,
-    /// One thing that waits: why, its units, and what you can do.
+    /// Show one item: why it waits, its content, and your options.
     Show(CaseArguments),
-    /// Take another hub's object as it is.
+    /// Accept another hub's object unchanged.
     Release(CaseOrderArguments),
-    /// Destroy another hub's object, or leave own units unreleased.
+    /// Erase another hub's object, or leave your own held content unsent.
     Drop(CaseOrderArguments),
-    /// Say what is open about an own object; its next version is published at once.
+    /// Supply a missing label or role for your own object, and publish the new version.
     Answer(ReviewAnswerArguments),
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct CaseArguments {
 pub(crate) struct CaseOrderArguments {
     /// Its number in `cresset review list`.
     pub(crate) id: u64,
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }
@@ -46,19 +46,19 @@ pub(crate) struct CaseOrderArguments {
 pub(crate) struct ReviewAnswerArguments {
     /// Its number in `cresset review list`.
     pub(crate) id: u64,
-    /// How it is marked, where no label says so or one cannot be read: clear, green, amber, amber+strict, red.
+    /// TLP for content with a missing or unreadable label: clear, green, amber, amber+strict, red.
     #[arg(long, value_name = "TLP")]
     pub(crate) label: Option<String>,
-    /// MISP distribution in place of the one that holds your own file: connected, all.
+    /// Replace the MISP distribution that holds back your own event: connected, all.
     #[arg(long, value_name = "LEVEL")]
     pub(crate) distribution: Option<String>,
-    /// Whose identifiers they are: attacker, victim, bystander.
+    /// Whom the identifiers belong to: attacker, victim, bystander.
     #[arg(long, conflicts_with = "label")]
     pub(crate) role: Option<String>,
-    /// Which units the role is about; all that ask, if absent.
+    /// Numbers of the units that --role applies to [default: all that need a role].
     #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "role")]
     pub(crate) units: Vec<u32>,
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
     /// Write the corrected document instead of publishing it.

@@ -13,16 +13,15 @@ use crate::control::roster::RosterAnswer;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RosterCommand {
-    /// Put the newer versions of a roster chain file in force, or an officer's suspension, here and at every hub. Also takes the
-    /// policy bundle that a roster names.
+    /// Import a newer roster, a suspension or a policy bundle, and pass it on to the other hubs.
     Import(RosterImportArguments),
-    /// Agree in this hub's log to a version that no quorum of officers is left to sign.
+    /// Approve a roster when too few officers are left to sign it.
     Consent(RosterConsentArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RosterImportArguments {
-    /// Roster chain file, or what `cresset-pki suspend`, `reinstate` or `policy bundle` wrote.
+    /// Roster file, or a file from `cresset-pki suspend`, `reinstate` or `policy bundle`.
     pub(crate) file: PathBuf,
 }
 

@@ -1,30 +1,41 @@
 //! `cresset run`: open the token, start the node, serve the control API and metrics, drain with a deadline.
 
-use std::future::{Future, IntoFuture};
+mod signals;
+
+use std::future::IntoFuture;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cresset_crypto::Verifier;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_hub::access::prefetch;
 use cresset_hub::lifecycle::{repair, succession};
+use cresset_hub::membership::Snapshot;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::data_dir::DataDir;
 use cresset_token::KeyStore;
 use futures::FutureExt;
-use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use self::signals::Signals;
 use super::exit_code::ExitCode;
 use super::{CommandError, Outcome, signer};
 use crate::config::Config;
 use crate::control::socket::{self, Caller};
+use crate::control::status::Status;
 use crate::gateways::Gateways;
 use crate::key_stores::KeyStores;
-use crate::metrics;
+use crate::monitoring;
+use crate::service::notify::notify;
 use crate::startup::Node;
+use crate::telemetry::names;
 
 /// Answers under way at the end get this long; systemd kills after 30 s.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
@@ -33,31 +44,48 @@ const REOPENED_IN_VAIN: Duration = Duration::from_secs(600);
 /// Pause before the next time, which doubles.
 const REOPEN_PAUSE_MIN: Duration = Duration::from_secs(10);
 const REOPEN_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+/// Requests for a monitoring page get this long at the end.
+const MONITORING_DEADLINE: Duration = Duration::from_secs(1);
 /// Blocking work (a signature under way) gets this long after that.
 const THREADS_DEADLINE: Duration = Duration::from_secs(5);
 
-pub(crate) fn run(config: &Config) -> Outcome {
-    let keys = KeyStores::open(config, |keys| cresset_token::open_isolated(keys, signer::command))?.joined();
+pub(crate) fn run(config_file: &Path, config: Config) -> Outcome {
+    let keys = KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::command))?.joined();
+    // Hubs connect while the node starts. An unreadable roster is reported by that start.
+    if let Ok(chain) = DataDir::new(&config.hub).chain(system_clock()(), &Verifier) {
+        names::learn(&chain.effective());
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CommandError::Runtime)?;
-    let outcome = runtime.block_on(serve(config, keys));
+    let outcome = runtime.block_on(serve(config_file, config, keys));
     runtime.shutdown_timeout(THREADS_DEADLINE);
     outcome
 }
 
-async fn serve(config: &Config, keys: Arc<dyn KeyStore>) -> Outcome {
-    let mut terminate = signal(SignalKind::terminate()).map_err(CommandError::Runtime)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(CommandError::Runtime)?;
+async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>) -> Outcome {
+    let mut signals = Signals::install(config_file).map_err(CommandError::Runtime)?;
     let mut pause = Duration::ZERO;
+    let mut before_reload = None;
     loop {
         let began = Instant::now();
-        let asked = async {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
+        let end = match (monitored(&config, keys.clone(), &mut signals, pause).await, before_reload.take()) {
+            (Ok(end), _) => end,
+            (Err(error), None) => return Err(error),
+            (Err(error), Some(previous)) => {
+                tracing::error!(
+                    error = error.with_causes(),
+                    "the hub cannot start: going back to the previous configuration"
+                );
+                config = previous;
+                continue;
             }
         };
-        match live(config, keys.clone(), asked, pause).await? {
+        match end {
             End::Asked => return Ok(ExitCode::Ok),
+            End::Failed(error) => return Err(error),
+            End::Reload(next) => {
+                tracing::info!("reloading the configuration");
+                before_reload = Some(std::mem::replace(&mut config, *next));
+            }
             End::NextGeneration => tracing::info!("the roster lists the next generation of this log: starting with it"),
             End::DiskIsBack => {
                 tracing::warn!("the disk works again after an error: opening the database anew");
@@ -72,20 +100,43 @@ async fn serve(config: &Config, keys: Arc<dyn KeyStore>) -> Outcome {
 /// Why a node ended.
 enum End {
     Asked,
+    Reload(Box<Config>),
+    Failed(CommandError),
     NextGeneration,
     DiskIsBack,
 }
 
-/// One node from start to end, with its control API and metrics.
-async fn live(
+/// Serves the monitoring pages from before a node's start until after its end. An error means that it did not start.
+async fn monitored(
     config: &Config,
     keys: Arc<dyn KeyStore>,
-    asked: impl Future<Output = ()>,
+    signals: &mut Signals,
     reopen_pause: Duration,
 ) -> Result<End, CommandError> {
     let (control, _socket_file) = socket::claim(&config.api.socket)?;
     let address = config.metrics.listen;
-    let scrapes = TcpListener::bind(address).await.map_err(|source| CommandError::Metrics { address, source })?;
+    let listener = TcpListener::bind(address).await.map_err(|source| CommandError::Metrics { address, source })?;
+    let (running, watched) = watch::channel(None);
+    let stop = CancellationToken::new();
+    let pages =
+        axum::serve(listener, monitoring::router(watched)).with_graceful_shutdown(stop.clone().cancelled_owned());
+    let pages = tokio::spawn(pages.into_future());
+    let end = live(config, keys, control, &running, signals, reopen_pause).await;
+    stop.cancel();
+    // The address is free at once; only a stalled client makes this wait.
+    let _ = tokio::time::timeout(MONITORING_DEADLINE, pages).await;
+    end
+}
+
+/// One node from start to end, with its control API and gateways.
+async fn live(
+    config: &Config,
+    keys: Arc<dyn KeyStore>,
+    control: UnixListener,
+    running: &watch::Sender<Option<Status>>,
+    signals: &mut Signals,
+    reopen_pause: Duration,
+) -> Result<End, CommandError> {
     let accounts = Arc::new(Accounts::open(&config.national_dir())?);
 
     let mut node = Node::start(config, keys).await?;
@@ -96,17 +147,14 @@ async fn live(
             return Err(error);
         }
     };
-    tracing::info!(socket = %config.api.socket.display(), metrics = %address, "the hub runs");
+    tracing::info!(socket = %config.api.socket.display(), metrics = %config.metrics.listen, "the hub runs");
 
     let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
 
     let control_api = node.control.router(&gateways).into_make_service_with_connect_info::<Caller>();
     let control_api = axum::serve(control, control_api).with_graceful_shutdown(stop.clone().cancelled_owned());
-    let metrics_page = axum::serve(scrapes, metrics::router(node.control.status.clone()));
-    let metrics_page = metrics_page.with_graceful_shutdown(stop.clone().cancelled_owned());
     servers.spawn(control_api.into_future());
-    servers.spawn(metrics_page.into_future());
     let https_handle = axum_server::Handle::new();
     if let Some((listener, tokens)) = https {
         servers.spawn(listener.serve(gateways.router(tokens), https_handle.clone()));
@@ -116,15 +164,23 @@ async fn live(
     for gateway in gateways.all() {
         servers.spawn(gateway.run(stop.clone()).map(Ok));
     }
+    let domain = domain(&gateways);
     // They would keep the database open.
     drop(gateways);
+    servers.spawn(
+        stop.clone().run_until_cancelled_owned(follow_names(node.services.log.membership.changes())).map(|_| Ok(())),
+    );
+    running.send_replace(Some(node.control.status.clone()));
+    notify("READY=1");
     let end = tokio::select! {
-        () = asked => Ok(End::Asked),
-        () = succession::listed(&node.services.lifecycle) => Ok(End::NextGeneration),
-        () = repair::disk_is_back(&node.services.lifecycle, reopen_pause) => Ok(End::DiskIsBack),
-        ended = node.services.tasks.failure() => Err(CommandError::Task(ended)),
-        _ = servers.join_next() => Err(CommandError::Runtime(io::Error::other("a listener ended"))),
+        next = signals.next(config, &domain) => next.map_or(End::Asked, |next| End::Reload(Box::new(next))),
+        () = succession::listed(&node.services.lifecycle) => End::NextGeneration,
+        () = repair::disk_is_back(&node.services.lifecycle, reopen_pause) => End::DiskIsBack,
+        ended = node.services.tasks.failure() => End::Failed(CommandError::Task(ended)),
+        _ = servers.join_next() => End::Failed(CommandError::Runtime(io::Error::other("a listener ended"))),
     };
+    notify(if matches!(end, End::Asked | End::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
+    running.send_replace(None);
     stop.cancel();
     https_handle.graceful_shutdown(Some(DRAIN_DEADLINE));
     let drained = tokio::time::timeout(DRAIN_DEADLINE, async { while servers.join_next().await.is_some() {} }).await;
@@ -134,7 +190,19 @@ async fn live(
     drop(servers);
     node.stop().await;
     tracing::info!("the hub has stopped");
-    end
+    Ok(end)
+}
+
+/// Keeps the hub names in log lines up to date.
+async fn follow_names(mut changes: watch::Receiver<Arc<Snapshot>>) {
+    changes.mark_changed();
+    while changes.changed().await.is_ok() {
+        names::learn(&changes.borrow_and_update().roster);
+    }
+}
+
+fn domain(gateways: &Gateways) -> String {
+    gateways.context.hub.domain().unwrap_or_else(|| "localhost".to_owned())
 }
 
 /// The HTTPS listener with the verifier of its bearer tokens.
@@ -155,9 +223,7 @@ fn open_gateways(
         &config.national,
         config.connectors(),
     )?;
-    let hub = &gateways.context.hub;
-    let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
-    let listener = Listener::open(&config.national, &directory, &domain, hub.now())?;
+    let listener = Listener::open(&config.national, &directory, &domain(&gateways), gateways.context.hub.now())?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     Ok((gateways, listener.map(|listener| (listener, tokens))))
 }

@@ -17,10 +17,10 @@ const LIST_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct SearchArguments {
-    /// The values. `198.51.100.0/24` finds the addresses in it, `*.evil.example` the names below.
+    /// Values to find. `198.51.100.0/24` matches the addresses in it, `*.evil.example` the subdomains.
     #[arg(value_name = "VALUE", required_unless_present = "file")]
     pub(crate) values: Vec<String>,
-    /// Also look for each line of this file, `-` for standard input.
+    /// Read more values from this file, one per line; `-` for standard input.
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
     /// At most this many objects for each value.

@@ -15,19 +15,19 @@ use crate::control::log::{ProofAnswer, TilesAnswer, TilesRequest};
 pub(crate) struct ExportTilesArguments {
     /// Where to write the files.
     pub(crate) directory: PathBuf,
-    /// Country, domain or origin of the log; this hub's own if absent.
+    /// Country, domain or origin of the log [default: this hub's log].
     #[arg(long, value_name = "LOG")]
     pub(crate) log: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ProveArguments {
-    /// Index of the leaf.
+    /// Index of the log entry.
     pub(crate) index: u64,
-    /// Country, domain or origin of the log; this hub's own if absent.
+    /// Country, domain or origin of the log [default: this hub's log].
     #[arg(long, value_name = "LOG")]
     pub(crate) log: Option<String>,
-    /// Where to write the proof; standard output if absent.
+    /// Where to write the proof [default: standard output].
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
@@ -38,7 +38,8 @@ pub(crate) fn export(client: &Client, arguments: &ExportTilesArguments, output: 
     let directory = absolute.map_err(|source| CommandError::file(&arguments.directory, source))?;
     let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
     let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
-    let answer: TilesAnswer = block_on(client.post("/v1/tiles", Query::default(), body))?;
+    let answer: TilesAnswer =
+        block_on(client.post("/v1/tiles", Query::default(), body)).map_err(CommandError::with_write_hint)?;
     output.print(&answer, disk::tiles);
     Ok(ExitCode::Ok)
 }

@@ -87,13 +87,13 @@ fn check_directory(path: &Path) -> Result<(), SocketError> {
 #[derive(Debug, Error)]
 pub(crate) enum SocketError {
     /// Another daemon answers.
-    #[error("another daemon answers at `{}`", .0.display())]
+    #[error("another hub is already running at `{}`", .0.display())]
     Taken(PathBuf),
     /// Something else is in the place.
-    #[error("`{}` is there and is no socket", .0.display())]
+    #[error("`{}` exists and is not a socket", .0.display())]
     NoSocket(PathBuf),
     /// Everybody may write the directory.
-    #[error("everybody may write `{}` (mode {mode:o})", path.display())]
+    #[error("`{}` is writable by all users (mode {mode:o})", path.display())]
     Directory {
         /// The directory.
         path: PathBuf,

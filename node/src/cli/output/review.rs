@@ -65,7 +65,7 @@ pub(crate) fn answered(answer: &AnsweredCase) -> String {
     }
 }
 
-/// What is held only because it is unlabelled or unclear.
+/// List content that is held for a missing or unclear label.
 pub(crate) fn held(answer: &HeldAnswer) -> String {
     if answer.sources.is_empty() {
         return "Nothing is held only because it is unlabelled or unclear.\n".to_owned();

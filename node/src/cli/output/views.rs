@@ -84,7 +84,7 @@ pub(crate) fn peers(answer: &PeersAnswer) -> String {
     table.render()
 }
 
-/// Logs that signed two histories.
+/// List hubs whose log forked, and export the proof.
 pub(crate) fn evidence(answer: &EvidenceAnswer) -> String {
     if answer.evidence.is_empty() {
         return "No log is known to have signed two histories.\n".to_owned();

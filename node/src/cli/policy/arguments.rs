@@ -9,23 +9,23 @@ use crate::cli::publish::LaneArgument;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PolicyCommand {
-    /// Look for mistakes in policies: each with its line and what to do. Needs no running hub.
+    /// Check policy files for mistakes; works offline.
     Check(PolicyCheckArguments),
-    /// Ask the cases in *.toml files beside the policies. Needs no running hub.
+    /// Run the test cases (*.toml) next to the policy files; works offline.
     Test(PolicyCheckArguments),
-    /// Put this hub's own policies in force, in the place of those before them.
+    /// Activate national policies, replacing the current ones.
     Adopt(AdoptArguments),
-    /// What is in force: the program's baseline, the consortium's bundle, this hub's own.
+    /// Show the active baseline, consortium and national policies.
     Show(PolicyShowArguments),
-    /// What was in force when, as this hub's log has it, and who changed it.
+    /// Show which policies were active when, and who changed them.
     History,
-    /// Go back to what was in force before this hub's own policies of now.
+    /// Return to the previous national policies.
     Rollback(RollbackArguments),
-    /// Why a hub gets a unit or does not: the rule, its clause, and what about the input decided.
+    /// Explain which rule lets a hub receive content, or holds it back.
     Explain(PolicyExplainArguments),
-    /// What would have to be different for a hub to get the rest.
+    /// Show what must change for a hub to receive the held content.
     WhyNot(PolicyExplainArguments),
-    /// What a hub received of this one, object by object.
+    /// List the objects that a hub received from you.
     WhatGot(WhatGotArguments),
 }
 
@@ -33,10 +33,10 @@ pub(crate) enum PolicyCommand {
 pub(crate) struct PolicyCheckArguments {
     /// A directory with *.cedar files, or one such file.
     pub(crate) policies: PathBuf,
-    /// Whose policies they are.
+    /// The layer that the policies belong to.
     #[arg(long, value_enum, default_value = "national")]
     pub(crate) layer: LayerArgument,
-    /// What the consortium agreed on, which counts as well: a directory or file with what `cresset policy show consortium` prints.
+    /// Also apply these consortium policies: a file or directory with the output of `cresset policy show consortium`.
     #[arg(long, value_name = "POLICIES")]
     pub(crate) consortium: Option<PathBuf>,
 }
@@ -62,13 +62,13 @@ impl From<LayerArgument> for Layer {
 pub(crate) struct AdoptArguments {
     /// A directory with *.cedar files, or one such file.
     pub(crate) policies: PathBuf,
-    /// Name of the bundle, for people.
+    /// Display name of the policy bundle.
     #[arg(long, default_value = "national")]
     pub(crate) name: String,
-    /// Its version; the next one if absent.
+    /// Its version number [default: the next].
     #[arg(long, value_name = "N")]
     pub(crate) version: Option<u64>,
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }
@@ -101,27 +101,27 @@ impl From<LayerInForce> for Layer {
 
 #[derive(Debug, Args)]
 pub(crate) struct RollbackArguments {
-    /// Why; recorded with the user's id.
+    /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PolicyExplainArguments {
-    /// UUID of something that this hub published, or a document that it has not published yet.
+    /// UUID of an object that this hub published, or a file that is not published yet.
     pub(crate) object: String,
     /// Country, domain or hub id.
     pub(crate) hub: String,
-    /// For a document: sharing groups, as `publish` takes them.
+    /// For a file: like `publish --group`.
     #[arg(long, value_name = "GROUP,..")]
     pub(crate) group: Option<String>,
-    /// For a document: hubs, as `publish` takes them.
+    /// For a file: like `publish --to`.
     #[arg(long, value_name = "HUB,..")]
     pub(crate) to: Option<String>,
-    /// For a document: as `publish` takes it.
+    /// For a file: like the same option of `publish`.
     #[arg(long)]
     pub(crate) only: bool,
-    /// For a document: as `publish` takes it.
+    /// For a file: like the same option of `publish`.
     #[arg(long, value_enum, default_value = "normal")]
     pub(crate) lane: LaneArgument,
 }
@@ -130,7 +130,7 @@ pub(crate) struct PolicyExplainArguments {
 pub(crate) struct WhatGotArguments {
     /// Country, domain or hub id.
     pub(crate) hub: String,
-    /// A day (2026-12-01) or a moment (2026-12-01T08:00:00Z), in UTC.
+    /// Start date (2026-12-01) or time (2026-12-01T08:00:00Z), in UTC.
     #[arg(long, value_name = "DATE", value_parser = crate::cli::impact::moment)]
     pub(crate) since: Option<u64>,
 }

@@ -13,6 +13,14 @@ use crate::control::disk::BackupAnswer;
 /// Folders of small files beside the database: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 
+/// File beside the database with the POSIX time of the last complete backup, for monitoring.
+const LAST_BACKUP: &str = "last-backup";
+
+/// When the last complete backup was made.
+pub(crate) fn last_time(store: &Store) -> Option<u64> {
+    std::fs::read_to_string(store.path().with_file_name(LAST_BACKUP)).ok()?.trim().parse().ok()
+}
+
 /// Writes a backup of everything but the fence.
 pub(crate) fn back_up(
     store: &Store,
@@ -29,6 +37,8 @@ pub(crate) fn back_up(
     if !manifest.has_data_keys() {
         warnings
             .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
+    } else if let Err(error) = std::fs::write(store.path().with_file_name(LAST_BACKUP), format!("{}\n", now.0)) {
+        warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
     }
     let loss = unreadable::summary(store.unreadable());
     warnings.extend(loss.map(|loss| format!("{loss}, in this backup too; keep the earlier backups")));

@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use cresset_hub::lifecycle::renewal::certificate;
+use cresset_hub::log::status as log_status;
 use cresset_hub::sync::evidence::{self, LogStanding};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::membership::snapshot::Validity;
 use cresset_provenance::desk::Desk;
 
 use super::{COUNTED_MAX, Status};
+use crate::control::disk::backup;
 
 /// Figures for the metrics page.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +59,12 @@ pub(crate) struct Figures {
     pub(crate) barred: BTreeSet<String>,
     /// Whether operators stopped releases.
     pub(crate) stopped: bool,
+    /// POSIX seconds at which the roster expires.
+    pub(crate) roster_expires: u64,
+    /// POSIX seconds of the last backup; 0 if there is none.
+    pub(crate) last_backup: u64,
+    /// Whether the hub can publish.
+    pub(crate) ready: bool,
 }
 
 impl Status {
@@ -97,6 +106,22 @@ impl Status {
             certificate_expires: certificate::expires(&self.lifecycle).0,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
+            roster_expires: snapshot.roster.body().expires.0,
+            last_backup: backup::last_time(&self.store).unwrap_or(0),
+            ready: self.not_ready().is_empty(),
         }
+    }
+
+    /// Why the hub cannot publish; empty if it can. Fixed texts, because the page that shows them has no authentication.
+    pub(crate) fn not_ready(&self) -> Vec<&'static str> {
+        let now = self.log.now();
+        let faults = [
+            (log_status::words(&self.log) != "open", "the log is not open for signing; see `cresset status`"),
+            (self.lifecycle.keys.trouble().is_some(), "the token does not answer"),
+            (self.disk.disk_trouble().is_some(), "the disk is full, damaged or refuses writes"),
+            (self.membership.snapshot().roster.validity(now) == Validity::Expired, "the roster has expired"),
+            (certificate::expires(&self.lifecycle) <= now, "the certificate has expired"),
+        ];
+        faults.into_iter().filter_map(|(applies, reason)| applies.then_some(reason)).collect()
     }
 }

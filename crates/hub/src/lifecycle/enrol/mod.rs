@@ -24,7 +24,7 @@ use crate::state::data_dir::DataDirError;
 #[derive(Debug, Error)]
 pub enum EnrolError {
     /// An argument is not what it should be.
-    #[error("`{value}` is no {what}")]
+    #[error("`{value}` is not a {what}")]
     Argument {
         /// What was given.
         value: String,

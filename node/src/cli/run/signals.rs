@@ -1,0 +1,70 @@
+//! SIGTERM and SIGINT stop the hub; SIGHUP reloads its configuration.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use cresset_gateway::listener::Listener;
+use cresset_gateway::oidc::TokenVerifier;
+use cresset_hub::state::clock::system_clock;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::cli::CommandError;
+use crate::config::Config;
+
+/// The process's signal handlers.
+pub(super) struct Signals {
+    config_file: PathBuf,
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Signal,
+}
+
+impl Signals {
+    pub(super) fn install(config_file: &Path) -> io::Result<Self> {
+        Ok(Self {
+            config_file: config_file.to_owned(),
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+
+    /// Waits for a reason to stop the node. Returns the configuration to start it with again, or `None` to exit.
+    pub(super) async fn next(&mut self, current: &Config, domain: &str) -> Option<Config> {
+        loop {
+            tokio::select! {
+                _ = self.terminate.recv() => return None,
+                _ = self.interrupt.recv() => return None,
+                _ = self.hangup.recv() => {}
+            }
+            match reread(&self.config_file, current, domain) {
+                Ok(config) => return Some(config),
+                Err(error) => tracing::error!(error = error.with_causes(), "the configuration was not reloaded"),
+            }
+        }
+    }
+}
+
+/// Reads the configuration and the files that it names while the node still runs. Going back to the previous configuration would
+/// not help against a broken file that both name, such as a half-renewed certificate.
+fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, CommandError> {
+    let config = Config::load(file)?;
+    let fixed = |Config { hub, .. }: &Config| {
+        (hub.data_dir.clone(), hub.fence_dir(), hub.keys.clone(), hub.former_keys.clone())
+    };
+    if fixed(&config) != fixed(current) {
+        return Err(CommandError::NeedsRestart);
+    }
+    config.detectors()?;
+    config.checks()?;
+    config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
+    if let Some(directory) = &config.national.taxonomies {
+        directory.read_dir().map_err(|source| CommandError::file(directory, source))?;
+    }
+    // The running node holds the real address.
+    let mut probe = config.national.clone();
+    probe.listen = probe.listen.map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    Listener::open(&probe, &config.national_dir(), domain, system_clock()())?;
+    Ok(config)
+}

@@ -1,0 +1,69 @@
+//! Relative paths in the configuration.
+
+use std::path::{Path, PathBuf};
+
+use cresset_token::{KeyStoreConfig, PinSource};
+
+use super::Config;
+
+/// Makes relative paths relative to `directory`, which holds the configuration file.
+///
+/// Earlier releases used the working directory. A setup that relies on that is recognised by having more of its files there, and
+/// keeps it for all of its paths: otherwise an upgrade would start the hub on an empty data directory.
+pub(super) fn resolve(config: &mut Config, directory: &Path, working_directory: &Path) {
+    // `data_dir = "."` exists everywhere; its roster does not.
+    let roster = config.hub.data_dir.join("roster");
+    let mut paths = all(config);
+    paths.retain(|path| path.is_relative());
+    let found_in =
+        |base: &Path| paths.iter().map(|path| &**path).chain([&roster]).filter(|path| base.join(path).exists()).count();
+    let base = if found_in(working_directory) > found_in(directory) {
+        tracing::warn!(
+            directory = %working_directory.display(),
+            "relative paths in the configuration were found in the working directory, not next to the file; make them absolute"
+        );
+        working_directory
+    } else {
+        directory
+    };
+    for path in paths {
+        *path = base.join(&*path);
+    }
+    for keys in std::iter::once(&mut config.hub.keys).chain(&mut config.hub.former_keys) {
+        // A profile is a file if it has a slash, and otherwise a name.
+        if let KeyStoreConfig::Pkcs11(token) = keys
+            && let Some(profile) = token.profile.as_mut().filter(|profile| profile.contains('/'))
+        {
+            let file = base.join(&*profile);
+            if file.exists() {
+                *profile = file.to_string_lossy().into_owned();
+            }
+        }
+    }
+}
+
+fn all(config: &mut Config) -> Vec<&mut PathBuf> {
+    let (hub, national) = (&mut config.hub, &mut config.national);
+    let mut paths = vec![&mut hub.data_dir, &mut config.api.socket];
+    for keys in std::iter::once(&mut hub.keys).chain(&mut hub.former_keys) {
+        match keys {
+            KeyStoreConfig::File(files) => paths.push(&mut files.directory),
+            KeyStoreConfig::Pkcs11(token) => {
+                paths.extend(&mut token.software_keys);
+                if let PinSource::File(pin) = &mut token.pin {
+                    paths.push(&mut pin.path);
+                }
+            }
+        }
+    }
+    let mut optional = vec![&mut hub.log.fence_dir, &mut hub.publish.warninglists, &mut hub.policy.networks_file];
+    optional.extend([&mut national.certificate, &mut national.key, &mut national.client_ca, &mut national.taxonomies]);
+    optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));
+    optional.extend(config.feed.iter_mut().flat_map(|feed| [&mut feed.key_file, &mut feed.ca]));
+    for server in &mut config.misp {
+        paths.push(&mut server.key_file);
+        optional.push(&mut server.ca);
+    }
+    paths.extend(optional.into_iter().flatten());
+    paths
+}

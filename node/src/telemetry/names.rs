@@ -1,0 +1,75 @@
+//! Hub names in log lines. Code logs ids, which never change; people need the domain.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::{PoisonError, RwLock};
+
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+
+/// Hexadecimal hub and log ids, with the hub's domain.
+type Names = BTreeMap<String, String>;
+
+static NAMES: RwLock<Names> = RwLock::new(Names::new());
+
+/// Names the hubs of this roster from now on. Hubs of earlier rosters keep their names.
+pub(crate) fn learn(roster: &VerifiedRoster) {
+    let mut names = NAMES.write().unwrap_or_else(PoisonError::into_inner);
+    for hub in roster.hubs() {
+        names.insert(hub.id.to_string(), hub.domain.clone());
+        names.extend(hub.current_log().map(|log| (log.id.to_string(), hub.domain.clone())));
+    }
+}
+
+/// Adds a field `FIELD_name` for each field whose value is a known id.
+pub(super) fn annotate(line: &str) -> String {
+    annotate_with(&NAMES.read().unwrap_or_else(PoisonError::into_inner), line)
+}
+
+fn annotate_with(names: &Names, line: &str) -> String {
+    let mut added = String::new();
+    if let Some(object) = line.strip_suffix('}').filter(|_| line.starts_with('{')) {
+        // Quotes inside strings are escaped, so text from a peer cannot look like a field.
+        for member in object.split(",\"") {
+            if let Some((field, value)) = member.split_once("\":\"")
+                && let Some(name) = value.strip_suffix('"').and_then(|id| names.get(id))
+            {
+                let _ = write!(added, ",\"{field}_name\":{}", serde_json::Value::from(name.as_str()));
+            }
+        }
+        return format!("{object}{added}}}");
+    }
+    for (field, value) in line.split(' ').filter_map(|word| word.split_once('=')) {
+        if let Some(name) = names.get(value) {
+            let _ = write!(added, " {field}_name={name}");
+        }
+    }
+    format!("{line}{added}")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn annotated(line: &str) -> String {
+        annotate_with(&[("c8cb".to_owned(), "hub-ee.example".to_owned())].into(), line)
+    }
+
+    #[test]
+    fn known_ids_get_a_name_in_both_formats() {
+        assert_eq!(annotated("peer gone hub=c8cb to=ffff"), "peer gone hub=c8cb to=ffff hub_name=hub-ee.example");
+        assert_eq!(
+            annotated(r#"{"level":"INFO","hub":"c8cb","to":"ffff"}"#),
+            r#"{"level":"INFO","hub":"c8cb","to":"ffff","hub_name":"hub-ee.example"}"#
+        );
+    }
+
+    #[test]
+    fn text_that_imitates_a_field_is_left_alone() {
+        for text in [r#"x","hub":"c8cb","y":""#, r#","hub":"c8cb"#, "x,"] {
+            let line = json!({ "a": 1, "reason": text, "z": "end" });
+            assert_eq!(serde_json::from_str::<Value>(&annotated(&line.to_string())).unwrap(), line);
+        }
+    }
+}
