@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
@@ -12,30 +12,37 @@ use url::{Host, Url};
 
 use super::OutboundError;
 
-/// IPv4 networks that are not the public internet, with their prefix lengths (IANA special-purpose registry, and multicast).
-const NON_PUBLIC_V4: [([u8; 4], u32); 15] = [
-    ([0, 0, 0, 0], 8),
-    ([10, 0, 0, 0], 8),
-    ([100, 64, 0, 0], 10),
-    ([127, 0, 0, 0], 8),
-    ([169, 254, 0, 0], 16),
-    ([172, 16, 0, 0], 12),
-    ([192, 0, 0, 0], 24),
-    ([192, 0, 2, 0], 24),
-    ([192, 88, 99, 0], 24),
-    ([192, 168, 0, 0], 16),
-    ([198, 18, 0, 0], 15),
-    ([198, 51, 100, 0], 24),
-    ([203, 0, 113, 0], 24),
-    ([224, 0, 0, 0], 4),
-    ([240, 0, 0, 0], 4),
+/// IPv4 networks that are not the public internet (IANA special-purpose registry, and multicast).
+const NON_PUBLIC_V4: [Ipv4Net; 15] = [
+    v4([0, 0, 0, 0], 8),
+    v4([10, 0, 0, 0], 8),
+    v4([100, 64, 0, 0], 10),
+    v4([127, 0, 0, 0], 8),
+    v4([169, 254, 0, 0], 16),
+    v4([172, 16, 0, 0], 12),
+    v4([192, 0, 0, 0], 24),
+    v4([192, 0, 2, 0], 24),
+    v4([192, 88, 99, 0], 24),
+    v4([192, 168, 0, 0], 16),
+    v4([198, 18, 0, 0], 15),
+    v4([198, 51, 100, 0], 24),
+    v4([203, 0, 113, 0], 24),
+    v4([224, 0, 0, 0], 4),
+    v4([240, 0, 0, 0], 4),
 ];
 
 /// Global unicast. Everything else is blocked, including NAT64 (64:ff9b::/96).
-const GLOBAL_V6: (u16, u32) = (0x2000, 3);
+const GLOBAL_V6: Ipv6Net = v6(0x2000, 0, 3);
 /// Blocked within it: IETF protocol assignments with Teredo, documentation (two blocks), 6to4.
-const NON_PUBLIC_V6: [([u16; 2], u32); 4] =
-    [([0x2001, 0], 23), ([0x2001, 0x0db8], 32), ([0x2002, 0], 16), ([0x3fff, 0], 20)];
+const NON_PUBLIC_V6: [Ipv6Net; 4] = [v6(0x2001, 0, 23), v6(0x2001, 0x0db8, 32), v6(0x2002, 0, 16), v6(0x3fff, 0, 20)];
+
+const fn v4([a, b, c, d]: [u8; 4], prefix_len: u8) -> Ipv4Net {
+    Ipv4Net::new_assert(Ipv4Addr::new(a, b, c, d), prefix_len)
+}
+
+const fn v6(a: u16, b: u16, prefix_len: u8) -> Ipv6Net {
+    Ipv6Net::new_assert(Ipv6Addr::new(a, b, 0, 0, 0, 0, 0, 0), prefix_len)
+}
 
 /// Non-public networks that one connection may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,8 +54,10 @@ impl AllowList {
         // `::ffff:127.0.0.1` is 127.0.0.1 to the system.
         let address = address.to_canonical();
         let is_public = match address {
-            IpAddr::V4(address) => is_public_v4(address),
-            IpAddr::V6(address) => is_public_v6(address),
+            IpAddr::V4(address) => !NON_PUBLIC_V4.iter().any(|network| network.contains(&address)),
+            IpAddr::V6(address) => {
+                GLOBAL_V6.contains(&address) && !NON_PUBLIC_V6.iter().any(|network| network.contains(&address))
+            }
         };
         is_public || self.0.iter().any(|network| network.contains(&address))
     }
@@ -75,21 +84,6 @@ impl AllowList {
             _ => Ok(()),
         }
     }
-}
-
-fn is_public_v4(address: Ipv4Addr) -> bool {
-    let bits = address.to_bits();
-    !NON_PUBLIC_V4.iter().any(|(network, length)| (bits ^ u32::from_be_bytes(*network)) >> (32 - length) == 0)
-}
-
-fn is_public_v6(address: Ipv6Addr) -> bool {
-    let [first, second, ..] = address.segments();
-    let bits = u32::from(first) << 16 | u32::from(second);
-    let is_in = |network: u32, length: u32| (bits ^ network) >> (32 - length) == 0;
-    let (open, length) = GLOBAL_V6;
-    let is_closed =
-        |([first, second], length): &([u16; 2], u32)| is_in(u32::from(*first) << 16 | u32::from(*second), *length);
-    is_in(u32::from(open) << 16, length) && !NON_PUBLIC_V6.iter().any(is_closed)
 }
 
 /// Filters addresses while connecting, so that DNS rebinding cannot bypass the check.
