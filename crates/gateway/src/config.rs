@@ -67,6 +67,9 @@ pub struct OidcConfig {
     /// Non-public networks that the server may be in.
     #[serde(default, deserialize_with = "crate::outbound::networks")]
     pub networks: Vec<IpNet>,
+    /// HTTP proxy for requests to that server.
+    #[serde(default)]
+    pub proxy: Option<String>,
 }
 
 fn default_claim() -> String {

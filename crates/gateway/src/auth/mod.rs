@@ -23,7 +23,7 @@ use crate::caller::Caller;
 use crate::error::HttpError;
 use crate::hub_info::HubInfo;
 use crate::limits::{KeyedSemaphore, RateLimit, ResponseLimit, client_prefix, quota};
-use crate::oidc::TokenVerifier;
+use crate::oidc::{TokenError, TokenVerifier};
 use crate::openapi::ALTERNATE_KEY_HEADER;
 
 pub use scopes::RouteScopes;
@@ -81,11 +81,15 @@ impl Authenticator {
         let too_often = || HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.");
         let identified = match &info.credential {
             Some(credential) => self.identify(credential).await,
-            None => None,
+            None => Ok(None),
         };
-        let Some((account, scope)) = identified else {
+        let Ok(Some((account, scope))) = identified else {
             // Only failures count by address, so that a neighbour who guesses does not lock out a valid key.
             let may_try = info.client.is_none_or(|client| self.failures.try_acquire(&client));
+            // Within the same limit, so that strangers cannot flood the log.
+            if let (Err(reason), true) = (identified, may_try) {
+                tracing::info!(%reason, "a bearer token was rejected");
+            }
             return Err(if may_try { HttpError::unauthenticated() } else { too_often() });
         };
         if !self.requests.try_acquire(&account.id) {
@@ -99,18 +103,19 @@ impl Authenticator {
         }
     }
 
-    async fn identify(&self, credential: &Credential) -> Option<(Arc<Account>, KeyScope)> {
+    /// `None` for an unknown key or certificate.
+    async fn identify(&self, credential: &Credential) -> Result<Option<(Arc<Account>, KeyScope)>, TokenError> {
         let full = |account: &Arc<Account>| (account.clone(), KeyScope::Full);
-        match credential {
+        Ok(match credential {
             Credential::Key(key) => {
                 self.accounts.snapshot().by_key(key, self.hub.now()).map(|(account, scope)| (account.clone(), scope))
             }
             Credential::Token(token) => {
-                let subject = self.tokens.as_ref()?.subject(token).await?;
-                self.accounts.snapshot().by_subject(&subject).map(full)
+                let subject = self.tokens.as_ref().ok_or(TokenError::NotConfigured)?.subject(token).await?;
+                Some(full(self.accounts.snapshot().by_subject(&subject).ok_or(TokenError::NoAccount)?))
             }
             Credential::Certificate(key) => self.accounts.snapshot().by_certificate(key).map(full),
-        }
+        })
     }
 }
 

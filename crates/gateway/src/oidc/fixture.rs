@@ -61,6 +61,7 @@ pub(super) fn settings() -> OidcConfig {
         keys_url: None,
         ca: None,
         networks: Vec::new(),
+        proxy: None,
     }
 }
 

@@ -26,7 +26,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Where the provider's keys come from.
 pub(super) enum Source {
     File(PathBuf),
-    Server { remote: Remote, path: String },
+    Server { remote: Remote, path: String, query: Option<String> },
 }
 
 pub(super) struct KeyCache {
@@ -106,14 +106,17 @@ impl KeyCache {
         *refresh = Refresh { done: done.map(|done| done - span), tried: tried.map(|tried| tried - span) };
     }
 
-    async fn read(&self) -> Result<KeySet, OidcError> {
+    pub(super) async fn read(&self) -> Result<KeySet, OidcError> {
         match &self.source {
             Source::File(path) => read_file(path),
-            Source::Server { remote, path } => {
-                let answer = timeout(FETCH_TIMEOUT, remote.send(remote.request(Method::GET, path), KEYS_BYTES_MAX));
-                let answer = answer.await.map_err(|_| OutboundError::Timeout)??;
-                let keys = answer.status.is_success().then(|| KeySet::parse(&answer.body)).flatten();
-                keys.ok_or(OidcError::NoKeys)
+            Source::Server { remote, path, query } => {
+                let request = remote.request_with_query(Method::GET, path, query.as_deref());
+                let response = timeout(FETCH_TIMEOUT, remote.send(request, KEYS_BYTES_MAX)).await;
+                let response = response.map_err(|_| OutboundError::Timeout)??;
+                if !response.status.is_success() {
+                    return Err(OidcError::Status(response.status));
+                }
+                KeySet::parse(&response.body).ok_or(OidcError::NoKeys)
             }
         }
     }

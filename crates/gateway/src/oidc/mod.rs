@@ -9,7 +9,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Validation, decode, decode_header};
+use reqwest::StatusCode;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
@@ -36,13 +38,19 @@ impl TokenVerifier {
         let source = match (&settings.keys, &settings.keys_url) {
             (Some(path), None) => Source::File(path.clone()),
             (None, Some(url)) => {
-                let (server, path) = split(url).ok_or_else(|| OidcError::Address(url.clone()))?;
+                let (location, query) =
+                    url.split_once('?').map_or((url.as_str(), None), |(location, query)| (location, Some(query)));
+                let (server, path) = split(location).ok_or_else(|| OidcError::Address(url.clone()))?;
                 let egress = Egress {
                     ca: settings.ca.clone(),
                     allow_list: AllowList(settings.networks.clone()),
-                    ..Egress::default()
+                    proxy: settings.proxy.clone(),
                 };
-                Source::Server { remote: Remote::new(server, &egress)?, path: path.to_owned() }
+                Source::Server {
+                    remote: Remote::new(server, &egress)?,
+                    path: path.to_owned(),
+                    query: query.map(str::to_owned),
+                }
             }
             _ => return Err(OidcError::Source),
         };
@@ -54,23 +62,27 @@ impl TokenVerifier {
         })
     }
 
-    /// The subject of a token; `None` if the token is invalid.
-    pub(crate) async fn subject(&self, token: &str) -> Option<String> {
+    /// The subject of a valid token.
+    pub(crate) async fn subject(&self, token: &str) -> Result<String, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
-            return None;
+            return Err(TokenError::TooLong);
         }
-        let key_id = decode_header(token).ok()?.kid;
+        let key_id = decode_header(token).map_err(|_| TokenError::Malformed)?.kid;
         self.key_cache.refresh(key_id.as_deref()).await;
         let keys = self.key_cache.keys();
-        let key = keys.find(key_id.as_deref())?;
+        let key = keys.find(key_id.as_deref()).ok_or(if keys.is_empty() {
+            TokenError::NoKeys
+        } else {
+            TokenError::UnknownKey
+        })?;
         let mut rules = Validation::new(key.algorithm);
         rules.leeway = LEEWAY_S;
         rules.validate_nbf = true;
         rules.set_issuer(&[&self.issuer]);
         rules.set_audience(&[&self.audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
-        let claims = decode::<Map<String, Value>>(token, &key.key, &rules).ok()?.claims;
-        claims.get(&self.claim)?.as_str().map(str::to_owned)
+        let claims = decode::<Map<String, Value>>(token, &key.key, &rules)?.claims;
+        claims.get(&self.claim).and_then(Value::as_str).map(str::to_owned).ok_or(TokenError::NoSubject)
     }
 }
 
@@ -94,7 +106,7 @@ pub enum OidcError {
     #[error("[national.oidc] needs either `keys` or `keys_url`")]
     Source,
     /// `keys_url` is invalid.
-    #[error("`{0}` is no address of a key set like https://login.example/keys")]
+    #[error("invalid `keys_url` `{0}`: expected a URL like https://login.example/keys")]
     Address(String),
     /// The file cannot be read.
     #[error("cannot read `{}`", path.display())]
@@ -107,9 +119,60 @@ pub enum OidcError {
     /// The key set has no usable key.
     #[error("the identity provider's key set holds no key for signatures that this hub knows")]
     NoKeys,
+    /// The provider responds with an error.
+    #[error("the identity provider responds to `keys_url` with {0}")]
+    Status(StatusCode),
     /// The provider does not answer.
     #[error("the identity provider's keys cannot be fetched: {0}")]
     Outbound(#[from] OutboundError),
+}
+
+/// Why a bearer token identifies nobody. It is for the operator's log, and quotes nothing of the token; the client is not told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub(crate) enum TokenError {
+    #[error("this hub has no [national.oidc]")]
+    NotConfigured,
+    #[error("it has more than {TOKEN_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("it is not a well-formed signed JWT")]
+    Malformed,
+    #[error("the identity provider's keys are unavailable")]
+    NoKeys,
+    #[error("its key id is not in the identity provider's key set")]
+    UnknownKey,
+    #[error("its signature or algorithm does not match the key")]
+    Signature,
+    #[error("it has expired, or has no valid `exp` claim")]
+    Expired,
+    #[error("it is not valid yet: compare the clocks")]
+    NotYetValid,
+    #[error("its `iss` claim is not the configured `issuer`")]
+    Issuer,
+    #[error("its `aud` claim does not name the configured `audience` (Keycloak needs an audience mapper)")]
+    Audience,
+    #[error("it has no text in the configured `claim`")]
+    NoSubject,
+    #[error("no enabled account has its subject: see `cresset account add --subject`")]
+    NoAccount,
+}
+
+impl From<jsonwebtoken::errors::Error> for TokenError {
+    fn from(error: jsonwebtoken::errors::Error) -> Self {
+        match error.kind() {
+            ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => Self::Signature,
+            ErrorKind::ExpiredSignature => Self::Expired,
+            ErrorKind::ImmatureSignature => Self::NotYetValid,
+            ErrorKind::InvalidIssuer => Self::Issuer,
+            ErrorKind::InvalidAudience => Self::Audience,
+            ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => match claim.as_str() {
+                "exp" => Self::Expired,
+                "iss" => Self::Issuer,
+                "aud" => Self::Audience,
+                _ => Self::Malformed,
+            },
+            _ => Self::Malformed,
+        }
+    }
 }
 
 #[cfg(any(test, feature = "test-util"))]

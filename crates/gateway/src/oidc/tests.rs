@@ -32,34 +32,34 @@ async fn a_valid_token_gives_its_subject() {
         let (tokens, _folder) = hub(&[&provider.published]);
         let tokens = tokens.unwrap();
         let subject = tokens.subject(&provider.token(&header(algorithm, "current"), &claims())).await;
-        assert_eq!(subject.as_deref(), Some(SUBJECT));
+        assert_eq!(subject.as_deref(), Ok(SUBJECT));
         // A single key needs no id.
-        assert!(tokens.subject(&provider.token(&Header::new(algorithm), &claims())).await.is_some());
+        assert!(tokens.subject(&provider.token(&Header::new(algorithm), &claims())).await.is_ok());
     }
 }
 
 #[tokio::test]
-async fn invalid_claims_are_rejected() {
+async fn invalid_claims_are_rejected_with_their_reason() {
     let provider = Provider::new(Algorithm::ES256);
     let (tokens, _folder) = hub(&[&provider.published]);
     let tokens = tokens.unwrap();
     let now = get_current_timestamp();
     let wrong = [
-        ("ended", with("exp", json!(now - 60))),
-        ("without an end", without("exp")),
-        ("with an end that is no number", with("exp", json!("never"))),
-        ("not yet good", with("nbf", json!(now + 60))),
-        ("for somebody else", with("aud", json!("another program"))),
-        ("for nobody", without("aud")),
-        ("of another issuer", with("iss", json!("https://login.elsewhere.example"))),
-        ("of nobody", without("iss")),
-        ("without a subject", without("sub")),
-        ("with a subject that is no text", with("sub", json!(["analyst-7"]))),
-        ("too long", with("padding", json!("x".repeat(TOKEN_BYTES_MAX)))),
+        ("ended", TokenError::Expired, with("exp", json!(now - 60))),
+        ("without an end", TokenError::Expired, without("exp")),
+        ("with an end that is no number", TokenError::Expired, with("exp", json!("never"))),
+        ("not yet good", TokenError::NotYetValid, with("nbf", json!(now + 60))),
+        ("for somebody else", TokenError::Audience, with("aud", json!("another program"))),
+        ("for nobody", TokenError::Audience, without("aud")),
+        ("of another issuer", TokenError::Issuer, with("iss", json!("https://login.elsewhere.example"))),
+        ("of nobody", TokenError::Issuer, without("iss")),
+        ("without a subject", TokenError::NoSubject, without("sub")),
+        ("with a subject that is no text", TokenError::Malformed, with("sub", json!(["analyst-7"]))),
+        ("too long", TokenError::TooLong, with("padding", json!("x".repeat(TOKEN_BYTES_MAX)))),
     ];
-    for (what, claims) in wrong {
+    for (what, reason, claims) in wrong {
         let token = provider.token(&header(Algorithm::ES256, "current"), &claims);
-        assert_eq!(tokens.subject(&token).await, None, "a token {what}");
+        assert_eq!(tokens.subject(&token).await, Err(reason), "a token {what}");
     }
 }
 
@@ -90,7 +90,7 @@ async fn forged_signatures_are_rejected() {
         ("of no parts", "..".to_owned()),
     ];
     for (what, token) in wrong {
-        assert_eq!(tokens.subject(&token).await, None, "a token {what}");
+        assert!(tokens.subject(&token).await.is_err(), "a token {what}");
     }
 }
 
@@ -117,7 +117,7 @@ async fn a_disconnect_does_not_cancel_the_key_fetch() {
     }
     answer.notify_one();
     let subject = tokens.subject(&provider.token(&header(Algorithm::ES256, "current"), &claims())).await;
-    assert_eq!(subject.as_deref(), Some(SUBJECT));
+    assert_eq!(subject.as_deref(), Ok(SUBJECT));
 }
 
 #[tokio::test]
@@ -126,8 +126,11 @@ async fn a_token_without_key_id_is_not_tried_with_several_keys() {
     other.published["kid"] = json!("next");
     let (tokens, _folder) = hub(&[&one.published, &other.published]);
     let tokens = tokens.unwrap();
-    assert!(tokens.subject(&other.token(&header(Algorithm::ES256, "next"), &claims())).await.is_some());
-    assert_eq!(tokens.subject(&one.token(&Header::new(Algorithm::ES256), &claims())).await, None);
+    assert!(tokens.subject(&other.token(&header(Algorithm::ES256, "next"), &claims())).await.is_ok());
+    assert_eq!(
+        tokens.subject(&one.token(&Header::new(Algorithm::ES256), &claims())).await,
+        Err(TokenError::UnknownKey)
+    );
 }
 
 #[test]

@@ -106,7 +106,13 @@ impl Remote {
 
     /// Builds a request for a path below the server's URL. The path cannot change the host.
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
+        self.request_with_query(method, path, None)
+    }
+
+    /// The same with a query string, which is sent as it is.
+    pub fn request_with_query(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
         let mut url = self.base.clone();
+        url.set_query(query);
         url.set_path(&format!("{}/{path}", self.base.path().trim_end_matches('/')));
         self.http.request(method, url)
     }

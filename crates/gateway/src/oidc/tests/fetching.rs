@@ -3,7 +3,10 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use axum::extract::RawQuery;
 use axum::http::StatusCode;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::super::key_cache::{FRESH_FOR, KEYS_BYTES_MAX, RETRY_INTERVAL, STALE_MAX};
 use super::*;
@@ -31,10 +34,13 @@ impl Online {
     }
 
     fn tokens(&self) -> TokenVerifier {
-        let Egress { ca, allow_list: AllowList(networks), .. } = self.server.egress();
-        let keys_url = Some(format!("{}/keys", self.server.url()));
-        TokenVerifier::open(&OidcConfig { keys_url, ca, networks, ..settings() }).unwrap()
+        TokenVerifier::open(&config_for(&self.server, "/keys")).unwrap()
     }
+}
+
+fn config_for(server: &TestServer, path: &str) -> OidcConfig {
+    let Egress { ca, allow_list: AllowList(networks), .. } = server.egress();
+    OidcConfig { keys_url: Some(format!("{}{path}", server.url())), ca, networks, ..settings() }
 }
 
 fn key_set(keys: &[&Provider]) -> String {
@@ -50,7 +56,7 @@ fn named(name: &str) -> Provider {
 
 async fn is_accepted(tokens: &TokenVerifier, provider: &Provider) -> bool {
     let name = provider.published["kid"].as_str().unwrap();
-    tokens.subject(&provider.token(&header(Algorithm::ES256, name), &claims())).await.is_some()
+    tokens.subject(&provider.token(&header(Algorithm::ES256, name), &claims())).await.is_ok()
 }
 
 #[tokio::test]
@@ -109,4 +115,49 @@ async fn an_invalid_response_leaves_the_keys_unchanged() {
         assert!(!is_accepted(&tokens, &other).await && is_accepted(&tokens, &known).await, "{what}");
         assert!(!is_accepted(&online.tokens(), &other).await, "{what}");
     }
+}
+
+/// Entra ID serves an application's own signing keys only with `?appid=`.
+#[tokio::test]
+async fn the_query_of_keys_url_is_sent() {
+    const QUERY: &str = "appid=6731de76&scope=a%2Fb/c";
+    let provider = named("current");
+    let keys = key_set(&[&provider]);
+    let serve = async move |RawQuery(query): RawQuery| match query.as_deref() {
+        Some(QUERY) => Ok(keys),
+        _ => Err(StatusCode::BAD_REQUEST),
+    };
+    let server = TestServer::start(Router::new().route("/tenant/keys", get(serve)));
+    let open = |path: &str| TokenVerifier::open(&config_for(&server, path)).unwrap();
+    assert!(is_accepted(&open(&format!("/tenant/keys?{QUERY}")), &provider).await);
+
+    let without = open("/tenant/keys");
+    assert!(matches!(without.key_cache.read().await, Err(OidcError::Status(StatusCode::BAD_REQUEST))));
+    let token = provider.token(&header(Algorithm::ES256, "current"), &claims());
+    assert_eq!(without.subject(&token).await, Err(TokenError::NoKeys));
+}
+
+#[tokio::test]
+async fn keys_are_fetched_through_the_proxy() {
+    let provider = named("current");
+    let online = Online::start(&[&provider]);
+    let (proxy, target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), online.server.address);
+    let config = OidcConfig {
+        proxy: Some(format!("http://{}", proxy.local_addr().unwrap())),
+        ..config_for(&online.server, "/keys")
+    };
+    // One tunnel, to the mock provider whatever the client asks for.
+    let (connected, mut requested) = tokio::sync::oneshot::channel();
+    let tunnel = tokio::spawn(async move {
+        let (mut client, mut head) = (BufReader::new(proxy.accept().await.unwrap().0), String::new());
+        while !head.ends_with("\r\n\r\n") {
+            assert_ne!(client.read_line(&mut head).await.unwrap(), 0);
+        }
+        connected.send(head).unwrap();
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        copy_bidirectional(&mut client, &mut TcpStream::connect(target).await.unwrap()).await.ok();
+    });
+    assert!(is_accepted(&TokenVerifier::open(&config).unwrap(), &provider).await);
+    assert!(requested.try_recv().unwrap().starts_with(&format!("CONNECT {target} ")));
+    tunnel.abort();
 }
