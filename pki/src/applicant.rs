@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
@@ -16,6 +17,7 @@ use crate::error::PkiError;
 use crate::{clock, files};
 
 /// A request whose form, age and proofs have been checked.
+#[derive(Clone)]
 pub(crate) enum Applicant {
     Hub(Box<CheckedRequest>),
     Associate(CheckedAssociate),
@@ -24,11 +26,23 @@ pub(crate) enum Applicant {
 impl Applicant {
     /// Reads a request and makes every check that needs no roster.
     pub(crate) fn load(path: &Path, consortium: &ConsortiumId) -> Result<Self, PkiError> {
-        let bytes = files::read(path, ENROLMENT_BYTES_MAX)?;
-        if AssociateRequest::from_bytes(&bytes).is_ok() {
-            return Ok(Self::Associate(CheckedAssociate::read(&bytes, consortium, clock::now())?));
+        Self::read(&read_request(path)?, consortium)
+    }
+
+    /// The same for the bytes of a request.
+    pub(crate) fn read(bytes: &[u8], consortium: &ConsortiumId) -> Result<Self, PkiError> {
+        if AssociateRequest::from_bytes(bytes).is_ok() {
+            return Ok(Self::Associate(CheckedAssociate::read(bytes, consortium, clock::now())?));
         }
-        Ok(Self::Hub(Box::new(hub(&bytes, consortium, clock::now())?)))
+        Ok(Self::Hub(Box::new(hub(bytes, consortium, clock::now())?)))
+    }
+
+    /// When the request was made.
+    pub(crate) fn created(&self) -> UnixSeconds {
+        match self {
+            Self::Hub(request) => request.body().created,
+            Self::Associate(request) => request.request().created,
+        }
     }
 
     /// Digest of the request: what officers approve.
@@ -71,6 +85,11 @@ impl Applicant {
         }
         Ok(())
     }
+}
+
+/// The bytes of a request to join.
+pub(crate) fn read_request(path: &Path) -> Result<Vec<u8>, PkiError> {
+    files::read_as(path, ENROLMENT_BYTES_MAX, &[FileKind::EnrolmentRequest, FileKind::AssociateRequest])
 }
 
 /// A hub's request: form, age, possession, PKCS#10.

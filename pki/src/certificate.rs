@@ -62,6 +62,11 @@ pub(crate) fn public_key(certificate: &Certificate) -> Result<P384PublicKey, Cer
     spki_key(certificate.tbs_certificate().subject_public_key_info())
 }
 
+/// When a certificate expires.
+pub(crate) fn not_after(certificate: &Certificate) -> UnixSeconds {
+    UnixSeconds(certificate.tbs_certificate().validity().not_after.to_unix_duration().as_secs())
+}
+
 /// A revocation list from PEM, if `issuer` signed it.
 pub(crate) fn parse_crl(pem: &[u8], issuer: &Certificate) -> Result<CertificateList, CertificateError> {
     let list = CertificateList::from_pem(pem)?;

@@ -16,12 +16,17 @@ use crate::review::ReviewArguments;
 use crate::roster::RosterCommand;
 use crate::suspend::{ReinstateArguments, SuspendArguments};
 use crate::token::TokenCommand;
+use crate::workdir::init::InitArguments;
+use crate::workdir::steps::ContinueArguments;
 
-/// Found a consortium, admit hubs, keep the roster.
+/// Found a consortium, admit hubs, and maintain the roster (the signed list of members).
 #[derive(Debug, Parser)]
-#[command(name = "cresset-pki", version, about, propagate_version = true)]
+#[command(name = "cresset-pki", version, propagate_version = true)]
+#[command(
+    after_help = "Start with `cresset-pki init`. In that directory, commands need no --roster, --consortium or --officer."
+)]
 pub(crate) struct Cli {
-    /// Print one JSON document instead of text.
+    /// Print results and errors as JSON.
     #[arg(long, global = true)]
     pub(crate) json: bool,
     #[command(subcommand)]
@@ -30,43 +35,49 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Found a consortium.
+    /// Make this directory your working directory, and prepare your token.
+    Init(InitArguments),
+    /// Show members, expiry dates, what waits for whom, and your next command.
+    Status,
+    /// Do what waits for you: found, approve, sign, issue. Asks before you sign.
+    Continue(ContinueArguments),
+    /// Run the founding ceremony step by step, or verify it.
     #[command(subcommand)]
     Ceremony(CeremonyCommand),
-    /// Show a request to join in words, with each check and its result.
+    /// Check a request to join, and show the result of each check.
     Review(ReviewArguments),
-    /// Become an officer.
+    /// Create the keys of a new officer.
     #[command(subcommand)]
     Officer(OfficerCommand),
-    /// Take part without a log: as coordinator, EU body, partner or auditor.
+    /// Join without running a hub: as coordinator, EU body, partner or auditor.
     #[command(subcommand)]
     Associate(AssociateCommand),
-    /// Approve a request to join as an officer.
+    /// Approve a request to join.
     Approve(ApproveArguments),
-    /// Reject a request to join as an officer.
+    /// Reject a request to join.
     Reject(RejectArguments),
-    /// Issue the TLS certificate and welcome bundle of a hub that the roster lists.
+    /// Issue a TLS certificate to a hub that is in the roster.
     Issue(IssueArguments),
-    /// Renew the issuing CA itself.
+    /// Renew the issuing CA's own certificate.
     #[command(subcommand)]
     Issuing(IssuingCommand),
-    /// Publish the issuing CA's revocation list, for other users of its certificates.
+    /// Revoke certificates, and write the revocation list.
     Crl(CrlArguments),
-    /// Answer hubs that renew their certificates by themselves.
+    /// Run the service at which hubs renew their certificates automatically.
     Desk(DeskArguments),
-    /// Make, sign and check roster versions.
+    /// Propose, sign and show roster versions.
     #[command(subcommand)]
     Roster(RosterCommand),
-    /// Make the policy bundle that a consortium agrees on.
+    /// Build the consortium's policy bundle.
     #[command(subcommand)]
     Policy(PolicyCommand),
-    /// Suspend a hub for at most 48 hours, as one officer.
+    /// Suspend a hub for up to 48 hours. One officer is enough.
     Suspend(SuspendArguments),
-    /// Lift one's own suspension of a hub before its time.
+    /// End a suspension early. Only the officer who signed it can.
     Reinstate(ReinstateArguments),
-    /// Prepare tokens.
+    /// Initialise or test a PKCS#11 token.
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Say in words what a file is.
+    /// Show what a file is and what it contains.
     Inspect(InspectArguments),
 }

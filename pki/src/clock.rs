@@ -18,6 +18,11 @@ pub(crate) fn words(at: UnixSeconds) -> String {
     seconds.map_or_else(|| format!("{at} s"), |timestamp| timestamp.to_string())
 }
 
+/// The day of a moment, in UTC.
+pub(crate) fn date(at: UnixSeconds) -> String {
+    words(at).split('T').next().unwrap_or_default().to_owned()
+}
+
 /// A date of the calendar, its first moment in UTC.
 pub(crate) fn parse_date(text: &str) -> Result<UnixSeconds, String> {
     let date: jiff::civil::Date = text.parse().map_err(|_| "expected a date such as 2027-12-31".to_owned())?;

@@ -44,7 +44,7 @@ pub(crate) struct CrlArguments {
     /// Revoke a certificate by its serial number or file, or all certificates of a hub (country, domain or hub id).
     #[arg(long, value_name = "SERIAL|FILE|HUB")]
     revoke: Vec<String>,
-    /// Why.
+    /// The reason.
     #[arg(long, value_enum, default_value_t = Cause::Unspecified, requires = "revoke")]
     reason: Cause,
 }

@@ -56,7 +56,7 @@ pub(crate) struct DeskArguments {
     /// The chain is read again when its file changes.
     #[command(flatten)]
     chain: ChainArguments,
-    /// Where to answer.
+    /// Address and port to listen on.
     #[arg(long, value_name = "ADDRESS")]
     listen: SocketAddr,
 }

@@ -17,12 +17,12 @@ const WRAPPED_BYTES_MAX: usize = 4 << 10;
 pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair, PkiError> {
     if !holder.directory.join(FILE).exists() {
         let wrap = KeyName::new(WRAP)?;
-        match holder.store.generate_wrapping(&wrap) {
+        match holder.store()?.generate_wrapping(&wrap) {
             Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
             Err(error) => return Err(error.into()),
         }
         let pair = EncryptionKeyPair::generate()?;
-        let wrapped = holder.store.wrap(&wrap, &context(holder.role()?), pair.to_secret_bytes().as_slice())?;
+        let wrapped = holder.store()?.wrap(&wrap, &context(holder.role()?), pair.to_secret_bytes().as_slice())?;
         files::write_secret(&holder.directory.join(FILE), &wrapped)?;
     }
     open(holder)
@@ -31,7 +31,7 @@ pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair, Pk
 /// The key pair.
 pub(crate) fn open(holder: &Keyholder) -> Result<EncryptionKeyPair, PkiError> {
     let wrapped = files::read(&holder.directory.join(FILE), WRAPPED_BYTES_MAX)?;
-    let secret = holder.store.unwrap(&KeyName::new(WRAP)?, &context(holder.role()?), &wrapped)?;
+    let secret = holder.store()?.unwrap(&KeyName::new(WRAP)?, &context(holder.role()?), &wrapped)?;
     Ok(EncryptionKeyPair::from_secret_bytes(&secret)?)
 }
 

@@ -41,23 +41,43 @@ pub(crate) const INTEGRITY: u8 = 9;
 pub(crate) enum PkiError {
     #[error("cannot read `{path}`")]
     Read { path: PathBuf, source: std::io::Error },
+    #[error("`{path}` is {found}; this command needs {expected}")]
+    WrongKind { path: PathBuf, found: &'static str, expected: &'static str },
+    #[error("more than {max} {what}; remove those that are no longer needed")]
+    TooMany { what: &'static str, max: usize },
+    #[error("this is not a working directory of cresset-pki")]
+    NoWorkdir,
+    #[error("cresset-pki.toml belongs to another user, or others can access it")]
+    ForeignWorkdir,
+    #[error("this working directory is already set up for {0}")]
+    OtherWorkdir(String),
+    #[error("the consortium id must not come from the exchange folder")]
+    IdFromExchange,
+    #[error("cannot use the roster `{path}`")]
+    UnusableRoster { path: PathBuf, source: Box<PkiError> },
+    #[error("a quorum has signed two different rosters of one version: {first} and {second}")]
+    SignedTwins { first: RosterDigest, second: RosterDigest },
+    #[error("the two PINs differ; the token was not changed")]
+    PinsDiffer,
+    #[error("a token with the label `{0}` exists already")]
+    LabelTaken(String),
     #[error("cannot write `{path}`")]
     Write { path: PathBuf, source: std::io::Error },
     #[error("`{path}` exists already")]
     Exists { path: PathBuf },
-    #[error("`{path}` has {len} bytes where at most {max} are allowed")]
+    #[error("`{path}` is too large: at least {len} bytes, and at most {max} are allowed")]
     TooLarge { path: PathBuf, len: u64, max: usize },
-    #[error("configuration `{path}`")]
+    #[error("invalid configuration `{path}`")]
     Config { path: PathBuf, source: Box<toml::de::Error> },
-    #[error("configuration `{path}` names no officer role")]
+    #[error("configuration `{path}` has no `role`; this command needs an officer's configuration")]
     NoRole { path: PathBuf },
-    #[error("`{path}` holds no document that this program knows")]
+    #[error("`{path}` is not a file of any kind that cresset-pki knows")]
     UnknownDocument { path: PathBuf },
     #[error("`{value}` is not a valid {what}")]
     BadValue { what: &'static str, value: String },
-    #[error("{0} is needed once sharing groups exist")]
+    #[error("{0} is needed")]
     Needs(&'static str),
-    #[error("not confirmed; pass --yes after reading the changes")]
+    #[error("not confirmed; nothing was signed")]
     NotConfirmed,
     #[error("nothing would change")]
     NoChange,
@@ -65,13 +85,13 @@ pub(crate) enum PkiError {
     UnknownGroup(String),
     #[error("no associate `{0}`")]
     UnknownAssociate(String),
-    #[error("only `{role}`, who suspended the hub, can lift that\nhint: a quorum can give that role other keys")]
+    #[error("only `{role}`, who suspended the hub, can lift that")]
     OthersSuspension { role: String },
-    #[error("`{role}` is no officer of this roster, or holds other keys")]
+    #[error("`{role}` is not an officer in this roster, or the roster lists other keys for this role")]
     NotAnOfficer { role: String },
-    #[error("`{0}` has a seat already")]
+    #[error("`{0}` is already an officer")]
     Seated(String),
-    #[error("`{0}` has no seat")]
+    #[error("`{0}` is not an officer")]
     NoSeat(String),
     #[error("there is a sharing group `{0}` already")]
     GroupExists(String),
@@ -81,10 +101,10 @@ pub(crate) enum PkiError {
     GroupUuidTaken(String),
     #[error("the chain has no version {0}")]
     NoVersion(RosterVersion),
-    #[error("this key holder knows version {known} already, which the chain up to version {offered} does not have")]
+    #[error("this roster is out of date: it ends at version {offered}, and you have already used version {known}")]
     OldChain { known: RosterVersion, offered: RosterVersion },
     #[error(
-        "the histories differ: this key holder knows version {version} with digest {known} (noted in {}), the chain has {offered}",
+        "the histories differ: you know version {version} with digest {known} (stored in {}), but this roster has {offered}",
         note.display()
     )]
     OtherHistory { version: RosterVersion, known: RosterDigest, offered: RosterDigest, note: PathBuf },
@@ -96,7 +116,7 @@ pub(crate) enum PkiError {
     SignedBeforeRescue { version: RosterVersion, signed: RosterDigest },
     #[error("hub {0} is not active in the newest roster with this TLS key")]
     NotListed(String),
-    #[error("the register has no certificate of hub {0}; revoke each by its file")]
+    #[error("the register has no certificate of hub {0}; name each certificate file instead")]
     NothingIssued(String),
     #[error("the register has no certificate with serial number {0}")]
     NotRegistered(String),
@@ -104,13 +124,13 @@ pub(crate) enum PkiError {
     Revoked(String),
     #[error("too many requests; try again later")]
     Busy,
-    #[error("the issuing desk cannot answer at `{address}`")]
+    #[error("cannot listen on `{address}`")]
     Serve { address: std::net::SocketAddr, source: std::io::Error },
-    #[error("the key in the store is not the key of `{0}`")]
+    #[error("the token or the certificate file does not match the {0}")]
     WrongAuthority(&'static str),
     #[error("the chain belongs to consortium {found}, not {expected}")]
     OtherConsortium { expected: String, found: String },
-    #[error("certificate could not be made: {0}")]
+    #[error("cannot create the certificate: {0}")]
     Issue(rcgen::Error),
     #[error(transparent)]
     Token(#[from] KeyStoreError),
@@ -140,7 +160,7 @@ pub(crate) enum PkiError {
     Contacts(#[from] ContactError),
     #[error("the bundle has no backup of {hub} that this key opens, and {closed} that it does not")]
     NoBackups { hub: String, closed: usize },
-    #[error("`{path}` is not the file that the bundle's manifest digests")]
+    #[error("`{path}` does not match its digest in the bundle's manifest")]
     Altered { path: String },
     #[error(transparent)]
     Bundle(#[from] BundleError),
@@ -162,7 +182,7 @@ pub(crate) enum PkiError {
     Source(#[from] SourceError),
     #[error(transparent)]
     Policies(#[from] EngineError),
-    #[error("consortium id")]
+    #[error("invalid consortium id")]
     ConsortiumId(#[from] SpokenError),
     #[error(transparent)]
     Ceremony(#[from] CeremonyError),
@@ -199,14 +219,17 @@ impl PkiError {
             | Self::Source(_)
             | Self::Policies(_)
             | Self::NotConfirmed => USAGE,
-            Self::NoChange => USAGE,
-            Self::Token(_) | Self::InOffice { .. } => TOKEN,
+            Self::IdFromExchange | Self::NoChange | Self::NoWorkdir | Self::ForeignWorkdir | Self::OtherWorkdir(_) => {
+                USAGE
+            }
+            Self::UnusableRoster { source, .. } => source.exit_code(),
+            Self::Token(_) | Self::InOffice { .. } | Self::PinsDiffer | Self::LabelTaken(_) => TOKEN,
             Self::Ceremony(CeremonyError::Plan(_) | CeremonyError::Term { .. } | CeremonyError::OtherOfficers) => USAGE,
             Self::Ceremony(CeremonyError::Missing { .. }) => NOT_FOUND,
             Self::Read { .. } | Self::Write { .. } | Self::Exists { .. } | Self::Issue(_) | Self::Randomness(_) => {
                 FAILURE
             }
-            Self::Busy | Self::Serve { .. } => FAILURE,
+            Self::Busy | Self::Serve { .. } | Self::TooMany { .. } => FAILURE,
             _ => INTEGRITY,
         }
     }
@@ -220,14 +243,33 @@ impl PkiError {
             Self::Token(KeyStoreError::NotFound { .. }) => {
                 Some("the key store has no such key; is this the right token?")
             }
+            Self::Token(KeyStoreError::Module { .. } | KeyStoreError::NoToken { .. }) => {
+                Some("`cresset-pki token doctor --module FILE --no-login` shows what the module has")
+            }
+            Self::NoWorkdir => Some("change to your working directory, or create one with `cresset-pki init`"),
+            Self::IdFromExchange => {
+                Some("ask an officer to read it to you: `cresset-pki ceremony id` shows the digits")
+            }
+            Self::ForeignWorkdir => Some("if you created this directory yourself: chmod 600 cresset-pki.toml"),
+            Self::OtherWorkdir(_) => Some("each role in each consortium needs its own directory"),
+            Self::UnusableRoster { .. } => {
+                Some("get the file again from an officer; until then, `--roster FILE` names another one")
+            }
+            Self::SignedTwins { .. } => Some("keep all files and tell the other officers: somebody signed twice"),
+            Self::WrongKind { .. } => Some("`cresset-pki inspect FILE` shows what a file contains"),
+            Self::NotConfirmed => Some("answer `yes` at a terminal; in a script, pass --yes"),
+            Self::OthersSuspension { .. } => Some("a quorum can give that role other keys"),
+            Self::Approval(ApprovalError::Quorum { .. }) => {
+                Some("in a working directory, `cresset-pki status` shows whose approval is missing")
+            }
             Self::SecondDigest { .. } => {
                 Some("two rosters of one version would split the consortium; make the next version instead")
             }
             Self::SignedBeforeRescue { .. } => {
-                Some("a rescue has no other number: see `If something goes wrong` in the guide lose-the-quorum.md")
+                Some("a rescue cannot use another version number; see the guide lose-the-quorum.md")
             }
             Self::OtherHistory { .. } => Some(
-                "compare both digests with hubs and officers over a second channel; only if the chain is right, move the note away",
+                "compare both digests with hubs and officers over a second channel; only if this roster is right, move the named file away",
             ),
             Self::Roster(RosterError::RescueNeeded) => {
                 Some("hubs, root key and new officers agree to the resolution: see the guide lose-the-quorum.md")
@@ -239,17 +281,17 @@ impl PkiError {
             Self::Roster(RosterError::Fault(RosterFault::Quorum { .. })) => {
                 Some("set another quorum with `--quorum`: more than half of the officers")
             }
-            Self::Roster(RosterError::UnresolvedTwin(_)) => {
-                Some("`cresset-pki roster next` makes the version that resolves the twins; sign and assemble it first")
-            }
+            Self::Roster(RosterError::UnresolvedTwin(_)) => Some(
+                "`cresset-pki roster next` proposes the version that resolves the conflicting rosters; sign and assemble it first",
+            ),
             Self::NoBackups { .. } => Some(
-                "ask another keeper of the hub's backups for a bundle; they hold something for you from your listing on",
+                "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined",
             ),
             Self::Seated(_) => Some("`--replace-officer` gives it other keys"),
             Self::Group(GroupError::Fault(GroupFault::RefusedMember(_))) => {
                 Some("leave it out with `--group NAME=HUBS`, or let such hubs in with `--accept-software-keys NAME`")
             }
-            Self::OldChain { .. } => Some("get the newest chain from any hub or officer"),
+            Self::OldChain { .. } => Some("get the newest roster from any hub or officer"),
             Self::RosterExpired(_) => Some("renew it first: `cresset-pki roster next --renew`, `sign`, `assemble`"),
             Self::Exists { .. } => Some("choose a new path; nothing is overwritten"),
             Self::InOffice { .. } => Some("an officer of another consortium needs a token and a directory of its own"),

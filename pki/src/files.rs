@@ -3,12 +3,18 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use cresset_cli::FileKind;
 
 use crate::error::PkiError;
 
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;
+/// Entries of a folder that is searched: the files of 256 hubs, with 16 officers' decisions on each, stay below it.
+const FOLDER_ENTRIES_MAX: usize = 8192;
+/// A file that is too large for its purpose is read up to this size, to say what it is.
+const IDENTIFY_BYTES_MAX: usize = 16 << 20;
 
 /// Reads a file of at most `max` bytes.
 pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>, PkiError> {
@@ -21,6 +27,49 @@ pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>, PkiError> {
         return Err(PkiError::TooLarge { path: path.to_owned(), len: bytes.len() as u64, max });
     }
     Ok(bytes)
+}
+
+/// Reads a file that should be of one of these kinds, and names its kind if it is of another.
+pub(crate) fn read_as(path: &Path, max: usize, expected: &[FileKind]) -> Result<Vec<u8>, PkiError> {
+    let bytes = read(path, max.max(IDENTIFY_BYTES_MAX))?;
+    if !expected.iter().any(|kind| kind.fits(&bytes))
+        && let (Some(found), Some(expected)) = (FileKind::of(&bytes), expected.first())
+    {
+        return Err(PkiError::WrongKind { path: path.to_owned(), found: found.name(), expected: expected.name() });
+    }
+    if bytes.len() > max {
+        return Err(PkiError::TooLarge { path: path.to_owned(), len: bytes.len() as u64, max });
+    }
+    Ok(bytes)
+}
+
+/// The regular files of a folder with at most `max` bytes, sorted. Leaves out links, pipes and half-written files.
+pub(crate) fn list(folder: &Path, max: usize) -> Result<Vec<PathBuf>, PkiError> {
+    let entries = fs::read_dir(folder).map_err(|source| PkiError::Read { path: folder.to_owned(), source })?;
+    let entries: Vec<_> = entries.flatten().take(FOLDER_ENTRIES_MAX + 1).collect();
+    if entries.len() > FOLDER_ENTRIES_MAX {
+        return Err(PkiError::TooMany { what: "files in the folder", max: FOLDER_ENTRIES_MAX });
+    }
+    let fits = |entry: &&fs::DirEntry| entry.metadata().is_ok_and(|found| found.is_file() && found.len() <= max as u64);
+    let mut paths: Vec<_> = entries.iter().filter(fits).map(fs::DirEntry::path).collect();
+    paths.retain(|path| path.extension().is_none_or(|ending| ending != "new"));
+    paths.sort();
+    Ok(paths)
+}
+
+/// A path that somebody else may have chosen, safe for a terminal and for pasting into a shell.
+pub(crate) fn shown(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    if text.chars().all(|c| c.is_alphanumeric() || "/._-+@".contains(c)) {
+        return text.into_owned();
+    }
+    let printable = |c: char| if c.is_alphanumeric() || c.is_ascii_graphic() || c == ' ' { c } else { '?' };
+    format!("'{}'", text.chars().map(printable).collect::<String>().replace('\'', r"'\''"))
+}
+
+/// The directory that a file is in.
+pub(crate) fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Writes a public file, whole or not at all.
@@ -48,11 +97,11 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), PkiError>
     let cannot = |source| PkiError::Write { path: path.to_owned(), source };
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary).map_err(cannot)?;
+    // Never through what is there: in a shared folder it may be a link to one of our own files.
+    let _ = fs::remove_file(&temporary);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary).map_err(cannot)?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(cannot)?;
     fs::rename(&temporary, path).map_err(cannot)?;
     // The rename itself must survive a power cut: the signing journal depends on it.
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(directory).and_then(|directory| directory.sync_all()).map_err(cannot)
+    File::open(parent(path)).and_then(|directory| directory.sync_all()).map_err(cannot)
 }

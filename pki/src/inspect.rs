@@ -29,6 +29,7 @@ use crate::associate::inspect as associate;
 use crate::ceremony::inspect as ceremony;
 use crate::certificate::{CertificateError, check_request, parse_pem, public_key};
 use crate::error::PkiError;
+use crate::packet::Packet;
 use crate::report::Report;
 use crate::roster::inspect::{endorsement, offer, proven_leaf};
 use crate::{clock, crl, files, journal, membership, policy, request, roster};
@@ -38,12 +39,12 @@ const CRL_MARK: &[u8] = b"-----BEGIN X509 CRL-----";
 
 #[derive(Debug, Args)]
 pub(crate) struct InspectArguments {
-    /// Any file of this program.
+    /// The file: a request, approval, roster, certificate, and so on.
     pub(crate) file: PathBuf,
-    /// Roster chain file by which to judge it.
+    /// Roster file to verify it against.
     #[arg(long, value_name = "FILE", requires = "consortium")]
     roster: Option<PathBuf>,
-    /// Consortium id, from out of band: hexadecimal, digits, or a file with it.
+    /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID", requires = "roster")]
     consortium: Option<String>,
 }
@@ -53,6 +54,7 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<Report, PkiError> {
     let readers = [
         certificate,
         revocation_list,
+        packet,
         chain,
         enrolment,
         associate::request,
@@ -131,13 +133,30 @@ fn revocation_list(_: &Path, bytes: &[u8]) -> Reading {
     Ok(Some(("revocation-list", lines)))
 }
 
+fn packet(path: &Path, bytes: &[u8]) -> Reading {
+    let Some(packet) = Packet::from_bytes(bytes) else { return Ok(None) };
+    let mut parts = packet.decisions.iter().map(|decision| approval(path, &decision.to_bytes())).collect::<Vec<_>>();
+    if let Some(signed) = &packet.signed {
+        parts.extend([body(path, &signed.body), signature(path, &codec::encode(&signed.signature))]);
+    }
+    let mut lines = vec!["Packet of an officer".to_owned()];
+    for part in parts {
+        lines.extend(part?.into_iter().flat_map(|(_, lines)| lines).map(|line| format!("  {line}")));
+    }
+    Ok(Some(("packet", lines)))
+}
+
 fn chain(path: &Path, bytes: &[u8]) -> Reading {
     if RosterFile::from_bytes(bytes).is_err() {
         return Ok(None);
     }
     let chain = membership::verify_in_itself(path)?;
     let mut lines = vec![format!("Roster chain of {} versions, consistent in itself", chain.iter().count())];
-    lines.extend(roster::describe(&chain.current(), clock::now()));
+    lines.extend(roster::describe(
+        &chain,
+        &roster::Suspended::find(&chain, &[], &[files::parent(path)])?,
+        clock::now(),
+    ));
     Ok(Some(("roster-chain", lines)))
 }
 

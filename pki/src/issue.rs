@@ -1,8 +1,9 @@
 //! The certificate and welcome bundle of a hub, for whom an officer hands over files.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
+use cresset_cli::FileKind;
 use cresset_crypto::{Verifier, encryption_key_id, hpke_seal};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
@@ -27,13 +28,13 @@ pub(crate) struct IssueArguments {
     pub(crate) authority: AuthorityArguments,
     #[command(flatten)]
     pub(crate) chain: ChainArguments,
-    /// What the hub sent: its enrolment request, or for a further certificate the file of `cresset renew`.
+    /// The hub's request to join, or its renewal request (from `cresset renew`).
     #[arg(long, value_name = "FILE")]
     pub(crate) request: PathBuf,
     /// Where to write the certificate chain (PEM).
-    #[arg(long, value_name = "FILE")]
-    pub(crate) certificate: PathBuf,
-    /// Where to write the welcome bundle, encrypted to the hub.
+    #[arg(long, value_name = "FILE", required_unless_present = "welcome")]
+    pub(crate) certificate: Option<PathBuf>,
+    /// Where to write the welcome file, which only the hub can open.
     #[arg(long, value_name = "FILE")]
     pub(crate) welcome: Option<PathBuf>,
 }
@@ -41,30 +42,42 @@ pub(crate) struct IssueArguments {
 pub(crate) fn run(arguments: &IssueArguments) -> Result<Report, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
-    let applicant = Applicant::read(&arguments.request, &roster)?;
+    let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
+    let applicant = Applicant::read(&files::read_as(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?, &roster)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let certificates = authority.certify(&chain, &applicant.hub, &applicant.tls_key)?;
     let hub = roster.hub(&applicant.hub).ok_or_else(|| no_key(&applicant.hub))?;
 
     let references: Vec<&[u8]> = certificates.iter().take(2).map(Vec::as_slice).collect();
-    files::write(&arguments.certificate, to_pem(&references)?.as_bytes())?;
+    if let Some(path) = &arguments.certificate {
+        files::write(path, to_pem(&references)?.as_bytes())?;
+    }
     if let Some(path) = &arguments.welcome {
         files::write(path, &welcome(&chain, &applicant, certificates)?.to_bytes())?;
     }
-    let mut lines = vec![
-        format!("Issued a certificate for {} ({}), {HUB_DAYS} days.", hub.domain, hub.country),
-        format!("  written to {}", arguments.certificate.display()),
-        match &arguments.welcome {
-            Some(welcome) => format!("Next: send {} to the hub, which runs `cresset enrol finish`.", welcome.display()),
-            None => "Next: with `--welcome FILE` the hub gets it in a bundle that it can take in.".to_owned(),
-        },
-    ];
+    let mut lines = vec![format!("Issued a certificate for {} ({}), {HUB_DAYS} days.", hub.domain, hub.country)];
+    lines.extend(arguments.certificate.iter().map(|path| format!("  written to {}", path.display())));
+    lines.push(match &arguments.welcome {
+        Some(welcome) => format!("Next: send {} to the hub, which runs `cresset enrol finish`.", welcome.display()),
+        None => "Next: the hub needs a welcome file; repeat the command with `--welcome FILE`.".to_owned(),
+    });
     lines.extend(authority.warning(clock::now()).map(|warning| format!("  warning: {warning}")));
     let json = json!({
         "hub": hub.id.to_string(), "domain": hub.domain, "days": HUB_DAYS,
         "certificate": arguments.certificate, "welcome": arguments.welcome,
     });
     Ok(Report::new(lines, json))
+}
+
+/// Issues a certificate for a request, and returns the hub's welcome file.
+pub(crate) fn welcome_file(
+    authority: &IssuingAuthority,
+    chain: &RosterChain,
+    request: &[u8],
+) -> Result<Vec<u8>, PkiError> {
+    let applicant = Applicant::read(request, &*chain.settled()?)?;
+    let certificates = authority.certify(chain, &applicant.hub, &applicant.tls_key)?;
+    Ok(welcome(chain, &applicant, certificates)?.to_bytes())
 }
 
 /// Who asks for a certificate, for which key, and with which key an answer reaches it.
@@ -76,16 +89,16 @@ struct Applicant {
 
 impl Applicant {
     /// Reads an enrolment request, or the renewal of an enrolled hub.
-    fn read(path: &Path, roster: &VerifiedRoster) -> Result<Self, PkiError> {
+    fn read(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self, PkiError> {
         let now = clock::now();
-        if let Ok(renewal) = RenewalRequest::from_bytes(&files::read(path, ENROLMENT_BYTES_MAX)?) {
+        if let Ok(renewal) = RenewalRequest::from_bytes(bytes) {
             let body = renewal.authenticate(roster, now, &Verifier)?;
             let hub = roster.hub(&body.hub).ok_or_else(|| no_key(&body.hub))?;
             let key = hub.encryption_key_at(now).ok_or_else(|| no_key(&body.hub))?;
             let tls_key = body.certificate_key(hub).clone();
             return Ok(Self { hub: body.hub, tls_key, encryption_key: key.key.clone() });
         }
-        let request = applicant::hub(&files::read(path, ENROLMENT_BYTES_MAX)?, &roster.consortium(), now)?;
+        let request = applicant::hub(bytes, &roster.consortium(), now)?;
         let body = request.body();
         let first = body.encryption_keys.first().ok_or_else(|| no_key(&body.hub))?;
         Ok(Self { hub: body.hub, tls_key: body.tls_key.clone(), encryption_key: first.key.clone() })

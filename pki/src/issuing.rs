@@ -4,7 +4,7 @@
 //! outlive one.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_protocol::ids::{HubId, UnixSeconds};
@@ -20,7 +20,7 @@ use x509_cert::der::Encode;
 
 use crate::authority::{AuthorityKey, ISSUING_KEY, hub_certificate};
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{CertificateError, check_issued, parse, parse_pem, public_key, to_pem};
+use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, public_key, to_pem};
 use crate::clock::DAY;
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
@@ -35,7 +35,7 @@ const WARN_SECONDS: u64 = 365 * DAY;
 /// The issuing CA.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AuthorityArguments {
-    /// Configuration of the issuing CA's key store. The register of certificates lies beside it.
+    /// Configuration of the issuing CA's key store. Issued certificates are kept beside it.
     #[arg(long, value_name = "CONFIG")]
     pub(crate) issuing: PathBuf,
     /// Directory with the public files of the ceremony (root.pem, issuing.pem, issuing.crl).
@@ -66,7 +66,7 @@ impl IssuingAuthority {
 
     /// Its key.
     pub(crate) fn key(&self) -> Result<AuthorityKey<'_>, PkiError> {
-        AuthorityKey::open(&*self.holder.store, ISSUING_KEY)
+        AuthorityKey::open(self.holder.store()?, ISSUING_KEY)
     }
 
     /// Its own certificate.
@@ -101,7 +101,7 @@ impl IssuingAuthority {
 
     /// What to do soon, if its certificate ends within a year: hubs have no way to the root without it.
     pub(crate) fn warning(&self, now: UnixSeconds) -> Option<String> {
-        let until = UnixSeconds(self.certificate.tbs_certificate().validity().not_after.to_unix_duration().as_secs());
+        let until = not_after(&self.certificate);
         let is_near = until.0.saturating_sub(now.0) < WARN_SECONDS;
         is_near.then(|| {
             format!(
@@ -118,20 +118,7 @@ impl IssuingAuthority {
 
     /// What was issued to a hub and is in the register.
     pub(crate) fn issued(&self, hub: &HubId) -> Result<Vec<Certificate>, PkiError> {
-        let folder = self.folder(hub);
-        if !folder.exists() {
-            return Ok(Vec::new());
-        }
-        let cannot = |source| PkiError::Read { path: folder.clone(), source };
-        let mut issued = Vec::new();
-        for entry in fs::read_dir(&folder).map_err(cannot)? {
-            let path = entry.map_err(cannot)?.path();
-            // A crash may leave a file that was not renamed yet.
-            if path.extension().is_some_and(|extension| extension == "pem") {
-                issued.push(parse_pem(&files::read(&path, PEM_BYTES_MAX)?)?);
-            }
-        }
-        Ok(issued)
+        registered(&self.holder.directory, hub)
     }
 
     /// Whether a certificate with this serial number is in the register.
@@ -152,13 +139,32 @@ impl IssuingAuthority {
     /// Puts a certificate of a hub into the register.
     pub(crate) fn register(&self, hub: &HubId, leaf: &[u8]) -> Result<(), PkiError> {
         let serial = HEXLOWER.encode(parse(leaf)?.tbs_certificate().serial_number().as_bytes());
-        files::create_directory(&self.folder(hub))?;
-        files::write(&self.folder(hub).join(format!("{serial}.pem")), to_pem(&[leaf])?.as_bytes())
+        let folder = folder(&self.holder.directory, hub);
+        files::create_directory(&folder)?;
+        files::write(&folder.join(format!("{serial}.pem")), to_pem(&[leaf])?.as_bytes())
     }
+}
 
-    fn folder(&self, hub: &HubId) -> PathBuf {
-        self.holder.directory.join(REGISTER).join(hub.to_string())
+/// The certificates of a hub in the register of an issuing CA's directory.
+pub(crate) fn registered(directory: &Path, hub: &HubId) -> Result<Vec<Certificate>, PkiError> {
+    let folder = folder(directory, hub);
+    if !folder.exists() {
+        return Ok(Vec::new());
     }
+    let cannot = |source| PkiError::Read { path: folder.clone(), source };
+    let mut issued = Vec::new();
+    for entry in fs::read_dir(&folder).map_err(cannot)? {
+        let path = entry.map_err(cannot)?.path();
+        // A crash may leave a file that was not renamed yet.
+        if path.extension().is_some_and(|extension| extension == "pem") {
+            issued.push(parse_pem(&files::read(&path, PEM_BYTES_MAX)?)?);
+        }
+    }
+    Ok(issued)
+}
+
+fn folder(directory: &Path, hub: &HubId) -> PathBuf {
+    directory.join(REGISTER).join(hub.to_string())
 }
 
 fn active<'a>(listed: Option<&'a HubEntry>, hub: &HubId) -> Result<&'a HubEntry, PkiError> {

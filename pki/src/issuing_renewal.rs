@@ -26,7 +26,7 @@ use crate::{clock, consent, files, membership};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum IssuingCommand {
-    /// Ask the root for a new certificate, at the issuing CA. Makes a key where its store has none.
+    /// Request a new certificate from the root. Creates a key if the token has none.
     Request(RequestArguments),
     /// Certify the issuing CA's key with the root.
     Certify(CertifyArguments),
@@ -54,10 +54,10 @@ pub(crate) struct CertifyArguments {
     /// Directory with the public files of the ceremony (root.pem).
     #[arg(long, value_name = "DIRECTORY")]
     ceremony: PathBuf,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
-    /// Where to write the certificate: it takes the place of issuing.pem.
+    /// Where to write the certificate, which replaces issuing.pem.
     #[arg(long, short, value_name = "FILE")]
     out: PathBuf,
 }
@@ -71,11 +71,11 @@ pub(crate) fn run(command: &IssuingCommand) -> Result<Report, PkiError> {
 
 fn request(arguments: &RequestArguments) -> Result<Report, PkiError> {
     let holder = Keyholder::open(&arguments.issuing)?;
-    let key = match AuthorityKey::open(&*holder.store, ISSUING_KEY) {
-        Err(PkiError::Token(KeyStoreError::NotFound { .. })) => AuthorityKey::create(&*holder.store, ISSUING_KEY)?,
+    let key = match AuthorityKey::open(holder.store()?, ISSUING_KEY) {
+        Err(PkiError::Token(KeyStoreError::NotFound { .. })) => AuthorityKey::create(holder.store()?, ISSUING_KEY)?,
         found => found?,
     };
-    let der = certificate_request(&*holder.store, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
+    let der = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
     files::write(&arguments.out, &der)?;
     let digest = p384_spki_digest(key.public()).to_string();
     let lines = vec![
@@ -95,14 +95,14 @@ fn certify(arguments: &CertifyArguments) -> Result<Report, PkiError> {
     {
         return Err(PkiError::WrongAuthority("root certificate of the roster"));
     }
-    let holder = Keyholder::open(&arguments.root)?;
-    let root_key = AuthorityKey::open(&*holder.store, ROOT_KEY)?;
-    if *root_key.public() != public_key(&root)? {
-        return Err(PkiError::WrongAuthority("root"));
-    }
     let der = files::read(&arguments.request, PEM_BYTES_MAX)?;
     let key = requested_key(&der)?;
     check_request(&der, &key)?;
+    let holder = Keyholder::open(&arguments.root)?;
+    let root_key = AuthorityKey::open(holder.store()?, ROOT_KEY)?;
+    if *root_key.public() != public_key(&root)? {
+        return Err(PkiError::WrongAuthority("root"));
+    }
     let digest = p384_spki_digest(&key).to_string();
     eprintln!("Issuing CA of `{}`, key {digest}", roster.body().name);
     consent::ask("Is this the digest that the issuing CA's holder reads to you?", arguments.yes)?;
@@ -114,7 +114,7 @@ fn certify(arguments: &CertifyArguments) -> Result<Report, PkiError> {
     let lines = vec![
         format!("The root certifies the issuing CA's key {digest}."),
         format!("  written to {}", arguments.out.display()),
-        "Next: the issuing CA puts it in the place of issuing.pem and starts its desk anew.".to_owned(),
+        "Next: the issuing CA replaces issuing.pem with it and restarts `cresset-pki desk`.".to_owned(),
     ];
     Ok(Report::new(lines, json!({ "key": digest, "file": arguments.out })))
 }

@@ -4,9 +4,9 @@
 //! signing journal).
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use cresset_token::{KeyStore, KeyStoreConfig, PinSource};
+use cresset_token::{KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore};
 use serde::Deserialize;
 
 use crate::error::PkiError;
@@ -23,31 +23,54 @@ struct KeyholderConfig {
     keystore: KeyStoreConfig,
 }
 
-/// An opened key store with its directory.
+/// A key store with its directory. The store is opened when a key is first needed, so that nobody types a PIN for a command that a
+/// cheaper check refuses.
 pub(crate) struct Keyholder {
-    pub(crate) store: Arc<dyn KeyStore>,
     pub(crate) directory: PathBuf,
     role: Option<String>,
     config: PathBuf,
+    keystore: KeyStoreConfig,
+    /// A PIN that was typed a moment ago.
+    pin: Option<Pin>,
+    /// `None` after a failed attempt: a refused PIN is never sent again.
+    store: OnceLock<Option<Arc<dyn KeyStore>>>,
 }
 
 impl Keyholder {
-    /// Reads the configuration, reads the PIN where there is one, and opens the store.
+    /// Reads the configuration.
     pub(crate) fn open(config_path: &Path) -> Result<Self, PkiError> {
         let bytes = files::read(config_path, CONFIG_BYTES_MAX)?;
         let parsed = toml::from_str::<KeyholderConfig>(&String::from_utf8_lossy(&bytes));
-        let mut config =
+        let KeyholderConfig { role, mut keystore } =
             parsed.map_err(|source| PkiError::Config { path: config_path.to_owned(), source: Box::new(source) })?;
-        let parent = config_path.parent().unwrap_or(Path::new(""));
-        let directory = if parent.as_os_str().is_empty() { PathBuf::from(".") } else { parent.to_owned() };
-        make_absolute(&mut config.keystore, &directory);
-        let store = cresset_token::open(&config.keystore)?;
-        Ok(Self { store, directory, role: config.role, config: config_path.to_owned() })
+        let directory = files::parent(config_path).to_owned();
+        make_absolute(&mut keystore, &directory);
+        Ok(Self { directory, role, config: config_path.to_owned(), keystore, pin: None, store: OnceLock::new() })
+    }
+
+    /// Uses this PIN instead of asking for it again.
+    pub(crate) fn with_pin(self, pin: Option<Pin>) -> Self {
+        Self { pin, ..self }
+    }
+
+    /// The key store. The first call reads the PIN and logs in.
+    pub(crate) fn store(&self) -> Result<&dyn KeyStore, PkiError> {
+        let mut failure = None;
+        let store = self.store.get_or_init(|| self.log_in().map_err(|error| failure = Some(error)).ok());
+        let earlier = || KeyStoreError::Token { code: "an error at the login".to_owned() };
+        store.as_deref().ok_or_else(|| failure.unwrap_or_else(earlier).into())
     }
 
     /// The officer's role id.
     pub(crate) fn role(&self) -> Result<&str, PkiError> {
         self.role.as_deref().ok_or_else(|| PkiError::NoRole { path: self.config.clone() })
+    }
+
+    fn log_in(&self) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
+        match (&self.keystore, &self.pin) {
+            (KeyStoreConfig::Pkcs11(config), Some(pin)) => Ok(Arc::new(Pkcs11KeyStore::open(config, pin.clone())?)),
+            (config, _) => cresset_token::open(config),
+        }
     }
 }
 

@@ -18,6 +18,7 @@ mod desk;
 mod encryption_key;
 mod error;
 mod files;
+mod help;
 mod inspect;
 mod issue;
 mod issuing;
@@ -28,6 +29,7 @@ mod membership;
 mod newest;
 mod offer;
 mod officer;
+mod packet;
 mod policy;
 mod report;
 mod request;
@@ -35,31 +37,44 @@ mod review;
 mod roster;
 mod suspend;
 mod token;
+mod workdir;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::CommandFactory;
 
 use crate::cli::{Cli, Command};
 use crate::error::PkiError;
 use crate::report::Report;
+use crate::workdir::Workdir;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    // cryptoki calls each mechanism of a token that it has no name for an error; we ask only for those that it has.
+    // Settings that cannot be used supply no defaults; `status` says what is wrong with them.
+    let workdir = Workdir::find().ok().flatten();
+    let program = match &workdir {
+        Some(workdir) => workdir.with_defaults(Cli::command(), Workdir::has_consortium()),
+        None => Cli::command(),
+    };
+    let matches = cresset_cli::matches(help::HELP.apply(program));
+    let cli: Cli = cresset_cli::from_matches(&matches);
+    // cryptoki logs an error for each mechanism that it has no name for; we ask only for those that it knows.
     let filter = tracing_subscriber::EnvFilter::new("info,cryptoki=off");
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    match run(&cli.command) {
+    let refreshed = workdir.as_ref().map_or(Ok(()), |workdir| workdir.refresh(&matches));
+    match refreshed.and_then(|()| run(&cli.command, workdir.as_ref())) {
         Ok(report) => report.print(cli.json),
         Err(error) => {
-            report::print_error(&error);
+            cresset_cli::print_error(cli.json, &error, error.hint(), error.exit_code());
             ExitCode::from(error.exit_code())
         }
     }
 }
 
-fn run(command: &Command) -> Result<Report, PkiError> {
+fn run(command: &Command, workdir: Option<&Workdir>) -> Result<Report, PkiError> {
     match command {
+        Command::Init(arguments) => workdir::init::run(arguments),
+        Command::Status => workdir::status::run(),
+        Command::Continue(arguments) => workdir::steps::run(arguments),
         Command::Ceremony(command) => ceremony::run(command),
         Command::Review(arguments) => review::run(arguments),
         Command::Officer(command) => offer::run(command),
@@ -70,7 +85,7 @@ fn run(command: &Command) -> Result<Report, PkiError> {
         Command::Issuing(command) => issuing_renewal::run(command),
         Command::Crl(arguments) => crl::run(arguments),
         Command::Desk(arguments) => desk::run(arguments),
-        Command::Roster(command) => roster::run(command),
+        Command::Roster(command) => roster::run(command, workdir.map(|workdir| workdir.exchange.as_path())),
         Command::Policy(command) => policy::run(command),
         Command::Suspend(arguments) => suspend::run(arguments),
         Command::Reinstate(arguments) => suspend::reinstate(arguments),

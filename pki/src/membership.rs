@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
@@ -19,10 +20,10 @@ const ID_FILE_BYTES_MAX: usize = 256;
 /// Which chain to work on, and how to know that it is the right one.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ChainArguments {
-    /// Roster chain file.
+    /// Roster file, with all signed versions.
     #[arg(long, value_name = "FILE")]
     pub(crate) roster: PathBuf,
-    /// Consortium id, from out of band: hexadecimal, digits, or a file with it.
+    /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID")]
     pub(crate) consortium: String,
 }
@@ -56,10 +57,11 @@ pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId, PkiError> {
     if told.is_ok() || !Path::new(text).is_file() {
         return Ok(told?);
     }
-    let bytes = files::read(Path::new(text), ID_FILE_BYTES_MAX)?;
+    let bytes =
+        files::read_as(Path::new(text), ID_FILE_BYTES_MAX, &[FileKind::ConsortiumId, FileKind::Text, FileKind::Empty])?;
     Ok(read_consortium_id(&String::from_utf8_lossy(&bytes))?)
 }
 
 fn read(path: &Path) -> Result<RosterFile, PkiError> {
-    Ok(RosterFile::from_bytes(&files::read(path, ROSTER_CHAIN_BYTES_MAX)?)?)
+    Ok(RosterFile::from_bytes(&files::read_as(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster])?)?)
 }

@@ -15,7 +15,7 @@ use crate::{clock, files, membership, officer};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OfficerCommand {
-    /// Make the keys of a new officer, and the file with which the others give it a seat.
+    /// Create your keys, and the file with which the officers add you.
     Offer(OfferArguments),
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct OfferArguments {
     /// Configuration of the new officer's key store.
     #[arg(long, value_name = "CONFIG")]
     officer: PathBuf,
-    /// Consortium id, from out of band: hexadecimal, or a file with it.
+    /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID")]
     consortium: String,
     /// Where to write the offer.

@@ -21,7 +21,7 @@ pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer, PkiError> {
     if !Journal::open(&holder.directory)?.is_empty() {
         return Err(PkiError::InOffice { role });
     }
-    let (store, p384, ml_dsa) = (&holder.store, KeyName::new(P384)?, KeyName::new(ML_DSA)?);
+    let (store, p384, ml_dsa) = (holder.store()?, KeyName::new(P384)?, KeyName::new(ML_DSA)?);
     let keys = OfficerKeys {
         p384: or_generate(store.p384(&p384), || store.generate_p384(&p384))?,
         ml_dsa_87: or_generate(store.ml_dsa_87(&ml_dsa), || store.generate_ml_dsa_87(&ml_dsa))?,
@@ -47,6 +47,8 @@ pub(crate) fn sign_roster(
     digest: RosterDigest,
 ) -> Result<RosterSignature, PkiError> {
     let role = holder.role()?.to_owned();
+    // Before the journal: a mistyped PIN must not commit the officer to a digest.
+    holder.store()?;
     let mut journal = Journal::open(&holder.directory)?;
     journal.commit(version, digest)?;
     let signatures = sign(holder, &roster_signing_bytes(consortium, version, &digest))?;
@@ -58,8 +60,8 @@ pub(crate) fn sign_roster(
 /// Both halves over a message that starts with a domain separator.
 pub(crate) fn sign(holder: &Keyholder, message: &[u8]) -> Result<OfficerSignatures, PkiError> {
     Ok(OfficerSignatures {
-        p384: holder.store.sign_p384(&KeyName::new(P384)?, message)?,
-        ml_dsa_87: holder.store.sign_ml_dsa_87(&KeyName::new(ML_DSA)?, message)?,
+        p384: holder.store()?.sign_p384(&KeyName::new(P384)?, message)?,
+        ml_dsa_87: holder.store()?.sign_ml_dsa_87(&KeyName::new(ML_DSA)?, message)?,
     })
 }
 
@@ -83,7 +85,7 @@ pub(crate) fn holds(holder: &Keyholder, officer: &Officer) -> Result<bool, PkiEr
 
 /// The signing keys of this store.
 pub(crate) fn keys(holder: &Keyholder) -> Result<OfficerKeys, PkiError> {
-    let p384 = holder.store.p384(&KeyName::new(P384)?)?;
-    let ml_dsa_87 = holder.store.ml_dsa_87(&KeyName::new(ML_DSA)?)?;
+    let p384 = holder.store()?.p384(&KeyName::new(P384)?)?;
+    let ml_dsa_87 = holder.store()?.ml_dsa_87(&KeyName::new(ML_DSA)?)?;
     Ok(OfficerKeys { p384, ml_dsa_87 })
 }

@@ -18,7 +18,7 @@ const NONE: &str = "none";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PolicyCommand {
-    /// Make the bundle that `roster next --policy` puts in force at every hub.
+    /// Build a bundle for `roster next --policy`.
     Bundle(BundleArguments),
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct BundleArguments {
     /// Name of the bundle, for people.
     #[arg(long, default_value = "agreement")]
     name: String,
-    /// Its version; ascends with each change.
+    /// Version of the bundle; increase it with each change.
     #[arg(long)]
     version: u64,
     /// Where to write it.

@@ -1,11 +1,11 @@
 //! What a command says: lines for people, or one JSON document. Data goes to stdout, talk to stderr.
 
-use std::error::Error;
+use std::io::Write;
 use std::process::ExitCode;
 
 use serde_json::Value;
 
-use crate::error::{INTEGRITY, PkiError, TOKEN};
+use crate::error::{INTEGRITY, TOKEN};
 
 /// The result of a command in both forms.
 #[derive(Debug)]
@@ -32,26 +32,12 @@ impl Report {
 
     /// Prints the form asked for.
     pub(crate) fn print(&self, json: bool) -> ExitCode {
-        if json {
-            println!("{:#}", self.json);
-        } else {
-            self.lines.iter().for_each(|line| println!("{line}"));
+        let text = if json { format!("{:#}", self.json) } else { self.lines.join("\n") };
+        match writeln!(std::io::stdout(), "{text}") {
+            // A reader that stops early, such as `head`, is not an error.
+            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => return ExitCode::FAILURE,
+            _ => {}
         }
         ExitCode::from(self.code)
-    }
-}
-
-/// Prints an error with its causes and what to do about it.
-pub(crate) fn print_error(error: &PkiError) {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(source) = cause {
-        text.push_str(": ");
-        text.push_str(source.to_string().trim());
-        cause = source.source();
-    }
-    eprintln!("error: {text}");
-    if let Some(hint) = error.hint() {
-        eprintln!("hint: {hint}");
     }
 }

@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cresset_cli::country;
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::membership::approval::{ApprovalBody, Verdict};
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::approval::{Approval, ApprovalBody, Verdict};
 use cresset_protocol::membership::enrolment::{CheckedRequest, Evidence};
 use cresset_protocol::membership::roster::PqCustody;
 use data_encoding::HEXLOWER;
@@ -34,13 +36,13 @@ pub(crate) struct ApproveArguments {
     /// Note for the record.
     #[arg(long)]
     reason: Option<String>,
-    /// When the hub is to be vetted again (YYYY-MM-DD); in a year if absent.
+    /// When the hub is to be vetted again (YYYY-MM-DD) [default: in one year].
     #[arg(long, value_name = "DATE", value_parser = clock::parse_date)]
     vet_again: Option<UnixSeconds>,
-    /// What you have seen beyond the request's own evidence, to be noted by digest: NAME=FILE.
+    /// Another document that you checked; its SHA-256 is recorded.
     #[arg(long, value_name = "NAME=FILE")]
     evidence: Vec<String>,
-    /// Where to write the approval; beside the request if absent.
+    /// Where to write the approval [default: beside the request].
     #[arg(long, short, value_name = "FILE")]
     out: Option<PathBuf>,
 }
@@ -54,23 +56,19 @@ pub(crate) struct RejectArguments {
     /// Configuration of the officer's key store.
     #[arg(long, value_name = "CONFIG")]
     officer: PathBuf,
-    /// Why.
+    /// The reason.
     #[arg(long)]
     reason: String,
-    /// Where to write the rejection; beside the request if absent.
+    /// Where to write the rejection [default: beside the request].
     #[arg(long, short, value_name = "FILE")]
     out: Option<PathBuf>,
 }
 
 pub(crate) fn approve(arguments: &ApproveArguments) -> Result<Report, PkiError> {
     let evidence = arguments.evidence.iter().map(|text| evidence(text)).collect::<Result<_, _>>()?;
-    let next_year = UnixSeconds(clock::now().0.saturating_add(VETTING_DAYS * DAY));
-    let decision = Decision {
-        verdict: Verdict::Approve,
-        reason: arguments.reason.clone(),
-        vet_again: Some(arguments.vet_again.unwrap_or(next_year)),
-        evidence,
-    };
+    let usual = Decision::approval();
+    let vet_again = arguments.vet_again.or(usual.vet_again);
+    let decision = Decision { reason: arguments.reason.clone(), vet_again, evidence, ..usual };
     decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
@@ -80,11 +78,49 @@ pub(crate) fn reject(arguments: &RejectArguments) -> Result<Report, PkiError> {
     decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
-struct Decision {
+/// What an officer says about a request.
+pub(crate) struct Decision {
     verdict: Verdict,
     reason: Option<String>,
     vet_again: Option<UnixSeconds>,
     evidence: Vec<Evidence>,
+}
+
+impl Decision {
+    /// An approval without remarks.
+    pub(crate) fn approval() -> Self {
+        let next_year = UnixSeconds(clock::now().0.saturating_add(VETTING_DAYS * DAY));
+        Self { verdict: Verdict::Approve, reason: None, vet_again: Some(next_year), evidence: Vec::new() }
+    }
+}
+
+/// Signs a decision as an officer of the newest roster.
+pub(crate) fn sign(
+    holder: &Keyholder,
+    chain: &RosterChain,
+    request: &Applicant,
+    decision: Decision,
+) -> Result<(ApprovalBody, Approval), PkiError> {
+    let roster = chain.settled()?;
+    if decision.verdict == Verdict::Approve {
+        request.check_against(&roster)?;
+    }
+    newest::check(holder, chain)?;
+    officer::check_seat(holder, &roster)?;
+    let Decision { verdict, reason, vet_again, evidence } = decision;
+    let body = ApprovalBody {
+        consortium: roster.consortium(),
+        request: *request.digest(),
+        verdict,
+        reason,
+        issued: clock::now(),
+        role: holder.role()?.to_owned(),
+        vet_again,
+        evidence,
+    };
+    let approval = body.clone().sign_with(officer::sign(holder, &body.signing_bytes())?);
+    approval.verify(&roster, clock::now(), &Verifier)?;
+    Ok((body, approval))
 }
 
 fn decide(
@@ -97,26 +133,8 @@ fn decide(
     let chain = membership::load(chain)?;
     let roster = chain.settled()?;
     let request = Applicant::load(path, &roster.consortium())?;
-    if decision.verdict == Verdict::Approve {
-        request.check_against(&roster)?;
-    }
-    let holder = Keyholder::open(officer)?;
-    newest::check(&holder, &chain)?;
-    officer::check_seat(&holder, &roster)?;
-    let Decision { verdict, reason, vet_again, evidence } = decision;
-    let body = ApprovalBody {
-        consortium: roster.consortium(),
-        request: *request.digest(),
-        verdict,
-        reason,
-        issued: clock::now(),
-        role: holder.role()?.to_owned(),
-        vet_again,
-        evidence,
-    };
-    let signatures = officer::sign(&holder, &body.signing_bytes())?;
-    let approval = body.clone().sign_with(signatures);
-    approval.verify(&roster, clock::now(), &Verifier)?;
+    let verdict = decision.verdict;
+    let (body, approval) = sign(&Keyholder::open(officer)?, &chain, &request, decision)?;
     let (word, ending) = match verdict {
         Verdict::Approve => ("approved", "approval"),
         Verdict::Reject => ("rejected", "rejection"),
@@ -133,7 +151,7 @@ fn decide(
             "Next: once {} officers have approved, one of them runs `cresset-pki roster next --request ... --approval ...`.",
             roster.body().quorum
         ),
-        Verdict::Reject => "Next: give it to the other officers. While it stands, nobody is admitted by this request.".to_owned(),
+        Verdict::Reject => "Next: give it to the other officers. One rejection stops the request.".to_owned(),
     });
     let json = json!({
         "role": body.role, "verdict": word, "request": HEXLOWER.encode(&body.request), "file": out,
@@ -156,7 +174,8 @@ pub(crate) fn describe(request: &CheckedRequest) -> Vec<String> {
         format!("Enrolment request of {} ({})", body.domain, body.country),
         format!("  digest          {}", HEXLOWER.encode(request.digest())),
         format!("  hub id          {}", body.hub),
-        format!("  jurisdiction    {}", body.jurisdiction),
+        format!("  country         {}", country::describe(body.country.as_str())),
+        format!("  jurisdiction    {}", country::describe(body.jurisdiction.as_str())),
         format!("  made            {}", clock::words(body.created)),
         format!("  log             {} ({})", request.manifest().origin.as_str(), request.log_id()),
         format!("  encryption keys {}", body.encryption_keys.len()),

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cresset_cli::country;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::domain;
@@ -23,7 +24,7 @@ use crate::clock::DAY;
 use crate::error::PkiError;
 use crate::membership::ChainArguments;
 use crate::report::Report;
-use crate::{clock, files, membership, request};
+use crate::{applicant, clock, files, membership, request};
 
 /// A document of evidence, as on the hub's side.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
@@ -56,18 +57,14 @@ struct Check {
 
 pub(crate) fn run(arguments: &ReviewArguments) -> Result<Report, PkiError> {
     let roster = membership::load(&arguments.chain)?.current();
-    let bytes = files::read(&arguments.request, ENROLMENT_BYTES_MAX)?;
-    let evidence = arguments.evidence.iter().map(|path| digest(path)).collect::<Result<Vec<_>, _>>()?;
-    let Reviewed { digest, mut lines, checks } = match AssociateRequest::from_bytes(&bytes) {
-        Ok(request) => associate(&bytes, request.created, &roster, &evidence),
-        Err(_) => hub(&bytes, &roster, &evidence)?,
-    };
-    lines.extend(checks.iter().map(Check::line));
-    let refused = checks.iter().any(|check| matches!(check.outcome, Outcome::Failed(_)));
+    let bytes = applicant::read_request(&arguments.request)?;
+    let Review { digest, mut lines, checks, is_fit } =
+        examine(&bytes, &roster, &Document::read_all(&arguments.evidence)?)?;
+    let refused = !is_fit;
     lines.push(if refused {
         "Next: ask for a new request, or `cresset-pki reject` with the reason.".to_owned()
     } else {
-        "Next: have who sent it read you the digest over a second channel, then `cresset-pki approve`.".to_owned()
+        "Next: ask the sender to read you the digest, by telephone for example; then `cresset-pki approve`.".to_owned()
     });
     let json = json!({
         "digest": HEXLOWER.encode(&digest),
@@ -78,14 +75,44 @@ pub(crate) fn run(arguments: &ReviewArguments) -> Result<Report, PkiError> {
     Ok(if refused { report.refused() } else { report })
 }
 
-/// A request with its digest, in words, check by check.
-struct Reviewed {
+/// A document that the officer got from its issuer.
+pub(crate) struct Document {
+    path: PathBuf,
     digest: [u8; 32],
-    lines: Vec<String>,
-    checks: Vec<Check>,
 }
 
-fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[[u8; 32]]) -> Result<Reviewed, PkiError> {
+impl Document {
+    pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>, PkiError> {
+        paths.iter().map(|path| Ok(Self { path: path.clone(), digest: digest(path)? })).collect()
+    }
+}
+
+/// A request with its digest, and the result of each check.
+pub(crate) struct Review {
+    digest: [u8; 32],
+    pub(crate) lines: Vec<String>,
+    checks: Vec<Check>,
+    /// No check has failed.
+    pub(crate) is_fit: bool,
+}
+
+impl Review {
+    fn new(digest: [u8; 32], mut lines: Vec<String>, checks: Vec<Check>) -> Self {
+        lines.extend(checks.iter().map(Check::line));
+        let is_fit = !checks.iter().any(|check| matches!(check.outcome, Outcome::Failed(_)));
+        Self { digest, lines, checks, is_fit }
+    }
+}
+
+/// Makes every check of a hub's or an associate's request.
+pub(crate) fn examine(bytes: &[u8], roster: &VerifiedRoster, evidence: &[Document]) -> Result<Review, PkiError> {
+    match AssociateRequest::from_bytes(bytes) {
+        Ok(request) => Ok(associate(bytes, request.created, roster, evidence)),
+        Err(_) => hub(bytes, roster, evidence),
+    }
+}
+
+fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[Document]) -> Result<Review, PkiError> {
     let parsed = EnrolmentRequest::from_bytes(bytes)?;
     // Age is a check of its own, so that an old request is still shown whole.
     let made = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX)?.created;
@@ -96,10 +123,10 @@ fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[[u8; 32]]) -> Result<R
         }
         Err(error) => (Vec::new(), vec![failed("form", &error)]),
     };
-    Ok(Reviewed { digest: domain::ENROLMENT.digest(&[&parsed.body]), lines, checks })
+    Ok(Review::new(domain::ENROLMENT.digest(&[&parsed.body]), lines, checks))
 }
 
-fn associate(bytes: &[u8], made: UnixSeconds, roster: &VerifiedRoster, evidence: &[[u8; 32]]) -> Reviewed {
+fn associate(bytes: &[u8], made: UnixSeconds, roster: &VerifiedRoster, evidence: &[Document]) -> Review {
     let (lines, checks) = match CheckedAssociate::read(bytes, &roster.consortium(), made) {
         Ok(checked) => {
             let rights = checked.request().role.rights();
@@ -114,10 +141,10 @@ fn associate(bytes: &[u8], made: UnixSeconds, roster: &VerifiedRoster, evidence:
         }
         Err(error) => (Vec::new(), vec![failed("form", &error)]),
     };
-    Reviewed { digest: domain::ASSOCIATE.digest(&[bytes]), lines, checks }
+    Review::new(domain::ASSOCIATE.digest(&[bytes]), lines, checks)
 }
 
-fn all(request: &CheckedRequest, roster: &VerifiedRoster, evidence: &[[u8; 32]], now: UnixSeconds) -> Vec<Check> {
+fn all(request: &CheckedRequest, roster: &VerifiedRoster, evidence: &[Document], now: UnixSeconds) -> Vec<Check> {
     let body = request.body();
     vec![
         passed("form", FORM),
@@ -134,6 +161,7 @@ fn all(request: &CheckedRequest, roster: &VerifiedRoster, evidence: &[[u8; 32]],
 fn one_per_country(request: &CheckedRequest, roster: &VerifiedRoster) -> Check {
     let country = request.body().country;
     let outcome = match roster.hubs_in(country).next() {
+        None if !country::is_member_state(country.as_str()) => Outcome::Look(country::describe(country.as_str())),
         None => Outcome::Passed(format!("{country} has no other")),
         Some(hub) => Outcome::Look(format!("{country} has {}; a second one needs `--exception`", hub.domain)),
     };
@@ -141,14 +169,13 @@ fn one_per_country(request: &CheckedRequest, roster: &VerifiedRoster) -> Check {
 }
 
 /// The digest proves nothing by itself: the officer has to have got the same document from whoever issued it.
-fn document(what: &'static str, kind: &str, named: &[Evidence], held: &[[u8; 32]]) -> Check {
-    let same = named.iter().filter(|named| named.kind == kind).any(|named| held.contains(&named.digest));
+fn document(what: &'static str, kind: &str, named: &[Evidence], held: &[Document]) -> Check {
+    let same = held.iter().find(|held| named.iter().any(|named| named.kind == kind && named.digest == held.digest));
     let outcome = match (same, held.is_empty()) {
-        (true, _) => Outcome::Passed("the document that you have".to_owned()),
-        (false, true) => {
-            Outcome::Look("compare it: `--evidence FILE`, with the document that you were sent".to_owned())
-        }
-        (false, false) => Outcome::Failed("names another document than those that you have".to_owned()),
+        // By name: with several documents at hand, a request may name another member's.
+        (Some(same), _) => Outcome::Passed(format!("the document that you have: {}", files::shown(&same.path))),
+        (None, true) => Outcome::Look("compare it: `--evidence FILE`, with the document that you were sent".to_owned()),
+        (None, false) => Outcome::Failed("names another document than those that you have".to_owned()),
     };
     Check { what, outcome }
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
@@ -29,7 +30,7 @@ pub(crate) struct SuspendArguments {
     /// For how many hours, at most 48.
     #[arg(long, default_value_t = 48)]
     pub(crate) hours: u64,
-    /// Why; no personal data.
+    /// The reason. Every hub sees it, so include no personal data.
     #[arg(long)]
     pub(crate) reason: String,
     /// Where to write the statement.
@@ -75,7 +76,10 @@ pub(crate) fn run(arguments: &SuspendArguments) -> Result<Report, PkiError> {
     let until = clock::words(body.until);
     let lines = vec![
         format!("`{}` suspends {} ({}) until {until}.", body.role, hub.domain, hub.country),
-        format!("  written to {}; `cresset roster import` at any hub puts it in force at all", arguments.out.display()),
+        format!(
+            "  written to {}; import it at any hub (`cresset roster import`), and it reaches all hubs",
+            arguments.out.display()
+        ),
     ];
     Ok(Report::new(lines, json!({ "hub": hub.id.to_string(), "until": body.until.0, "file": arguments.out })))
 }
@@ -83,7 +87,11 @@ pub(crate) fn run(arguments: &SuspendArguments) -> Result<Report, PkiError> {
 /// Signs the same suspension again, with its end now.
 pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<Report, PkiError> {
     let chain = membership::load(&arguments.chain)?;
-    let before = SignedSuspension::from_bytes(&files::read(&arguments.suspension, STATEMENT_BYTES_MAX)?)?;
+    let before = SignedSuspension::from_bytes(&files::read_as(
+        &arguments.suspension,
+        STATEMENT_BYTES_MAX,
+        &[FileKind::Suspension],
+    )?)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let body = before.verify(&chain, clock::now(), &Verifier)?.body().clone();
     if holder.role()? != body.role {
@@ -95,7 +103,10 @@ pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<Report, PkiErr
     let hub = chain.current().hub(&body.hub).map_or_else(|| body.hub.to_string(), |hub| hub.domain.clone());
     let lines = vec![
         format!("`{}` lifts the suspension of {hub}.", body.role),
-        format!("  written to {}; `cresset roster import` at any hub puts it in force at all", arguments.out.display()),
+        format!(
+            "  written to {}; import it at any hub (`cresset roster import`), and it reaches all hubs",
+            arguments.out.display()
+        ),
     ];
     Ok(Report::new(lines, json!({ "hub": body.hub.to_string(), "until": body.until.0, "file": arguments.out })))
 }

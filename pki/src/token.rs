@@ -6,17 +6,20 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_token::pin::PromptSource;
-use cresset_token::{InitToken, Pin, PinSource, init_token};
+use cresset_token::{InitToken, InitialisedToken, KeyStoreError, Pin, PinSource, check_init_token, init_token};
 use serde_json::json;
 
 use crate::error::PkiError;
 use crate::report::Report;
 
+/// Length of the label field in PKCS#11.
+const LABEL_BYTES_MAX: usize = 32;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Give an empty token its label and PINs. A token that holds anything is never touched.
+    /// Set the label and PINs of an empty token. Never changes a token in use.
     Init(TokenInitArguments),
-    /// Say what a token can do for Cresset, what it cannot, and what to set for it. Logs in once.
+    /// Test a token, and print the settings for it. Logs in once.
     Doctor(doctor::TokenDoctorArguments),
 }
 
@@ -25,16 +28,23 @@ pub(crate) struct TokenInitArguments {
     /// Absolute path of the PKCS#11 module.
     #[arg(long, value_name = "FILE")]
     pub(crate) module: PathBuf,
-    /// Label of the token, not used yet.
+    /// Label for the token; it must be unique.
     #[arg(long)]
     pub(crate) label: String,
-    /// Slot of the empty token; the first empty one if absent.
+    #[command(flatten)]
+    pub(crate) new: NewToken,
+}
+
+// Which empty token is initialised, and with which PINs.
+#[derive(Debug, Args)]
+pub(crate) struct NewToken {
+    /// Slot of the empty token [default: the first empty one].
     #[arg(long)]
     pub(crate) slot: Option<u64>,
-    /// File with the security officer's PIN, readable by its owner only; asked for if absent.
+    /// File with the token's SO PIN, which can reset the user PIN (mode 0600). Without it you are asked.
     #[arg(long, value_name = "FILE")]
-    pub(crate) so_pin_file: Option<PathBuf>,
-    /// File with the user's PIN, readable by its owner only; asked for if absent.
+    so_pin_file: Option<PathBuf>,
+    /// File with the token's user PIN (mode 0600). Without it you are asked.
     #[arg(long, value_name = "FILE")]
     pub(crate) pin_file: Option<PathBuf>,
 }
@@ -47,18 +57,38 @@ pub(crate) fn run(command: &TokenCommand) -> Result<Report, PkiError> {
 }
 
 fn init(arguments: &TokenInitArguments) -> Result<Report, PkiError> {
-    let so_pin = read_pin(arguments.so_pin_file.as_deref(), "the security officer")?;
-    let user_pin = read_pin(arguments.pin_file.as_deref(), "the user")?;
-    let token = init_token(&InitToken {
-        module: &arguments.module,
-        slot: arguments.slot,
-        label: &arguments.label,
-        so_pin: &so_pin,
-        user_pin: &user_pin,
+    let (token, _) = initialise(&arguments.module, &arguments.label, &arguments.new)?;
+    let json = json!({ "label": arguments.label, "slot": token.slot, "serial": token.serial.trim() });
+    Ok(Report::new(vec![ready(&arguments.label, &token)], json))
+}
+
+/// Initialises an empty token, and returns it with its user PIN.
+pub(crate) fn initialise(module: &Path, label: &str, new: &NewToken) -> Result<(InitialisedToken, Pin), PkiError> {
+    if label.is_empty() || label.len() > LABEL_BYTES_MAX {
+        return Err(PkiError::BadValue { what: "token label (1 to 32 bytes)", value: label.to_owned() });
+    }
+    check_init_token(module, new.slot, label).map_err(|error| match error {
+        KeyStoreError::AmbiguousToken { .. } => PkiError::LabelTaken(label.to_owned()),
+        error => error.into(),
     })?;
-    let lines =
-        vec![format!("Token `{}` is ready in slot {} (serial {}).", arguments.label, token.slot, token.serial.trim())];
-    Ok(Report::new(lines, json!({ "label": arguments.label, "slot": token.slot, "serial": token.serial.trim() })))
+    let so_pin = new_pin(new.so_pin_file.as_deref(), "the token's security officer (new)")?;
+    let user_pin = new_pin(new.pin_file.as_deref(), "the token's user (new)")?;
+    let token = init_token(&InitToken { module, slot: new.slot, label, so_pin: &so_pin, user_pin: &user_pin })?;
+    Ok((token, user_pin))
+}
+
+/// The message that a token is initialised.
+pub(crate) fn ready(label: &str, token: &InitialisedToken) -> String {
+    format!("Token `{label}` is ready in slot {} (serial {}).", token.slot, token.serial.trim())
+}
+
+/// A typed PIN is asked for twice: a typing error would lock its owner out.
+fn new_pin(file: Option<&Path>, whose: &str) -> Result<Pin, PkiError> {
+    let pin = read_pin(file, whose)?;
+    if file.is_none() && !pin.is_same_as(&read_pin(None, &format!("{whose}, again"))?) {
+        return Err(PkiError::PinsDiffer);
+    }
+    Ok(pin)
 }
 
 fn read_pin(file: Option<&Path>, whose: &str) -> Result<Pin, PkiError> {

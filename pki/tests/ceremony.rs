@@ -76,7 +76,7 @@ fn each_step_waits_for_the_one_before_and_names_who_is_missing() {
         5,
         "keys are missing from: officer-1, officer-2, officer-3, issuing",
     );
-    ceremony.refuse("keys folder --officer root.d/holder.toml", 2, "names no officer role");
+    ceremony.refuse("keys folder --officer root.d/holder.toml", 2, "has no `role`");
     ceremony.keys();
     ceremony.refuse("status folder", 0, "Next: root:");
     ceremony.refuse("sign folder --officer officer-1.d/holder.toml --yes", 5, "missing from: root");
@@ -124,7 +124,7 @@ fn whoever_works_with_other_files_is_noticed() {
     ceremony.refuse(
         "draft folder --root root.d/holder.toml",
         9,
-        "a step of `officer-1` stands where that of `officer-2` belongs",
+        "the file for `officer-2` holds a step of `officer-1`",
     );
     ceremony.copy("kept", "folder/officer-2.keys");
 
@@ -141,7 +141,7 @@ fn whoever_works_with_other_files_is_noticed() {
     );
 
     // Somebody else's root, put into the folder before the real one came.
-    ceremony.refuse("draft folder --root issuing.d/holder.toml", 9, "was not made with the keys of this store");
+    ceremony.refuse("draft folder --root issuing.d/holder.toml", 9, "was not made with your keys");
 
     // The root's holder repeats the step, and the ceremony goes on.
     ceremony.remove("folder/root.draft");

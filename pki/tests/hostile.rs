@@ -147,7 +147,7 @@ fn requests_by_form(court: &Court, hub: &Hub) {
     };
     file("trailing byte", &[good.as_slice(), &[0]].concat(), "trailing bytes");
     file("cut", &good[..good.len() - 9], "truncated");
-    file("oversized", &vec![0; ENROLMENT_BYTES_MAX + 1], "where at most 65536 are allowed");
+    file("oversized", &vec![0; ENROLMENT_BYTES_MAX + 1], "and at most 65536 are allowed");
     // The outer map has two keys; a third one is made of what was to be ignored.
     let unknown = [&[0xa3], &good[1..], &[0x02, 0x00]].concat();
     file("unknown key", &unknown, "unknown map key");
@@ -160,7 +160,7 @@ fn requests_by_keys(court: &Court, hub: &Hub, members: &[Hub; 3]) {
     let limits = "is empty or over its limit";
     refuse("no encryption key", &|body| body.encryption_keys.clear(), limits);
     let many = |body: &mut EnrolmentBody| body.encryption_keys = vec![body.encryption_keys[0].clone(); 33];
-    refuse("33 encryption keys", &many, "where at most 65536 are allowed");
+    refuse("33 encryption keys", &many, "and at most 65536 are allowed");
     let later = |body: &mut EnrolmentBody| body.encryption_keys[0].active_from.0 += 1;
     refuse("no key from the start", &later, "no encryption key is in force");
     let twice = |body: &mut EnrolmentBody| body.encryption_keys.push(body.encryption_keys[0].clone());
@@ -347,7 +347,7 @@ fn signatures_and_chains(court: &Court) {
 
     // Officers and authorities do not go back to a chain that still has a hub which was removed.
     let old = "--roster old.cbor --consortium public/consortium.id";
-    let known = "knows version 2 already";
+    let known = "you have already used version 2";
     court.refuse_alone(
         "an old chain to sign on",
         &format!("roster sign next.body --officer officer-1/config.toml --yes -o x {old}"),
@@ -415,11 +415,11 @@ fn certificates(court: &Court) {
     court.refuse(
         "a rogue authority",
         &format!("{issue} {rogue} --request AT.request"),
-        "is not the key of `issuing CA`",
+        "does not match the issuing CA",
     );
     fs::create_dir(court.consortium.path("mixed")).unwrap();
     fs::copy(other.path("public/root.pem"), court.consortium.path("mixed/root.pem")).unwrap();
     fs::copy(court.consortium.path("public/issuing.pem"), court.consortium.path("mixed/issuing.pem")).unwrap();
     let foreign = "issue --ceremony mixed --certificate x --issuing issuing/config.toml --request AT.request";
-    court.refuse("another root", foreign, "is not the key of `root certificate of the roster`");
+    court.refuse("another root", foreign, "does not match the root certificate of the roster");
 }

@@ -156,7 +156,7 @@ fn an_auditor_opens_a_hub_out_of_anothers_bundle() {
         write(&consortium.path("altered"), &files);
     };
     altered(&LogPaths(at).backup(LeafIndex(1)));
-    open("court", "altered", "x", 9, "is not the file that the bundle's manifest digests");
+    open("court", "altered", "x", 9, "does not match its digest in the bundle's manifest");
     altered(MANIFEST_PATH);
     open("court", "altered", "x", 9, "manifest is not the one that was sealed");
     assert!(!consortium.path("x").exists(), "a refusal wrote its output");

@@ -50,9 +50,9 @@ fn officers_change_under_the_old_quorum() {
         let text = consortium.on_chain(&format!("roster next --officer officer-1/config.toml {changes} -o x"), code);
         contains(&text, &[reason]);
     };
-    refuse("--add-officer officer-4.offer --add-officer officer-4.offer", 2, "`officer-4` has a seat already");
-    refuse("--replace-officer officer-4.offer", 5, "`officer-4` has no seat");
-    refuse("--remove-officer officer-9", 5, "`officer-9` has no seat");
+    refuse("--add-officer officer-4.offer --add-officer officer-4.offer", 2, "`officer-4` is already an officer");
+    refuse("--replace-officer officer-4.offer", 5, "`officer-4` is not an officer");
+    refuse("--remove-officer officer-9", 5, "`officer-9` is not an officer");
     refuse("--remove-officer officer-3 --quorum 1", 9, "hint: set another quorum");
 
     let change = "--add-officer officer-4.offer --remove-officer officer-2 --officer officer-1/config.toml";
@@ -62,7 +62,7 @@ fn officers_change_under_the_old_quorum() {
     consortium.on_chain("roster assemble next.body --signature sig-1 --signature sig-2 -o public/roster.cbor", 0);
 
     consortium.on_chain("roster next --renew --officer officer-4/config.toml -o next.body", 0);
-    contains(&consortium.sign(2, 9), &["`officer-2` is no officer of this roster"]);
+    contains(&consortium.sign(2, 9), &["`officer-2` is not an officer in this roster"]);
     consortium.sign(4, 0);
     consortium.sign(3, 0);
     consortium.on_chain("roster assemble next.body --signature sig-3 --signature sig-4 -o public/roster.cbor", 0);
@@ -219,12 +219,12 @@ fn hubs_and_root_key_rescue_a_lost_quorum() {
     let diff = consortium.run("roster diff public/roster.cbor --body next.body", 0);
     contains(&diff, &["nobody has signed yet", "digest ", "+ officer officer-5"]);
 
-    contains(&consortium.sign(4, 9), &["`officer-4` is no officer"]);
+    contains(&consortium.sign(4, 9), &["`officer-4` is not an officer"]);
     // Before the others were gone `officer-3` signed a version that nobody can complete any more.
     consortium.on_chain("roster next --renew --officer officer-3/config.toml -o lost.body", 0);
     consortium.on_chain("roster sign lost.body --officer officer-3/config.toml --yes -o lost.signature", 0);
     let refused = consortium.on_chain("roster sign next.body --rescue --officer officer-3/config.toml --yes -o x", 9);
-    contains(&refused, &["which is not the rescue", "hint: a rescue has no other number"]);
+    contains(&refused, &["which is not the rescue", "hint: a rescue cannot use another version number"]);
     fs::rename(consortium.path("officer-3/signing-journal.cbor"), consortium.path("journal.before-rescue")).unwrap();
     for officer in [3, 4, 5] {
         let sign =

@@ -20,11 +20,11 @@ use crate::{clock, encryption_key, files, membership, review};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AssociateCommand {
-    /// Make the key of a member without a log, and the request for the officers.
+    /// Create an associate's key and its request to join.
     Request(RequestArguments),
-    /// Open what a hub encrypted to this member: the hubs' contacts.
+    /// Decrypt the hubs' contact details.
     Open(open::OpenArguments),
-    /// As an auditor, open what other hubs keep of a hub's private records, and write them as a bundle for `cresset-audit`.
+    /// Decrypt the backups of a hub's private records, for `cresset-audit`.
     Openings(openings::OpeningsArguments),
 }
 
@@ -33,16 +33,16 @@ pub(crate) struct RequestArguments {
     /// Configuration of the member's key store; its `role` is the name in the roster, for example `court-of-auditors`.
     #[arg(long, value_name = "CONFIG")]
     member: PathBuf,
-    /// What the member is. It decides what hubs encrypt to it.
+    /// Kind of member. It decides what the member can read.
     #[arg(long, value_enum)]
     role: RoleArgument,
-    /// Whose law governs it: two letters, `EU` for bodies of the Union.
+    /// Country whose law applies: two letters, `EU` for bodies of the Union.
     #[arg(long, value_name = "COUNTRY")]
     jurisdiction: String,
-    /// The document by which it takes part; only its SHA-256 is sent.
+    /// The mandate under which it joins; only its SHA-256 is sent.
     #[arg(long, value_name = "FILE")]
     evidence: PathBuf,
-    /// Consortium id, from out of band: hexadecimal, digits, or a file with it.
+    /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID")]
     consortium: String,
     /// Where to write the request.
@@ -56,9 +56,9 @@ enum RoleArgument {
     Coordinator,
     /// Reads the contacts of the hubs.
     EuBody,
-    /// Is listed, and reads nothing by itself.
+    /// Is in the roster, and can read nothing.
     Partner,
-    /// Opens the opening backups of every hub.
+    /// Reads the backups of every hub's private records.
     Auditor,
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn describe(checked: &CheckedAssociate) -> Vec<String> {
         format!("Request of `{}` to join without a log, as {}", request.name, request.role.word()),
         format!("  digest          {}", HEXLOWER.encode(checked.digest())),
         format!("  may read        {}", request.role.rights()),
-        format!("  jurisdiction    {}", request.jurisdiction),
+        format!("  jurisdiction    {}", cresset_cli::country::describe(request.jurisdiction.as_str())),
         format!("  made            {}", clock::words(request.created)),
     ];
     let evidence = request.evidence.iter();

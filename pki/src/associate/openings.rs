@@ -29,9 +29,9 @@ use crate::{encryption_key, files, membership};
 
 #[derive(Debug, Args)]
 pub(crate) struct OpeningsArguments {
-    /// Bundle directory that a keeper of the hub's backups exported.
+    /// Bundle exported by a hub that keeps the audited hub's backups.
     bundle: PathBuf,
-    /// The hub to look into: country, domain or hub id.
+    /// The audited hub: country, domain or hub id.
     #[arg(long, value_name = "HUB")]
     hub: String,
     /// Configuration of the auditor's key store.

@@ -6,21 +6,21 @@ use clap::{ArgGroup, Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CeremonyCommand {
-    /// Do the whole ceremony at one machine that reaches all tokens.
+    /// Run the whole ceremony on one machine that has all tokens.
     Found(FoundArguments),
-    /// Make an officer's keys, or the issuing CA's.
+    /// Create the keys of an officer or of the issuing CA.
     Keys(KeysArguments),
-    /// Make the root's key, certify the issuing CA, and write version 0 of the roster.
+    /// Create the root's key, certify the issuing CA, and write version 0 of the roster.
     Draft(DraftArguments),
-    /// Sign version 0 as an officer, after showing it.
+    /// Show version 0 of the roster, and sign it.
     Sign(SignArguments),
-    /// Say whose turn it is.
+    /// Show whose turn it is.
     Status(FolderArguments),
-    /// Put together what the consortium starts with, once every officer has signed.
+    /// Write roster, certificates and transcript, after all officers have signed.
     Finish(FolderArguments),
-    /// Repeat a ceremony from its transcript.
+    /// Verify a ceremony from its transcript.
     Verify(VerifyArguments),
-    /// Show a consortium id for telephone and camera.
+    /// Show a consortium id as digits and as a QR code.
     Id(IdArguments),
 }
 
@@ -42,13 +42,13 @@ pub(crate) struct FoundArguments {
     /// Configuration of an officer's key store; once per officer.
     #[arg(long, value_name = "CONFIG", required = true)]
     pub(super) officer: Vec<PathBuf>,
-    /// Officers whose signatures make a roster valid; a majority of them if absent.
+    /// Number of officers who must sign a roster [default: a majority].
     #[arg(long)]
     pub(super) quorum: Option<u32>,
-    /// Life of roster version 0 in days.
+    /// Days for which roster version 0 is valid.
     #[arg(long, default_value_t = 365)]
     pub(super) days: u64,
-    /// New directory for the public files, or that of the same ceremony if it broke off.
+    /// New directory for the public files, or the directory of the interrupted ceremony.
     #[arg(long, value_name = "DIRECTORY")]
     pub(super) out: PathBuf,
 }
@@ -92,7 +92,7 @@ pub(crate) struct SignArguments {
     /// Configuration of the officer's key store.
     #[arg(long, value_name = "CONFIG")]
     pub(super) officer: PathBuf,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub(super) yes: bool,
 }
@@ -101,7 +101,7 @@ pub(crate) struct SignArguments {
 pub(crate) struct VerifyArguments {
     /// Transcript of the ceremony.
     pub(super) transcript: PathBuf,
-    /// Consortium id, from out of band: hexadecimal, digits, or a file with it.
+    /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID")]
     pub(super) consortium: Option<String>,
 }

@@ -10,7 +10,7 @@ use crate::certificate::CertificateError;
 /// Why a ceremony does not go on, or does not verify.
 #[derive(Debug, Error)]
 pub(crate) enum CeremonyError {
-    #[error("the plan of the ceremony")]
+    #[error("invalid plan.toml")]
     Plan(#[source] Box<toml::de::Error>),
     #[error("the plan names `{value}` as {what}, which is not allowed")]
     Term { what: &'static str, value: String },
@@ -18,21 +18,21 @@ pub(crate) enum CeremonyError {
     OtherOfficers,
     #[error("{what} missing from: {}", who.join(", "))]
     Missing { what: &'static str, who: Vec<String> },
-    #[error("a step of `{found}` stands where that of `{expected}` belongs")]
+    #[error("the file for `{expected}` holds a step of `{found}`")]
     Role { expected: String, found: String },
     #[error("the step of `{0}` rests on another plan or on other steps")]
     OtherBefore(String),
-    #[error("the step of `{0}` does something else than its place in the ceremony asks for")]
+    #[error("the step of `{0}` is of the wrong kind for this round")]
     Act(String),
     #[error("signature of `{0}` under its step does not verify")]
     Signature(String),
-    #[error("a step of `{0}` is there that was not made with the keys of this store")]
+    #[error("the folder has a step of `{0}` that was not made with your keys")]
     NotYours(String),
-    #[error("a step holds text that is not allowed in it")]
+    #[error("a step contains invalid text")]
     Text,
-    #[error("the certificate of the issuing CA is over another key than it made")]
+    #[error("the certificate of the issuing CA is not for the key that the issuing CA made")]
     OtherIssuingKey,
-    #[error("version 0 of the roster says something else than plan and keys")]
+    #[error("version 0 of the roster does not match the plan and the keys")]
     NotAsPlanned,
     #[error(transparent)]
     Codec(#[from] CodecError),
@@ -59,7 +59,7 @@ impl CeremonyError {
                 Some("somebody else did your step: tell all others, delete the file, and repeat the command")
             }
             Self::Signature(_) | Self::Role { .. } | Self::Act(_) | Self::OtherIssuingKey | Self::NotAsPlanned => Some(
-                "a file was changed, or somebody is cheating: keep the files, and found anew with everybody present",
+                "a file was changed, or somebody is cheating: keep the files, and start again with everybody present",
             ),
             _ => None,
         }

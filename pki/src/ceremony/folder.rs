@@ -14,7 +14,7 @@ use super::transcript::Transcript;
 use crate::error::PkiError;
 use crate::files;
 
-const PLAN_FILE: &str = "plan.toml";
+pub(super) const PLAN_FILE: &str = "plan.toml";
 pub(super) const PLAN_BYTES_MAX: usize = 16 << 10;
 
 /// The folder of one ceremony.
@@ -24,7 +24,7 @@ pub(super) struct Folder {
 }
 
 /// What a role contributes, and the ending of its file's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Round {
     Keys,
     Draft,
@@ -40,7 +40,7 @@ impl Round {
         }
     }
 
-    fn words(self) -> &'static str {
+    pub(super) fn words(self) -> &'static str {
         match self {
             Self::Keys => "keys are",
             Self::Draft => "certificates and version 0 are",
@@ -121,15 +121,22 @@ impl Folder {
 
     /// Who has to do what next; `None` when all steps are there.
     pub(super) fn next(&self) -> Option<String> {
-        let turns = [
-            (self.seats(), Round::Keys, "each run `cresset-pki ceremony keys`"),
-            (vec![ROOT], Round::Draft, "`cresset-pki ceremony draft`"),
-            (self.officers(), Round::Signature, "each run `cresset-pki ceremony sign`"),
-        ];
-        turns.into_iter().find_map(|(roles, round, what)| {
-            let missing = self.missing(&roles, round);
-            (!missing.is_empty()).then(|| format!("{}: {what}", missing.join(", ")))
-        })
+        let (round, roles) = self.waiting()?;
+        let what = match round {
+            Round::Keys => "each run `cresset-pki ceremony keys`",
+            Round::Draft => "`cresset-pki ceremony draft`",
+            Round::Signature => "each run `cresset-pki ceremony sign`",
+        };
+        Some(format!("{}: {what}", roles.join(", ")))
+    }
+
+    /// The first round that is not complete, and who is missing from it.
+    pub(super) fn waiting(&self) -> Option<(Round, Vec<String>)> {
+        let rounds = [(Round::Keys, self.seats()), (Round::Draft, vec![ROOT]), (Round::Signature, self.officers())];
+        rounds
+            .into_iter()
+            .map(|(round, roles)| (round, self.missing(&roles, round)))
+            .find(|(_, roles)| !roles.is_empty())
     }
 
     fn officers(&self) -> Vec<&str> {
@@ -165,7 +172,7 @@ impl Folder {
         roles.iter().filter(absent).map(|role| (*role).to_owned()).collect()
     }
 
-    fn step_path(&self, role: &str, round: Round) -> PathBuf {
+    pub(super) fn step_path(&self, role: &str, round: Round) -> PathBuf {
         self.path.join(format!("{role}.{}", round.ending()))
     }
 }

@@ -8,6 +8,7 @@ mod error;
 mod folder;
 pub(crate) mod inspect;
 mod plan;
+mod progress;
 mod rounds;
 mod step;
 mod transcript;
@@ -23,7 +24,9 @@ pub(crate) use self::arguments::CeremonyCommand;
 use self::arguments::{DraftArguments, FoundArguments, IdArguments, KeysArguments, SignArguments, VerifyArguments};
 pub(crate) use self::error::CeremonyError;
 use self::folder::{Folder, PLAN_BYTES_MAX};
+pub(crate) use self::plan::{ISSUING, ROOT};
 use self::plan::{Plan, Terms};
+pub(crate) use self::progress::{Progress, finish_if_complete, progress, take_turn};
 use self::rounds::Founded;
 use self::transcript::{TRANSCRIPT_BYTES_MAX, Transcript};
 use crate::certificate::to_pem;
@@ -42,6 +45,7 @@ pub(crate) const ISSUING_FILE: &str = "issuing.pem";
 pub(crate) const ROSTER_FILE: &str = "roster.cbor";
 const TRANSCRIPT_FILE: &str = "transcript.cbor";
 const PAGE_FILE: &str = "summary.txt";
+const SIGN_QUESTION: &str = "Do all officers see these keys and this id, and do you sign?";
 
 pub(crate) fn run(command: &CeremonyCommand) -> Result<Report, PkiError> {
     match command {
@@ -61,7 +65,10 @@ fn found(arguments: &FoundArguments) -> Result<Report, PkiError> {
     let root = Keyholder::open(&arguments.root)?;
     let issuing = Keyholder::open(&arguments.issuing)?;
     let officers: Vec<_> = arguments.officer.iter().map(|path| Keyholder::open(path)).collect::<Result<_, _>>()?;
-    let folder = Folder::create(&arguments.out, agreed(arguments, &officers)?)?;
+    let plan = agreed(arguments, &officers)?;
+    // Every PIN is checked before the first key is made.
+    [&root, &issuing].into_iter().chain(&officers).try_for_each(|holder| holder.store().map(drop))?;
+    let folder = Folder::create(&arguments.out, plan)?;
     for officer in &officers {
         turns::officer_keys(&folder, officer)?;
     }
@@ -116,7 +123,7 @@ fn sign(arguments: &SignArguments) -> Result<Report, PkiError> {
     let holder = Keyholder::open(&arguments.officer)?;
     turns::own_seat(&draft, &holder)?;
     words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
-    consent::ask("Do all officers see these keys and this id, and do you sign?", arguments.yes)?;
+    consent::ask(SIGN_QUESTION, arguments.yes)?;
     let path = turns::signature(&folder, &draft, &holder)?;
     Ok(status(&folder, &format!("Signed. Give {} to the others.", path.display())))
 }

@@ -10,9 +10,9 @@ use super::step::Head;
 use crate::clock::DAY;
 
 /// Role of the offline root in a ceremony.
-pub(super) const ROOT: &str = "root";
+pub(crate) const ROOT: &str = "root";
 /// Role of the issuing CA in a ceremony.
-pub(super) const ISSUING: &str = "issuing";
+pub(crate) const ISSUING: &str = "issuing";
 
 const LIFE_DAYS: u64 = 365;
 

@@ -105,8 +105,8 @@ pub(super) fn own_seat<'a>(draft: &'a Drafted, holder: &Keyholder) -> Result<&'a
 
 /// The key of a ceremony that broke off is used again.
 fn authority_key<'a>(holder: &'a Keyholder, name: &str) -> Result<AuthorityKey<'a>, PkiError> {
-    match AuthorityKey::open(&*holder.store, name) {
-        Err(PkiError::Token(KeyStoreError::NotFound { .. })) => AuthorityKey::create(&*holder.store, name),
+    match AuthorityKey::open(holder.store()?, name) {
+        Err(PkiError::Token(KeyStoreError::NotFound { .. })) => AuthorityKey::create(holder.store()?, name),
         opened => opened,
     }
 }
@@ -116,11 +116,11 @@ fn officer_signer(holder: &Keyholder) -> Result<Signer, PkiError> {
 }
 
 fn authority_signer(holder: &Keyholder, name: &str) -> Result<Signer, PkiError> {
-    Ok(Signer::Authority(AuthorityKey::open(&*holder.store, name)?.public().clone()))
+    Ok(Signer::Authority(AuthorityKey::open(holder.store()?, name)?.public().clone()))
 }
 
 fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<Step, PkiError> {
-    Ok(step.signed_by_authority(holder.store.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
+    Ok(step.signed_by_authority(holder.store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?))
 }
 
 #[cfg(test)]

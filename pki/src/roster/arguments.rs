@@ -7,25 +7,28 @@ use cresset_protocol::membership::roster::WIRE_VERSIONS;
 
 use crate::membership::ChainArguments;
 
+/// How long a new version is valid, unless the officers say otherwise.
+pub(crate) const LIFE_DAYS: u64 = 365;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum RosterCommand {
-    /// Write the body of the next version.
+    /// Propose the next version; writes an unsigned body.
     Next(Box<NextArguments>),
-    /// Sign a body as an officer, after showing what changes.
+    /// Show what a proposal changes, and sign it.
     Sign(SignArguments),
-    /// Add a signed body to the chain.
+    /// Add a proposal and its signatures to the roster file.
     Assemble(AssembleArguments),
-    /// Show the newest version.
-    Show(ShowArguments),
-    /// Verify a chain from version 0.
+    /// Show the members, suspensions and expiry of the newest version.
+    Show(MembersArguments),
+    /// Verify every version of a roster file.
     Verify(VerifyArguments),
-    /// Show what one version changed, or several.
+    /// Show the changes between two versions.
     Diff(DiffArguments),
     /// Show every version: when, by whom, and what it changed.
     History(ShowArguments),
-    /// Show the sharing groups, which officers and members alone can read.
+    /// Show the sharing groups; needs an officer's key.
     Groups(GroupsArguments),
-    /// Agree with the root key to a version for which the quorum is lost.
+    /// Sign a proposal with the root key, when too few officers are left.
     Endorse(EndorseArguments),
 }
 
@@ -36,25 +39,25 @@ pub(crate) struct NextArguments {
     /// Admit the hub or associate of this request; needs its approvals.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) request: Vec<PathBuf>,
-    /// An officer's approval of any of the requests.
+    /// An officer's approval or packet.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) approval: Vec<PathBuf>,
-    /// List the next log generation that this request of an enrolled hub asks for.
+    /// Accept a hub's request for a new log generation.
     #[arg(long, value_name = "FILE")]
     pub(crate) generation: Vec<PathBuf>,
-    /// List the new keys that this request of an enrolled hub asks for.
+    /// Accept a hub's request for new keys (from `cresset renew`).
     #[arg(long, value_name = "FILE")]
     pub(crate) renewal: Vec<PathBuf>,
-    /// When new log keys take over, counted from now (`72h`, `90m`). Officers sign and every hub gets the version before.
+    /// Time until new log keys take over (`72h`, `90m`). Every hub must have this version by then.
     #[arg(long, value_name = "DURATION", default_value = "168h")]
     pub(crate) changeover: jiff::SignedDuration,
-    /// Remove a hub for good.
+    /// Remove a hub permanently.
     #[arg(long, value_name = "HUB")]
     pub(crate) remove: Vec<String>,
-    /// Remove an associate, a member without a log.
+    /// Remove an associate (a member without a hub).
     #[arg(long, value_name = "NAME")]
     pub(crate) remove_associate: Vec<String>,
-    /// List a hub as gone that has left in order: the file of `cresset leave`.
+    /// Record that a hub has left (the file from `cresset leave`).
     #[arg(long, value_name = "FILE")]
     pub(crate) left: Vec<PathBuf>,
     /// Suspend a hub until it is reinstated.
@@ -63,17 +66,13 @@ pub(crate) struct NextArguments {
     /// End a suspension.
     #[arg(long, value_name = "HUB")]
     pub(crate) reinstate: Vec<String>,
-    #[command(flatten)]
-    pub(crate) groups: GroupChanges,
-    #[command(flatten)]
-    pub(crate) officers: OfficerChanges,
     /// Set a hub's roles: HUB=ROLE,ROLE
     #[arg(long, value_name = "HUB=ROLES")]
     pub(crate) roles: Vec<String>,
-    /// Say anew where other hubs reach a hub: `HUB=HOST:PORT[@NETWORK],...` (all of its endpoints).
+    /// Replace all endpoints of a hub: `HUB=HOST:PORT[@NETWORK],...`
     #[arg(long, value_name = "HUB=ENDPOINTS")]
     pub(crate) endpoints: Vec<String>,
-    /// Change whose law governs relaying through a hub: HUB=COUNTRY
+    /// Change the jurisdiction that applies to a hub's relaying: HUB=COUNTRY
     #[arg(long, value_name = "HUB=COUNTRY")]
     pub(crate) jurisdiction: Vec<String>,
     /// Note that a hub was vetted, and when it is to be vetted again: HUB=YYYY-MM-DD
@@ -88,36 +87,40 @@ pub(crate) struct NextArguments {
     /// Set the wire version that every hub must speak. Hubs that do not are cut off: `cresset status` names them beforehand.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(WIRE_VERSIONS.max)))]
     pub(crate) wire_version: Option<u16>,
-    /// Extend the life of the roster without any other change.
+    /// Extend the validity of the roster, with no other change.
     #[arg(long)]
     pub(crate) renew: bool,
-    /// Life of the version in days.
-    #[arg(long, default_value_t = 365)]
+    /// Days for which the version is valid.
+    #[arg(long, default_value_t = LIFE_DAYS)]
     pub(crate) days: u64,
-    /// Configuration of an officer's key store; opens group documents.
+    /// Configuration of an officer's key store; needed if sharing groups exist.
     #[arg(long, value_name = "CONFIG")]
     pub(crate) officer: Option<PathBuf>,
     /// Where to write the unsigned body.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: PathBuf,
+    #[command(flatten)]
+    pub(crate) groups: GroupChanges,
+    #[command(flatten)]
+    pub(crate) officers: OfficerChanges,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct SignArguments {
-    /// Unsigned body.
+    /// The proposal: an unsigned body, or a packet that holds one.
     pub(crate) body: PathBuf,
     #[command(flatten)]
     pub(crate) chain: ChainArguments,
     /// Configuration of the officer's key store.
     #[arg(long, value_name = "CONFIG")]
     pub(crate) officer: PathBuf,
-    /// The quorum is lost: sign as an officer whom this very version seats.
+    /// Too few officers are left: sign as an officer of the proposed version.
     #[arg(long)]
     pub(crate) rescue: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Where to write the signature; beside the body if absent.
+    /// Where to write the signature [default: beside the body].
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
@@ -128,53 +131,64 @@ pub(crate) struct AssembleArguments {
     pub(crate) body: PathBuf,
     #[command(flatten)]
     pub(crate) chain: ChainArguments,
-    /// An officer's signature.
+    /// An officer's signature or packet.
     #[arg(long, value_name = "FILE", required = true, num_args = 1..)]
     pub(crate) signature: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) rescue: RescueFiles,
-    /// Where to write the longer chain.
+    /// Where to write the new roster file.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ShowArguments {
-    /// Roster chain file.
+    /// Roster file, with all signed versions.
     pub(crate) roster: PathBuf,
-    /// Consortium id; without it the chain is only shown to be consistent in itself.
+    /// Consortium id. Without it, nothing checks that the roster is yours.
     #[arg(long, value_name = "ID")]
     pub(crate) consortium: Option<String>,
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct MembersArguments {
+    #[command(flatten)]
+    pub(crate) chain: ShowArguments,
+    /// An officer's suspension, or its end. Those in the roster's folder are found automatically.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    pub(crate) suspension: Vec<PathBuf>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct VerifyArguments {
-    /// Roster chain file.
+    /// Roster file, with all signed versions.
     pub(crate) roster: PathBuf,
-    /// Consortium id, from out of band: hexadecimal, digits, or a file with it.
+    /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID")]
     pub(crate) consortium: String,
 }
 
 #[derive(Debug, Args)]
+#[command(next_help_heading = "Officers")]
 pub(crate) struct OfficerChanges {
-    /// Give a new officer a seat: the file of `cresset-pki officer offer`.
+    /// Add an officer: the file from `cresset-pki officer offer`.
     #[arg(long, value_name = "FILE")]
     pub(crate) add_officer: Vec<PathBuf>,
-    /// Give an officer with a seat the keys of this offer.
+    /// Replace an officer's keys with those of this offer.
     #[arg(long, value_name = "FILE")]
     pub(crate) replace_officer: Vec<PathBuf>,
-    /// Take an officer's seat.
+    /// Remove an officer.
     #[arg(long, value_name = "ROLE")]
     pub(crate) remove_officer: Vec<String>,
-    /// Officers whose signatures make later versions valid; as before if absent.
+    /// Number of officers who must sign later versions [default: unchanged].
     #[arg(long)]
     pub(crate) quorum: Option<u32>,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Sharing groups")]
 pub(crate) struct GroupChanges {
-    /// Create a sharing group, or give one other members: NAME=HUB,HUB,...
+    /// Create a sharing group, or replace its members: NAME=HUB,HUB,...
     #[arg(long, value_name = "NAME=HUBS")]
     pub(crate) group: Vec<String>,
     /// Give a sharing group that `--group` creates the UUID of a sharing group in MISP.
@@ -183,19 +197,19 @@ pub(crate) struct GroupChanges {
     /// Rename a sharing group.
     #[arg(long, value_name = "OLD=NEW")]
     pub(crate) rename_group: Vec<String>,
-    /// From when on members may ask for a group's history: a date.
+    /// Date from which members can request a group's history.
     #[arg(long, value_name = "NAME=DATE")]
     pub(crate) history_from: Vec<String>,
-    /// Let a sharing group refuse hubs whose post-quantum keys live in software.
+    /// Exclude hubs whose post-quantum keys are not on a token from a sharing group.
     #[arg(long, value_name = "NAME")]
     pub(crate) refuse_software_keys: Vec<String>,
-    /// Let a sharing group take in such hubs again.
+    /// Allow such hubs in a sharing group again.
     #[arg(long, value_name = "NAME")]
     pub(crate) accept_software_keys: Vec<String>,
     /// Dissolve a sharing group.
     #[arg(long, value_name = "NAME")]
     pub(crate) dissolve: Vec<String>,
-    /// Dissolve all sharing groups unread: the way out where no officer is left who can read them.
+    /// Dissolve all sharing groups, when no remaining officer can read them.
     #[arg(long)]
     pub(crate) dissolve_unread: bool,
 }
@@ -207,10 +221,10 @@ pub(crate) struct DiffArguments {
     /// Show what an unsigned body would change, with its digest.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["from", "to"])]
     pub(crate) body: Option<PathBuf>,
-    /// Version to compare with; the one before `--to` if absent.
+    /// Version to compare with [default: the one before `--to`].
     #[arg(long, value_name = "VERSION")]
     pub(crate) from: Option<u64>,
-    /// Version to show the changes of; the newest if absent.
+    /// Version to show the changes of [default: the newest].
     #[arg(long, value_name = "VERSION")]
     pub(crate) to: Option<u64>,
 }
@@ -226,7 +240,7 @@ pub(crate) struct GroupsArguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct EndorseArguments {
-    /// Unsigned body.
+    /// The proposal: an unsigned body, or a packet that holds one.
     pub(crate) body: PathBuf,
     #[command(flatten)]
     pub(crate) chain: ChainArguments,
@@ -236,7 +250,7 @@ pub(crate) struct EndorseArguments {
     /// Directory with the public files of the ceremony (root.pem).
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) ceremony: PathBuf,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub(crate) yes: bool,
     /// Where to write the endorsement.
@@ -244,13 +258,13 @@ pub(crate) struct EndorseArguments {
     pub(crate) out: PathBuf,
 }
 
-/// What stands in for a lost quorum.
+// What replaces a lost quorum.
 #[derive(Debug, Args)]
 pub(crate) struct RescueFiles {
-    /// The root key's agreement, of `cresset-pki roster endorse`.
+    /// The root key's endorsement, from `cresset-pki roster endorse`.
     #[arg(long, value_name = "FILE", requires = "consent")]
     pub(crate) endorsement: Option<PathBuf>,
-    /// A hub's agreement, of `cresset roster consent`.
+    /// A hub's consent, from `cresset roster consent`.
     #[arg(long, value_name = "FILE", requires = "endorsement")]
     pub(crate) consent: Vec<PathBuf>,
 }

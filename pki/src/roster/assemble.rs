@@ -3,28 +3,24 @@
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::ids::RosterDigest;
-use cresset_protocol::limits::{ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::chain::Accepted;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use cresset_protocol::membership::rescue::{Consent, Endorsement, Rescue};
-use cresset_protocol::membership::roster::{RosterSignature, SignedRoster};
+use cresset_protocol::membership::roster::SignedRoster;
 use serde_json::json;
 
 use super::arguments::{AssembleArguments, RescueFiles};
 use crate::error::PkiError;
 use crate::report::Report;
-use crate::{clock, files, membership};
+use crate::{clock, files, membership, packet};
 
 pub(super) fn run(arguments: &AssembleArguments) -> Result<Report, PkiError> {
     let mut chain = membership::load(&arguments.chain)?;
-    let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
-    let mut signatures = Vec::new();
-    for path in &arguments.signature {
-        let signature: RosterSignature = codec::decode(&files::read(path, STATEMENT_BYTES_MAX)?, STATEMENT_BYTES_MAX)?;
-        signatures.push(signature);
-    }
+    let body = packet::read_body(&arguments.body)?;
+    let signatures = arguments.signature.iter().map(|path| packet::read_signature(path)).collect::<Result<_, _>>()?;
     let rescue = read_rescue(&chain.effective(), &roster_digest(&body), &arguments.rescue)?;
     let signed = SignedRoster { rescue, ..SignedRoster::new(body, signatures) };
     let newest = match chain.accept(&signed, clock::now(), &Verifier)? {

@@ -3,7 +3,6 @@
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::rescue::{Endorsement, rescue_signing_bytes};
 use cresset_token::KeyName;
@@ -19,27 +18,28 @@ use crate::error::PkiError;
 use crate::journal::Journal;
 use crate::keyholder::Keyholder;
 use crate::report::Report;
-use crate::{clock, consent, files, membership, newest};
+use crate::{clock, consent, files, membership, newest, packet};
 
 const PEM_BYTES_MAX: usize = 64 << 10;
 
 pub(super) fn run(arguments: &EndorseArguments) -> Result<Report, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let before = chain.effective();
-    let bytes = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
+    let bytes = packet::read_body(&arguments.body)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
     let digest = roster_digest(&bytes);
     let holder = Keyholder::open(&arguments.root)?;
     newest::check(&holder, &chain)?;
-    sign::present(&body, digest, &changes::changes(before.body(), &body));
+    sign::show(&body, digest, &changes::changes(before.body(), &body));
     consent::ask("Sign this version with the root key?", arguments.yes)?;
 
     let certificate = parse_pem(&files::read(&arguments.ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
     let root_certificate = certificate.to_der().map_err(CertificateError::from)?;
+    let store = holder.store()?;
     let mut journal = Journal::open(&holder.directory)?;
     journal.commit(body.version, digest)?;
     let message = rescue_signing_bytes(&before.consortium(), body.version, &digest);
-    let signature = holder.store.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
+    let signature = store.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
     drop(journal);
     let endorsement = Endorsement { root_certificate, signature };
     endorsement.verify(&before, body.version, &digest, &Verifier)?;

@@ -1,7 +1,6 @@
 //! Sharing groups of the next version: open, change, encrypt anew.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use cresset_crypto::group::{encrypt_group_document, open_group_document};
 use cresset_crypto::random_bytes;
@@ -52,13 +51,13 @@ pub(super) fn rebuild(
     chain: &RosterChain,
     body: &mut RosterBody,
     changes: &GroupChanges,
-    officer: Option<&Path>,
+    officer: Option<&Keyholder>,
 ) -> Result<(), PkiError> {
     let before = chain.effective();
     let known = if changes.dissolve_unread || before.body().groups.is_empty() {
         Documents::new()
     } else {
-        open_all(&before, &Keyholder::open(officer.ok_or(PkiError::Needs("--officer"))?)?)?
+        open_all(&before, officer.ok_or(PkiError::Needs("--officer, to open the sharing groups,"))?)?
     };
     let mut documents = known.clone();
     for name in &changes.dissolve {

@@ -1,7 +1,6 @@
 //! Looks back along a chain: what each version changed, when, and who signed it.
 
 use cresset_protocol::ids::RosterVersion;
-use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::rescue::Consent;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
@@ -12,13 +11,13 @@ use super::changes::changes;
 use super::show;
 use crate::error::PkiError;
 use crate::report::Report;
-use crate::{clock, files};
+use crate::{clock, packet};
 
 /// What lies between two versions.
 pub(super) fn diff(arguments: &DiffArguments) -> Result<Report, PkiError> {
     let chain = show::open(&arguments.chain)?;
     if let Some(path) = &arguments.body {
-        return diff_unsigned(&chain, &files::read(path, ROSTER_BYTES_MAX)?);
+        return diff_unsigned(&chain, &packet::read_body(path)?);
     }
     let to = arguments.to.map_or_else(|| chain.current().version(), RosterVersion);
     let from = arguments.from.map_or(RosterVersion(to.0.saturating_sub(1)), RosterVersion);

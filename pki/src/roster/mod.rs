@@ -13,21 +13,29 @@ mod opened;
 mod place;
 mod show;
 mod sign;
+mod suspended;
 mod words;
 
-pub(crate) use arguments::RosterCommand;
+use std::path::Path;
+
+pub(crate) use arguments::{LIFE_DAYS, RosterCommand};
 pub(crate) use changes::officer_words;
+pub(crate) use next::{draft, encrypt_groups};
+pub(crate) use show::to_json;
+pub(crate) use sign::present;
+pub(crate) use suspended::Suspended;
 pub(crate) use words::describe;
 
 use crate::error::PkiError;
 use crate::report::Report;
 
-pub(crate) fn run(command: &RosterCommand) -> Result<Report, PkiError> {
+/// `exchange` is the exchange folder of the working directory, if there is one.
+pub(crate) fn run(command: &RosterCommand, exchange: Option<&Path>) -> Result<Report, PkiError> {
     match command {
         RosterCommand::Next(arguments) => next::run(arguments),
         RosterCommand::Sign(arguments) => sign::run(arguments),
         RosterCommand::Assemble(arguments) => assemble::run(arguments),
-        RosterCommand::Show(arguments) => show::show(arguments),
+        RosterCommand::Show(arguments) => show::show(arguments, exchange),
         RosterCommand::Verify(arguments) => show::verify(arguments),
         RosterCommand::Diff(arguments) => history::diff(arguments),
         RosterCommand::History(arguments) => history::all(arguments),

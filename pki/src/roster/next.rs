@@ -1,7 +1,6 @@
 //! Makes the unsigned body of the next version.
 
-use std::path::PathBuf;
-
+use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Country, HubId, UnixSeconds};
@@ -18,22 +17,33 @@ use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
-use super::arguments::NextArguments;
+use super::arguments::{GroupChanges, NextArguments};
 use super::inspect::destruction_words;
 use super::{changes, groups, officers, place};
 use crate::applicant::Applicant;
 use crate::clock::{self, DAY};
 use crate::error::PkiError;
+use crate::keyholder::Keyholder;
+use crate::packet::Packet;
 use crate::report::Report;
 use crate::{files, membership, policy};
+
+/// The next version without any change, valid from now on.
+pub(crate) fn draft(chain: &RosterChain, days: u64) -> RosterBody {
+    let issued = clock::now();
+    RosterBody { issued, expires: UnixSeconds(issued.0.saturating_add(days.saturating_mul(DAY))), ..chain.draft() }
+}
+
+/// Encrypts the sharing groups, unchanged, for the members of a new body.
+pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer: &Keyholder) -> Result<(), PkiError> {
+    groups::rebuild(chain, body, &GroupChanges::default(), Some(officer))
+}
 
 pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
     let chain = membership::load(&arguments.chain)?;
     let prev = chain.effective();
-    let now = clock::now();
-    let mut body = chain.draft();
-    body.issued = now;
-    body.expires = UnixSeconds(now.0.saturating_add(arguments.days.saturating_mul(DAY)));
+    let mut body = draft(&chain, arguments.days);
+    let now = body.issued;
 
     admit(&prev, &mut body, arguments)?;
     let mut notes = continue_logs(&prev, &mut body, arguments)?;
@@ -54,7 +64,9 @@ pub(super) fn run(arguments: &NextArguments) -> Result<Report, PkiError> {
         body.versions = VersionRange { min: version, max: version };
     }
     officers::change(&mut body, &prev.consortium(), &arguments.officers)?;
-    groups::rebuild(&chain, &mut body, &arguments.groups, arguments.officer.as_deref())?;
+    let needs_officer = !prev.body().groups.is_empty() && !arguments.groups.dissolve_unread;
+    let officer = arguments.officer.as_deref().filter(|_| needs_officer).map(Keyholder::open).transpose()?;
+    groups::rebuild(&chain, &mut body, &arguments.groups, officer.as_ref())?;
 
     let mut changes = changes::changes(prev.body(), &body);
     changes.extend(notes);
@@ -105,19 +117,34 @@ pub(super) fn find(body: &RosterBody, text: &str) -> Result<HubId, PkiError> {
 }
 
 fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<(), PkiError> {
-    let read = |path: &PathBuf| Ok(Approval::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?)?);
-    let approvals: Vec<Approval> = arguments.approval.iter().map(read).collect::<Result<_, PkiError>>()?;
+    let (mut approvals, mut packed) = (Vec::new(), Vec::new());
+    for path in &arguments.approval {
+        match Packet::read(path) {
+            Some(packet) => packed.extend(packet.decisions),
+            None => approvals.push(Approval::from_bytes(&files::read_as(
+                path,
+                STATEMENT_BYTES_MAX,
+                &[FileKind::Approval],
+            )?)?),
+        }
+    }
     let now = clock::now();
     let mut used = 0;
     for path in &arguments.request {
         let request = Applicant::load(path, &prev.consortium())?;
-        let mut own = Vec::new();
-        for approval in &approvals {
-            if approval.verify(prev, now, &Verifier)?.request == *request.digest() {
-                own.push(approval.clone());
+        let about_it = |all: &[Approval]| -> Result<Vec<Approval>, PkiError> {
+            let mut own = Vec::new();
+            for approval in all {
+                if approval.verify(prev, now, &Verifier)?.request == *request.digest() {
+                    own.push(approval.clone());
+                }
             }
-        }
+            Ok(own)
+        };
+        let mut own = about_it(&approvals)?;
         used += own.len();
+        // A packet also holds decisions about other requests.
+        own.extend(about_it(&packed)?);
         request.admit(&own, prev, body, now)?;
     }
     if used < approvals.len() {
@@ -136,7 +163,8 @@ fn continue_logs(
 ) -> Result<Vec<String>, PkiError> {
     let mut ends = Vec::new();
     for path in &arguments.generation {
-        let request = SuccessionRequest::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?)?;
+        let request =
+            SuccessionRequest::from_bytes(&files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::GenerationRequest])?)?;
         let checked = request.check(prev, body.issued, &Verifier)?;
         let hub = checked.manifest().hub;
         body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| checked.apply(entry, body.issued));
@@ -173,7 +201,8 @@ fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArgume
     let bad = || PkiError::BadValue { what: "changeover ahead", value: arguments.changeover.to_string() };
     let changeover = UnixSeconds(body.issued.0.saturating_add(ahead.ok_or_else(bad)?));
     for path in &arguments.renewal {
-        let request = RenewalRequest::from_bytes(&files::read(path, ENROLMENT_BYTES_MAX)?)?;
+        let request =
+            RenewalRequest::from_bytes(&files::read_as(path, ENROLMENT_BYTES_MAX, &[FileKind::RenewalRequest])?)?;
         let checked = request.check(&prev, body.issued, &Verifier)?;
         if checked.ends_newer_key(chain) {
             return Err(RenewalError::Overtaken.into());

@@ -1,23 +1,28 @@
 //! Shows and verifies a chain.
 
+use std::path::Path;
+
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::{Value, json};
 
-use super::arguments::{ShowArguments, VerifyArguments};
+use super::arguments::{MembersArguments, ShowArguments, VerifyArguments};
+use super::suspended::Suspended;
 use super::words;
 use crate::error::PkiError;
 use crate::report::Report;
-use crate::{clock, membership};
+use crate::{clock, files, membership};
 
-pub(super) fn show(arguments: &ShowArguments) -> Result<Report, PkiError> {
-    let chain = open(arguments)?;
-    let mut lines = words::describe(&chain.current(), clock::now());
-    if arguments.consortium.is_none() {
+pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<Report, PkiError> {
+    let chain = open(&arguments.chain)?;
+    let folders: Vec<_> = [files::parent(&arguments.chain.roster)].into_iter().chain(exchange).collect();
+    let suspended = Suspended::find(&chain, &arguments.suspension, &folders)?;
+    let mut lines = words::describe(&chain, &suspended, clock::now());
+    if arguments.chain.consortium.is_none() {
         lines.push("  note: consistent in itself; pass --consortium to know that it is yours".to_owned());
     }
-    Ok(Report::new(lines, to_json(&chain, clock::now())))
+    Ok(Report::new(lines, to_json(&chain, &suspended, clock::now())))
 }
 
 /// Verifies a chain, from the consortium id on if there is one.
@@ -47,16 +52,18 @@ pub(super) fn verify(arguments: &VerifyArguments) -> Result<Report, PkiError> {
     let current = chain.current();
     let word = words::validity_word(current.validity(clock::now()));
     lines.push(format!("The chain verifies; version {} is {word}.", current.version()));
-    Ok(Report::new(lines, to_json(&chain, clock::now())))
+    Ok(Report::new(lines, to_json(&chain, &Suspended::default(), clock::now())))
 }
 
-fn to_json(chain: &RosterChain, now: UnixSeconds) -> Value {
+/// The newest version, for programs.
+pub(crate) fn to_json(chain: &RosterChain, suspended: &Suspended, now: UnixSeconds) -> Value {
     let roster: &VerifiedRoster = &chain.current();
     let hub = |hub: &cresset_protocol::membership::roster::HubEntry| {
         json!({
             "id": hub.id.to_string(), "country": hub.country.to_string(), "domain": hub.domain,
-            "status": hub.status.word(), "log": hub.current_log().map(|log| log.id.to_string()),
+            "status": suspended.status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
             "pq": crate::request::custody(hub.pq), "roles": hub.roles,
+            "suspended_until": suspended.of(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),
         })
     };
     let associate = |associate: &Associate| {

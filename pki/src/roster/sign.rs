@@ -2,11 +2,10 @@
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::RosterDigest;
-use cresset_protocol::limits::ROSTER_BYTES_MAX;
-use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::verify::passed_changeover;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
 use super::arguments::SignArguments;
@@ -15,21 +14,32 @@ use super::opened::{self, OpenedGroup};
 use crate::error::PkiError;
 use crate::keyholder::Keyholder;
 use crate::report::Report;
-use crate::{clock, consent, encryption_key, files, membership, newest, officer};
+use crate::{clock, consent, encryption_key, files, membership, newest, officer, packet};
 
-pub(super) fn run(arguments: &SignArguments) -> Result<Report, PkiError> {
-    let chain = membership::load(&arguments.chain)?;
+/// A body as the officer has seen it.
+pub(crate) struct Presented {
+    body: RosterBody,
+    digest: RosterDigest,
+    changes: Vec<String>,
+    groups: Vec<OpenedGroup>,
+}
+
+/// Checks a body and the officer's right to sign it, and shows on stderr everything that it changes.
+pub(crate) fn present(
+    chain: &RosterChain,
+    holder: &Keyholder,
+    bytes: &[u8],
+    is_rescue: bool,
+) -> Result<Presented, PkiError> {
     // While twins are unresolved, the officers of the version before them decide.
     let prev = chain.effective();
-    let holder = Keyholder::open(&arguments.officer)?;
-    newest::check(&holder, &chain)?;
-    let bytes = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
-    let body = chain.check_unsigned(&bytes, clock::now())?;
-    let digest = roster_digest(&bytes);
-    officer::check_seat_among(&holder, if arguments.rescue { &body.officers } else { &prev.body().officers })?;
+    newest::check(holder, chain)?;
+    let body = chain.check_unsigned(bytes, clock::now())?;
+    let digest = roster_digest(bytes);
+    officer::check_seat_among(holder, if is_rescue { &body.officers } else { &prev.body().officers })?;
     let changes = changes::changes(prev.body(), &body);
-    let groups = opened_groups(&holder, &prev, &body)?;
-    present(&body, digest, &changes);
+    let groups = opened_groups(holder, &prev, &body)?;
+    show(&body, digest, &changes);
     groups.iter().flat_map(OpenedGroup::lines).for_each(|line| eprintln!("  {line}"));
     if let Some((hub, from)) = passed_changeover(prev.body(), &body, clock::now()) {
         eprintln!(
@@ -38,9 +48,17 @@ pub(super) fn run(arguments: &SignArguments) -> Result<Report, PkiError> {
             clock::words(from)
         );
     }
+    Ok(Presented { body, digest, changes, groups })
+}
+
+pub(super) fn run(arguments: &SignArguments) -> Result<Report, PkiError> {
+    let chain = membership::load(&arguments.chain)?;
+    let holder = Keyholder::open(&arguments.officer)?;
+    let bytes = packet::read_body(&arguments.body)?;
+    let Presented { body, digest, changes, groups } = present(&chain, &holder, &bytes, arguments.rescue)?;
     consent::ask("Sign this version?", arguments.yes)?;
 
-    let signature = officer::sign_roster(&holder, &prev.consortium(), body.version, digest);
+    let signature = officer::sign_roster(&holder, &chain.effective().consortium(), body.version, digest);
     let signature = signature.map_err(|error| match error {
         PkiError::SecondDigest { version, signed } if arguments.rescue => {
             PkiError::SignedBeforeRescue { version, signed }
@@ -60,7 +78,7 @@ pub(super) fn run(arguments: &SignArguments) -> Result<Report, PkiError> {
 }
 
 /// Shows on stderr what is about to be signed.
-pub(super) fn present(body: &RosterBody, digest: RosterDigest, changes: &[String]) {
+pub(super) fn show(body: &RosterBody, digest: RosterDigest, changes: &[String]) {
     eprintln!("Version {} of `{}`, digest {digest}", body.version, body.name);
     eprintln!("  issued {}, expires {}", clock::words(body.issued), clock::words(body.expires));
     changes.iter().for_each(|change| eprintln!("  {change}"));

@@ -1,14 +1,16 @@
 //! Rosters in words: what a version says.
 
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::snapshot::Validity;
 
+use super::suspended::Suspended;
 use crate::clock;
 use crate::request::custody;
 
-/// A verified roster in words.
-pub(crate) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String> {
+/// The newest version of a chain, for people.
+pub(crate) fn describe(chain: &RosterChain, suspended: &Suspended, now: UnixSeconds) -> Vec<String> {
+    let roster = chain.current();
     let body = roster.body();
     let roles: Vec<_> = body.officers.iter().map(|officer| officer.role.as_str()).collect();
     let mut lines = vec![
@@ -26,11 +28,16 @@ pub(crate) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String>
         lines.push(format!(
             "    {} {:<9} {:<28} {}{endpoints} pq: {}",
             hub.country,
-            hub.status.word(),
+            suspended.status(hub).word(),
             hub.domain,
             hub.id,
             custody(hub.pq)
         ));
+        lines.extend(suspended.of(hub).map(|body| {
+            format!("       suspended by {} until {}: {}", body.role, clock::words(body.until), body.reason)
+        }));
+        let vetting = hub.vet_again.filter(|_| hub.status.in_standing());
+        lines.extend(vetting.map(|due| format!("       vetting expires {}", clock::date(due))));
     }
     for associate in &body.associates {
         lines.push(format!(
@@ -40,6 +47,9 @@ pub(crate) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String>
             associate.name,
             associate.role.rights()
         ));
+    }
+    if chain.is_disputed() {
+        lines.push("  warning: a conflicting roster has the same version; neither is in force".to_owned());
     }
     lines.extend(roster.warnings(now).iter().map(|warning| format!("  warning: {warning}")));
     lines

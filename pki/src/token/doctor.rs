@@ -15,7 +15,7 @@ pub(crate) struct TokenDoctorArguments {
     /// Absolute path of the PKCS#11 module.
     #[arg(long, value_name = "FILE")]
     module: PathBuf,
-    /// Label of the token; not needed for the only one.
+    /// Label of the token; not needed if there is only one.
     #[arg(long, conflicts_with = "slot")]
     label: Option<String>,
     /// Slot of the token.
@@ -24,10 +24,10 @@ pub(crate) struct TokenDoctorArguments {
     /// Device profile: a name, or the path of a file.
     #[arg(long, value_name = "PROFILE")]
     profile: Option<String>,
-    /// File with the user's PIN, readable by its owner only; asked for if absent.
+    /// File with the token's user PIN (mode 0600). Without it you are asked.
     #[arg(long, value_name = "FILE")]
     pin_file: Option<PathBuf>,
-    /// Only look at what the token says of itself.
+    /// Do not log in; only read what the token reports.
     #[arg(long, conflicts_with = "pin_file")]
     no_login: bool,
 }
@@ -96,10 +96,10 @@ impl Suitability {
         match self {
             Self::Full => "This token works with Cresset and holds every signing key, ML-DSA among them.",
             Self::WithSoftwareKeys => {
-                "This token works with Cresset. It holds the P-384 keys; the ML-DSA keys lie in files that only it can open, and \
+                "This token works with Cresset. It holds the P-384 keys; the ML-DSA keys are in files that only it can open, and \
                  the roster shows `pq: software`."
             }
-            Self::Untried => "Nothing speaks against this token. Whether its keys work shows only after a login.",
+            Self::Untried => "No problem found so far. Testing its keys needs a login.",
             Self::Unfit => "This token does not work with Cresset as it is: see what failed.",
         }
     }

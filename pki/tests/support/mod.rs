@@ -36,10 +36,14 @@ pub(crate) struct Hub {
 }
 
 impl Consortium {
+    /// Nothing is founded yet.
+    pub(crate) fn empty() -> Self {
+        Self { directory: tempfile::tempdir().unwrap() }
+    }
+
     /// Three officers, quorum 2.
     pub(crate) fn found() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let this = Self { directory };
+        let this = Self::empty();
         for name in ["root", "issuing", "officer-1", "officer-2", "officer-3"] {
             this.write_config(name);
         }
@@ -67,6 +71,17 @@ impl Consortium {
         let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{arguments:?}: {text}");
         text.into_owned()
+    }
+
+    /// Runs the program in a key holder's own directory with these answers on stdin; returns stdout and stderr.
+    pub(crate) fn run_as(&self, holder: &str, arguments: &str, answers: &str, code: i32) -> (String, String) {
+        fs::create_dir_all(self.path(holder)).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-pki"));
+        command.current_dir(self.path(holder)).args(arguments.split_whitespace()).write_stdin(answers);
+        let output = command.output().unwrap();
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        assert_eq!(output.status.code(), Some(code), "{holder}: {arguments}: {stdout}{stderr}");
+        (stdout, stderr)
     }
 
     /// Runs the program, whatever comes of it: whether it agreed, and what it said. It never panics.

@@ -1,0 +1,89 @@
+//! The ceremony as `init`, `continue` and `status` see it: whose turn it is, and doing one's own steps.
+
+use std::path::{Path, PathBuf};
+
+use cresset_protocol::ids::ConsortiumId;
+
+use super::folder::{Folder, PLAN_FILE, Round};
+use super::plan::{ISSUING, ROOT};
+use super::{ID_FILE, SIGN_QUESTION, turns, words};
+use crate::error::PkiError;
+use crate::keyholder::Keyholder;
+use crate::{consent, files};
+
+/// Where a ceremony stands.
+pub(crate) struct Progress {
+    /// Name of the consortium.
+    pub(crate) name: String,
+    /// What is missing, and from whom; `None` when all steps are there.
+    pub(crate) waiting: Option<(&'static str, Vec<String>)>,
+    /// Whether the missing step is the first one of those roles.
+    pub(crate) is_first_step: bool,
+}
+
+/// `None` if the folder holds no plan.
+pub(crate) fn progress(path: &Path) -> Result<Option<Progress>, PkiError> {
+    Ok(open(path)?.map(|folder| Progress {
+        waiting: folder.waiting().map(|(round, roles)| (round.words(), roles)),
+        is_first_step: folder.waiting().is_some_and(|(round, _)| round < Round::Signature),
+        name: folder.plan.name,
+    }))
+}
+
+/// Does every step of this role that is due, and returns the files that were added. Steps that are there already are checked
+/// against the holder's keys. The root and a signing officer keep the consortium id that they were shown.
+pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<PathBuf>, PkiError> {
+    // Who arrives after the founding, with a new token for example, has no step in it.
+    let Some(folder) = open(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
+    let rounds = [Round::Keys, Round::Draft, Round::Signature];
+    let mut added: Vec<_> =
+        rounds.map(|round| folder.step_path(role, round)).into_iter().filter(|p| !p.exists()).collect();
+    let has_reached = |round| folder.waiting().is_none_or(|(waiting, _)| waiting >= round);
+    match role {
+        ISSUING => {
+            turns::issuing_key(&folder, holder)?;
+            if has_reached(Round::Signature) {
+                words::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
+                eprintln!("This certifies your key. The officers must see the same.");
+            }
+        }
+        ROOT if has_reached(Round::Draft) => {
+            turns::draft(&folder, holder)?;
+            let draft = folder.drafted()?;
+            words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+            eprintln!("Compare this with what the officers see before they sign. Then lock the root's token away.");
+            files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())?;
+        }
+        _ if folder.plan.officers.iter().any(|officer| officer == role) => {
+            turns::officer_keys(&folder, holder)?;
+            if has_reached(Round::Signature) {
+                let draft = folder.drafted()?;
+                turns::own_seat(&draft, holder)?;
+                words::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+                if consent::agrees(SIGN_QUESTION) {
+                    turns::signature(&folder, &draft, holder)?;
+                }
+            }
+        }
+        _ => {}
+    }
+    added.retain(|path| path.exists());
+    Ok(added)
+}
+
+/// Writes the consortium's public files if all steps are there and they found this consortium. Returns whether it did.
+pub(crate) fn finish_if_complete(path: &Path, consortium: &ConsortiumId) -> Result<bool, PkiError> {
+    if path.join(ID_FILE).exists() {
+        return Ok(false);
+    }
+    let Some(folder) = open(path)?.filter(|folder| folder.waiting().is_none()) else { return Ok(false) };
+    let found = folder.drafted()?.consortium();
+    if found != *consortium {
+        return Err(PkiError::OtherConsortium { expected: consortium.to_string(), found: found.to_string() });
+    }
+    super::finish(&folder).map(|_| true)
+}
+
+fn open(path: &Path) -> Result<Option<Folder>, PkiError> {
+    path.join(PLAN_FILE).exists().then(|| Folder::open(path)).transpose()
+}

@@ -1,0 +1,66 @@
+//! What a working directory supplies for options that are left out. Outside one, those options are required.
+
+use std::path::Path;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
+
+use super::{HOLDER_FILE, Workdir};
+use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
+use crate::error::PkiError;
+
+/// Commands that choose among key holders, or that must work when the remembered files do not.
+const WITHOUT_DEFAULTS: [&str; 5] = ["init", "continue", "inspect", "ceremony found", "ceremony keys"];
+
+impl Workdir {
+    /// Whether the holder has confirmed a consortium id.
+    pub(crate) fn has_consortium() -> bool {
+        Path::new(ID_FILE).exists()
+    }
+
+    /// Gives the program's options their defaults; `--help` shows them.
+    pub(crate) fn with_defaults(&self, program: Command, has_consortium: bool) -> Command {
+        program.mut_subcommands(|command| self.apply(command.get_name().to_owned(), command, has_consortium))
+    }
+
+    /// Brings the remembered roster up to date if the command is about to use it.
+    pub(crate) fn refresh(&self, matches: &ArgMatches) -> Result<(), PkiError> {
+        if let Some((_, inner)) = matches.subcommand() {
+            return self.refresh(inner);
+        }
+        let has_roster = matches.try_contains_id("roster").unwrap_or(false);
+        if has_roster && matches.value_source("roster") == Some(ValueSource::DefaultValue) {
+            self.chain()?;
+        }
+        Ok(())
+    }
+
+    fn apply(&self, path: String, command: Command, has_consortium: bool) -> Command {
+        if WITHOUT_DEFAULTS.contains(&path.as_str()) {
+            return command;
+        }
+        let command =
+            command.mut_subcommands(|inner| self.apply(format!("{path} {}", inner.get_name()), inner, has_consortium));
+        command.mut_args(|option| match self.default(&path, option.get_id().as_str(), has_consortium) {
+            // clap keeps defaults for the life of the program.
+            Some(value) => option.required(false).default_value(&*value.leak()),
+            None => option,
+        })
+    }
+
+    fn default(&self, command: &str, option: &str, has_consortium: bool) -> Option<String> {
+        let text = |path: &Path| path.to_str().map(str::to_owned);
+        match (command, option) {
+            (_, "roster" | "consortium") if !has_consortium => None,
+            // The desk runs for months and reads its file again whenever that changes.
+            ("desk", "roster") | ("roster assemble", "out") => text(&self.shared_roster()),
+            ("roster next", "out") => text(&self.exchange.join(format!("{}.body", self.role))),
+            (_, "roster") => Some(ROSTER_FILE.to_owned()),
+            (_, "consortium") => Some(ID_FILE.to_owned()),
+            (_, "ceremony" | "folder") => text(&self.exchange),
+            (_, "officer" | "member") if !self.is_authority() => Some(HOLDER_FILE.to_owned()),
+            (_, ISSUING | ROOT) if option == self.role => Some(HOLDER_FILE.to_owned()),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! `cresset-pki init`: makes the current directory a working directory, prepares the token, and joins a ceremony that has begun.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use cresset_protocol::membership::syntax::is_role;
+use cresset_token::{KeyStoreError, Pin, check_init_token};
+use toml::{Table, Value};
+
+use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, steps};
+use crate::error::PkiError;
+use crate::keyholder::Keyholder;
+use crate::report::Report;
+use crate::token::{self, NewToken};
+use crate::{ceremony, files};
+
+/// Wrapped ML-DSA keys, for a token that has no ML-DSA.
+const SOFTWARE_KEYS: &str = "software-keys";
+
+#[derive(Debug, Args)]
+pub(crate) struct InitArguments {
+    /// Your role: an officer's role such as `officer-1`, or `issuing`, or `root`.
+    #[arg(long)]
+    role: String,
+    /// Absolute path of the token's PKCS#11 module. Not needed if holder.toml exists.
+    #[arg(long, value_name = "FILE", conflicts_with = "key_files")]
+    module: Option<PathBuf>,
+    /// Label of the token; an empty token is initialised if none has it [default: the role].
+    #[arg(long, requires = "module")]
+    label: Option<String>,
+    #[command(flatten)]
+    new: NewToken,
+    /// Device profile: a name, or the absolute path of a file.
+    #[arg(long, requires = "module")]
+    profile: Option<String>,
+    /// Keep the keys in files instead of on a token. For trials only.
+    #[arg(long)]
+    key_files: bool,
+    /// Folder for the files that you exchange with the others.
+    #[arg(long, value_name = "DIRECTORY", default_value = "exchange")]
+    exchange: PathBuf,
+    /// Id of a consortium that exists, as an officer told it to you: hexadecimal, digits, or a file.
+    #[arg(long, value_name = "ID")]
+    consortium: Option<String>,
+}
+
+pub(crate) fn run(arguments: &InitArguments) -> Result<Report, PkiError> {
+    if !is_role(&arguments.role) {
+        return Err(PkiError::BadValue {
+            what: "role (lower-case letters, digits, hyphens)",
+            value: arguments.role.clone(),
+        });
+    }
+    let workdir = Workdir { role: arguments.role.clone(), exchange: arguments.exchange.clone() };
+    if let Some(other) = Workdir::find()?.filter(|other| other.role != workdir.role) {
+        return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
+    }
+    let id = arguments.consortium.as_deref().map(|text| workdir.told_id(text)).transpose()?;
+    let config = holder_config(arguments, &workdir)?;
+    create_exchange(&workdir.exchange)?;
+    // A wrong plan is reported before the token is touched.
+    ceremony::progress(&workdir.exchange)?;
+
+    let mut done = Vec::new();
+    let pin = match &config {
+        Some(config) => {
+            let pin = prepare_token(arguments, &mut done)?;
+            files::write_secret(Path::new(HOLDER_FILE), config.as_bytes())?;
+            pin
+        }
+        None => None,
+    };
+    let holder = Keyholder::open(Path::new(HOLDER_FILE))?.with_pin(pin);
+    if !workdir.is_authority() && holder.role()? != workdir.role {
+        return Err(PkiError::OtherWorkdir(format!("`{}`", holder.role()?)));
+    }
+    id.as_ref().map(super::confirm_consortium).transpose()?;
+    files::write_secret(Path::new(SETTINGS_FILE), to_toml(&workdir)?.as_bytes())?;
+    done.push(format!("This is now the working directory of `{}`. Include it in your backups.", workdir.role));
+    steps::found(&workdir, &holder, &mut done)?;
+    steps::report(&workdir, done)
+}
+
+/// The text of a new `holder.toml`; `None` if the one that exists stays.
+fn holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<String>, PkiError> {
+    let exists = Path::new(HOLDER_FILE).exists();
+    let keystore = match &arguments.module {
+        Some(module) => token_settings(arguments, module, workdir)?,
+        None if arguments.key_files => table([("kind", "file".into()), ("directory", "keys".into())]),
+        None if exists => return Ok(None),
+        None => return Err(PkiError::Needs("--module (or --key-files, for a trial)")),
+    };
+    let mut config = table([("keystore", keystore.into())]);
+    if !workdir.is_authority() {
+        config.insert("role".to_owned(), workdir.role.as_str().into());
+    }
+    let text = to_toml(&config)?;
+    match exists {
+        false => Ok(Some(text)),
+        true if std::fs::read_to_string(HOLDER_FILE).is_ok_and(|old| old == text) => Ok(None),
+        true => Err(PkiError::OtherWorkdir(format!("the key store in {HOLDER_FILE}"))),
+    }
+}
+
+fn token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -> Result<Table, PkiError> {
+    let text = |path: &Path| {
+        let bad = || PkiError::BadValue { what: "path (not UTF-8)", value: path.display().to_string() };
+        path.to_str().map(Value::from).ok_or_else(bad)
+    };
+    let pin = match &arguments.new.pin_file {
+        Some(path) => table([("source", "file".into()), ("path", text(path)?)]),
+        None => table([("source", "prompt".into())]),
+    };
+    let token = table([("label", label(arguments).into())]);
+    let mut settings =
+        table([("kind", "pkcs11".into()), ("module", text(module)?), ("token", token.into()), ("pin", pin.into())]);
+    settings.extend(arguments.profile.as_deref().map(|profile| ("profile".to_owned(), profile.into())));
+    if !workdir.is_authority() {
+        settings.insert("software_keys".to_owned(), SOFTWARE_KEYS.into());
+    }
+    Ok(settings)
+}
+
+/// Initialises an empty token unless one has the label, and returns the new PIN.
+fn prepare_token(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Option<Pin>, PkiError> {
+    let Some(module) = &arguments.module else { return Ok(None) };
+    let label = label(arguments);
+    if let Err(KeyStoreError::AmbiguousToken { .. }) = check_init_token(module, arguments.new.slot, label) {
+        done.push(format!("Using the existing token `{label}`."));
+        return Ok(None);
+    }
+    let (token, pin) = token::initialise(module, label, &arguments.new)?;
+    done.push(token::ready(label, &token));
+    Ok(Some(pin))
+}
+
+/// Others write into the exchange folder, so it must not contain the working directory.
+fn create_exchange(exchange: &Path) -> Result<(), PkiError> {
+    files::create_directory(exchange)?;
+    let real = |path: &Path| path.canonicalize().map_err(|source| PkiError::Read { path: path.to_owned(), source });
+    if real(Path::new("."))?.starts_with(real(exchange)?) {
+        let what = "exchange folder (it contains the working directory)";
+        return Err(PkiError::BadValue { what, value: exchange.display().to_string() });
+    }
+    Ok(())
+}
+
+fn label(arguments: &InitArguments) -> &str {
+    arguments.label.as_deref().unwrap_or(&arguments.role)
+}
+
+fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
+    entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
+fn to_toml(value: &impl serde::Serialize) -> Result<String, PkiError> {
+    toml::to_string(value).map_err(|error| PkiError::BadValue { what: "setting", value: error.to_string() })
+}

@@ -1,0 +1,121 @@
+//! A key holder's working directory. It remembers role, consortium and roster, so that commands need no options for them.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `cresset-pki.toml` | the role, and the path of the exchange folder |
+//! | `holder.toml` | the key store |
+//! | `consortium.id` | the id that the holder confirmed; it is never taken from the exchange folder |
+//! | `roster.cbor` | the newest verified chain |
+//!
+//! The exchange folder is shared or carried, and nothing in it is trusted.
+
+pub(crate) mod defaults;
+mod expiry;
+pub(crate) mod init;
+mod officer_steps;
+mod pending;
+pub(crate) mod status;
+pub(crate) mod steps;
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::membership::RosterChain;
+use serde::{Deserialize, Serialize};
+
+use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
+use crate::error::PkiError;
+use crate::{files, membership};
+
+const SETTINGS_FILE: &str = "cresset-pki.toml";
+const HOLDER_FILE: &str = "holder.toml";
+const SETTINGS_BYTES_MAX: usize = 16 << 10;
+
+/// The settings of the current directory.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Workdir {
+    /// An officer's role, `issuing` or `root`.
+    role: String,
+    pub(crate) exchange: PathBuf,
+}
+
+impl Workdir {
+    /// The current directory, if `init` has prepared it.
+    pub(crate) fn find() -> Result<Option<Self>, PkiError> {
+        let path = Path::new(SETTINGS_FILE);
+        let Ok(metadata) = path.symlink_metadata() else { return Ok(None) };
+        // The settings choose a PKCS#11 module and a trust anchor: a folder that somebody else prepared must not supply them.
+        if metadata.uid() != rustix::process::geteuid().as_raw() || metadata.mode() & 0o077 != 0 {
+            return Err(PkiError::ForeignWorkdir);
+        }
+        let text = String::from_utf8_lossy(&files::read(path, SETTINGS_BYTES_MAX)?).into_owned();
+        toml::from_str(&text)
+            .map(Some)
+            .map_err(|source| PkiError::Config { path: path.into(), source: Box::new(source) })
+    }
+
+    fn require() -> Result<Self, PkiError> {
+        Self::find()?.ok_or(PkiError::NoWorkdir)
+    }
+
+    fn is_authority(&self) -> bool {
+        [ISSUING, ROOT].contains(&self.role.as_str())
+    }
+
+    /// A consortium id from the command line. Anybody may have written a file in the exchange folder, so those are refused.
+    fn told_id(&self, text: &str) -> Result<ConsortiumId, PkiError> {
+        match (Path::new(text).canonicalize(), self.exchange.canonicalize()) {
+            (Ok(file), Ok(exchange)) if file.starts_with(&exchange) => Err(PkiError::IdFromExchange),
+            _ => membership::parse_id(text),
+        }
+    }
+
+    /// The roster that everybody else reads.
+    fn shared_roster(&self) -> PathBuf {
+        self.exchange.join(ROSTER_FILE)
+    }
+
+    /// The newest chain: the remembered one, or the one in the exchange folder if that continues it. An older one there is ignored.
+    fn chain(&self) -> Result<Option<RosterChain>, PkiError> {
+        let Some(id) = consortium()? else { return Ok(None) };
+        let load = |path: &Path| {
+            let chain = path.exists().then(|| membership::verify(path, &id)).transpose();
+            chain.map_err(|source| PkiError::UnusableRoster { path: path.to_owned(), source: Box::new(source) })
+        };
+        match (load(Path::new(ROSTER_FILE))?, load(&self.shared_roster())?) {
+            (known, None) => Ok(known),
+            (Some(known), Some(offered)) if contains(&known, &offered) => Ok(Some(known)),
+            (Some(known), Some(offered)) if !contains(&offered, &known) => {
+                let (known, offered) = (known.current(), offered.current());
+                let (version, known, offered) = (known.version(), known.digest(), offered.digest());
+                Err(PkiError::OtherHistory { version, known, offered, note: ROSTER_FILE.into() })
+            }
+            (_, Some(offered)) => remember(&offered).map(|()| Some(offered)),
+        }
+    }
+}
+
+/// Whether a chain has the newest version of another, or all of its twins.
+fn contains(chain: &RosterChain, other: &RosterChain) -> bool {
+    other.newest().iter().all(|roster| chain.by_digest(&roster.digest()).is_some())
+}
+
+fn remember(chain: &RosterChain) -> Result<(), PkiError> {
+    files::write(Path::new(ROSTER_FILE), &chain.to_file().to_bytes())
+}
+
+/// The consortium id that the holder has confirmed.
+fn consortium() -> Result<Option<ConsortiumId>, PkiError> {
+    Path::new(ID_FILE).exists().then(|| membership::parse_id(ID_FILE)).transpose()
+}
+
+/// Remembers an id that the holder was told. It never replaces another one.
+fn confirm_consortium(id: &ConsortiumId) -> Result<(), PkiError> {
+    match consortium()? {
+        None => files::write(Path::new(ID_FILE), format!("{id}\n").as_bytes()),
+        Some(known) if known == *id => Ok(()),
+        Some(known) => Err(PkiError::OtherWorkdir(format!("consortium {known}"))),
+    }
+}

@@ -1,0 +1,134 @@
+//! An officer's part of `cresset-pki continue`: approve requests, propose the next version, sign it. Each signature is asked for.
+
+use std::path::Path;
+
+use cresset_protocol::codec;
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::roster::RosterBody;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+
+use super::pending::{Pending, Proposal, Request};
+use crate::error::PkiError;
+use crate::keyholder::Keyholder;
+use crate::packet::{Packet, SignedProposal};
+use crate::request::Decision;
+use crate::review::Document;
+use crate::{clock, consent, files, officer, request, review, roster};
+
+/// An officer at work on the exchange folder.
+pub(super) struct OfficerSteps<'a> {
+    pub(super) holder: &'a Keyholder,
+    pub(super) chain: &'a RosterChain,
+    /// Where the officer's packet goes.
+    pub(super) packet: &'a Path,
+    pub(super) done: &'a mut Vec<String>,
+}
+
+impl OfficerSteps<'_> {
+    /// Reviews each request that waits for this officer, and approves those that the officer confirms.
+    pub(super) fn approve(&mut self, pending: &mut Pending, evidence: &[Document]) -> Result<(), PkiError> {
+        let Ok(roster) = self.chain.settled() else { return Ok(()) };
+        let role = self.holder.role()?;
+        for at in 0..pending.requests.len() {
+            let Some(open) = pending.requests.get_mut(at) else { break };
+            if open.rejection().is_some() || open.is_approved(&roster) || open.approved_by().contains(role) {
+                continue;
+            }
+            let review = review::examine(&open.bytes, &roster, evidence)?;
+            review.lines.iter().for_each(|line| eprintln!("{line}"));
+            let name = open.applicant.name();
+            if !review.is_fit {
+                self.done.push(format!("Not approved: {name} fails a check."));
+            } else if consent::agrees(&format!("Did {name} read you this digest, and do you approve?")) {
+                open.decisions.push(request::sign(self.holder, self.chain, &open.applicant, Decision::approval())?);
+                self.done.push(format!("Approved {name}."));
+                self.write_packet(pending)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Offers the proposals of the folder for signing. If there is none, offers one that admits the approved requests.
+    pub(super) fn sign(&mut self, pending: &mut Pending) -> Result<(), PkiError> {
+        let (role, roster) = (self.holder.role()?, self.chain.effective());
+        if pending
+            .proposals
+            .iter()
+            .any(|proposal| proposal.signatures.contains_key(role) || proposal.has_quorum(&roster))
+        {
+            return Ok(());
+        }
+        let is_own = pending.proposals.is_empty();
+        if is_own {
+            let own = self.propose(&pending.requests)?;
+            pending.proposals.extend(own);
+        }
+        let count = pending.proposals.len();
+        for proposal in &mut pending.proposals {
+            roster::present(self.chain, self.holder, &proposal.bytes, false)?;
+            for name in unapproved(&proposal.body, &roster, &pending.requests) {
+                eprintln!(
+                    "  warning: {name} is added, but this folder has no request with a quorum of approvals for it"
+                );
+            }
+            if count > 1 {
+                eprintln!(
+                    "  warning: there are {count} proposals, and you can sign only one; agree on it with the others first"
+                );
+            }
+            if consent::agrees("Sign this version?") {
+                let (version, digest) = (proposal.body.version, proposal.digest);
+                proposal
+                    .add_signature(&officer::sign_roster(self.holder, &roster.consortium(), version, digest)?, &roster);
+                self.done.push(format!("Signed version {version} ({digest})."));
+                return self.write_packet(pending);
+            }
+        }
+        if is_own {
+            pending.proposals.clear();
+        }
+        Ok(())
+    }
+
+    fn propose(&mut self, requests: &[Request]) -> Result<Option<Proposal>, PkiError> {
+        let Ok(roster) = self.chain.settled() else { return Ok(None) };
+        let approved: Vec<_> = requests.iter().filter(|request| request.is_approved(&roster)).collect();
+        let (mut body, mut is_changed) = (roster::draft(self.chain, roster::LIFE_DAYS), false);
+        // One by one, so that a request which needs an exception does not hold up the others.
+        for request in approved {
+            let mut with = body.clone();
+            request.admit(&roster, &mut with)?;
+            roster::encrypt_groups(self.chain, &mut with, self.holder)?;
+            match self.chain.check_unsigned(&codec::encode(&with), clock::now()) {
+                Ok(_) => (body, is_changed) = (with, true),
+                Err(error) => self.done.push(format!(
+                    "Not proposed: {}: {error}. See `cresset-pki roster next --help`.",
+                    request.applicant.name()
+                )),
+            }
+        }
+        let bytes = codec::encode(&body);
+        Ok(is_changed.then(|| Proposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
+    }
+
+    /// Written after each signature: a later failure must not lose one that the signing journal has recorded.
+    fn write_packet(&self, pending: &Pending) -> Result<(), PkiError> {
+        let role = self.holder.role()?;
+        let decisions = pending.requests.iter().flat_map(|request| &request.decisions);
+        let own = decisions.filter(|(body, _)| body.role == role).map(|(_, decision)| decision.clone()).collect();
+        let signed = pending.proposals.iter().find_map(|proposal| {
+            Some(SignedProposal { signature: proposal.signatures.get(role)?.clone(), body: proposal.bytes.clone() })
+        });
+        files::write(self.packet, &codec::encode(&Packet::new(own, signed)))
+    }
+}
+
+/// New members of a body that are not exactly what an approved request asks for.
+fn unapproved(body: &RosterBody, roster: &VerifiedRoster, requests: &[Request]) -> Vec<String> {
+    let mut approved = roster.body().clone();
+    // A request that is not approved adds nothing, which is what gets reported.
+    requests.iter().for_each(|request| drop(request.admit(roster, &mut approved)));
+    let hubs = body.hubs.iter().filter(|hub| roster.hub(&hub.id).is_none() && !approved.hubs.contains(hub));
+    let associates = body.associates.iter().filter(|associate| !approved.associates.contains(associate));
+    hubs.map(|hub| hub.domain.clone()).chain(associates.map(|associate| associate.name.clone())).collect()
+}

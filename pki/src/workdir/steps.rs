@@ -1,0 +1,144 @@
+//! `cresset-pki continue`: does every step that waits for this key holder, with the checks of the single commands.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use cresset_crypto::Verifier;
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::roster::SignedRoster;
+use serde_json::json;
+
+use super::officer_steps::OfficerSteps;
+use super::pending::Pending;
+use super::status::{self, needs_certificate};
+use super::{HOLDER_FILE, Workdir};
+use crate::ceremony::{self, ISSUING, ROSTER_FILE};
+use crate::error::PkiError;
+use crate::issuing::{AuthorityArguments, IssuingAuthority};
+use crate::keyholder::Keyholder;
+use crate::packet::PACKET_BYTES_MAX;
+use crate::report::Report;
+use crate::review::Document;
+use crate::{clock, files, issue, membership};
+
+#[derive(Debug, Args)]
+pub(crate) struct ContinueArguments {
+    /// Designation acts that you got from the Member States. A request that names none of them is not approved.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    evidence: Vec<PathBuf>,
+    /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file. Needed once, by the issuing CA.
+    #[arg(long, value_name = "ID")]
+    consortium: Option<String>,
+}
+
+pub(crate) fn run(arguments: &ContinueArguments) -> Result<Report, PkiError> {
+    let workdir = Workdir::require()?;
+    let evidence = Document::read_all(&arguments.evidence)?;
+    if let Some(text) = &arguments.consortium {
+        let id = workdir.told_id(text)?;
+        // A misheard id is refused before it is remembered.
+        if workdir.shared_roster().exists() {
+            membership::verify(&workdir.shared_roster(), &id)?;
+        }
+        super::confirm_consortium(&id)?;
+    }
+    let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
+    let mut done = Vec::new();
+    found(&workdir, &holder, &mut done)?;
+    let Some(mut chain) = workdir.chain()? else { return report(&workdir, done) };
+
+    let mut pending = Pending::read(&workdir.exchange, &chain)?;
+    let packet = workdir.exchange.join(format!("{}.packet", workdir.role));
+    let before = files::read(&packet, PACKET_BYTES_MAX).ok();
+    if chain.effective().body().officers.iter().any(|officer| officer.role == workdir.role) {
+        let mut officer = OfficerSteps { holder: &holder, chain: &chain, packet: &packet, done: &mut done };
+        officer.approve(&mut pending, &evidence)?;
+        officer.sign(&mut pending)?;
+    }
+    if assemble(&mut chain, &pending)? {
+        let (version, shared) = (chain.current().version(), files::shown(&workdir.shared_roster()));
+        done.push(format!(
+            "Version {version} is valid. Hand on {shared}; at any running hub: `cresset roster import`."
+        ));
+    } else if files::read(&packet, PACKET_BYTES_MAX).ok() != before {
+        done.push(format!("Hand on {}.", files::shown(&packet)));
+    }
+    share(&workdir)?;
+    if workdir.role == ISSUING {
+        welcome(&workdir, &chain, &mut done)?;
+    }
+    report(&workdir, done)
+}
+
+/// The steps of the founding ceremony. Whoever has confirmed a consortium id takes part in no other founding.
+pub(super) fn found(workdir: &Workdir, holder: &Keyholder, done: &mut Vec<String>) -> Result<(), PkiError> {
+    if super::consortium()?.is_none() {
+        let added = ceremony::take_turn(&workdir.exchange, &workdir.role, holder)?;
+        done.extend(added.iter().map(|path| format!("Hand on {}.", files::shown(path))));
+    }
+    let Some(id) = super::consortium()? else { return Ok(()) };
+    // Remembered first: finishing writes version 0 into the folder.
+    workdir.chain()?;
+    if ceremony::finish_if_complete(&workdir.exchange, &id)? {
+        done.push(format!("Founded consortium {id}. Print summary.txt, and have everybody sign it by hand."));
+    }
+    Ok(())
+}
+
+/// What was done, and what waits now.
+pub(super) fn report(workdir: &Workdir, done: Vec<String>) -> Result<Report, PkiError> {
+    let outlook = status::Outlook::of(workdir, workdir.chain()?.as_ref())?;
+    let json = json!({ "done": done, "waiting": outlook.waiting, "warnings": outlook.warnings, "next": outlook.next });
+    Ok(Report::new([done, outlook.lines()].concat(), json))
+}
+
+/// Adds the proposal that a quorum has signed to the chain.
+fn assemble(chain: &mut RosterChain, pending: &Pending) -> Result<bool, PkiError> {
+    let roster = chain.effective();
+    let mut signed = pending.proposals.iter().filter(|proposal| proposal.has_quorum(&roster));
+    let Some(proposal) = signed.next() else { return Ok(false) };
+    if let Some(twin) = signed.next() {
+        return Err(PkiError::SignedTwins { first: proposal.digest, second: twin.digest });
+    }
+    let signatures = proposal.signatures.values().cloned().collect();
+    chain.accept(&SignedRoster::new(proposal.bytes.clone(), signatures), clock::now(), &Verifier)?;
+    super::remember(chain).map(|()| true)
+}
+
+/// Puts the remembered chain into the exchange folder if that has none, or an older one.
+fn share(workdir: &Workdir) -> Result<(), PkiError> {
+    let Some(chain) = workdir.chain()? else { return Ok(()) };
+    let (path, bytes) = (workdir.exchange.join(ROSTER_FILE), chain.to_file().to_bytes());
+    if files::read(&path, bytes.len()).is_ok_and(|shared| shared == bytes) {
+        Ok(())
+    } else {
+        files::write(&path, &bytes)
+    }
+}
+
+/// Issues the first certificate of each hub that the roster has admitted.
+fn welcome(workdir: &Workdir, chain: &RosterChain, done: &mut Vec<String>) -> Result<(), PkiError> {
+    let mut waiting = Vec::new();
+    for admitted in Pending::read(&workdir.exchange, chain)?.admitted {
+        if needs_certificate(&admitted.body.hub, admitted.body.created)? {
+            waiting.push(admitted);
+        }
+    }
+    if waiting.is_empty() {
+        return Ok(());
+    }
+    let authority = AuthorityArguments { issuing: HOLDER_FILE.into(), ceremony: workdir.exchange.clone() };
+    let authority = IssuingAuthority::open(&authority)?;
+    for admitted in waiting {
+        // Replacing any other ending could give two hubs one file name.
+        let is_usual = admitted.path.extension().is_some_and(|ending| ending == "request");
+        let path = if is_usual {
+            admitted.path.with_extension("welcome")
+        } else {
+            admitted.path.with_added_extension("welcome")
+        };
+        files::write(&path, &issue::welcome_file(&authority, chain, &admitted.bytes)?)?;
+        done.push(format!("Issued a certificate for {}. Send it {}.", admitted.body.domain, files::shown(&path)));
+    }
+    Ok(())
+}
