@@ -13,6 +13,7 @@ use cresset_audit::replay::{Request, replay, try_replay};
 use cresset_audit::report::Report;
 use cresset_audit::source::{Directory, Source};
 use cresset_audit::verdict::Required;
+use cresset_cli::{FileKind, Help};
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::membership::spoken::read_consortium_id;
@@ -22,24 +23,39 @@ use crate::locate::{Misuse, locate};
 /// "Something does not verify" in the table of exit codes that all programs share.
 const DOES_NOT_VERIFY: u8 = 9;
 
-/// Replays provenance bundles offline: signatures, trees, openings, decisions, confirmations.
+/// Longest file that is read as a consortium id.
+const ID_FILE_BYTES_MAX: usize = 256;
+
+pub(crate) const HELP: Help = Help {
+    groups: &[("Audit a hub", &["replay", "keys"]), ("Check an accusation", &["evidence"])],
+    examples: &[
+        "cresset-audit replay bundle-at bundle-ee --consortium $ID --hub AT",
+        "cresset-audit keys bundle-at --consortium $ID > witnesses.policy",
+        "cresset-audit evidence verify fork.evidence --consortium $ID --roster roster.cbor",
+    ],
+};
+
+/// Verify the bundles that hubs export, offline: signatures, logs and release decisions.
 #[derive(Parser)]
 #[command(name = "cresset-audit", version, arg_required_else_help = true)]
 pub(crate) struct Cli {
+    /// Print results and errors as JSON.
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
     #[command(subcommand)]
     command: Command,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Replay one or several bundles and give a verdict.
+    /// Verify one or more bundles, and give a verdict.
     ///
     /// Exit codes: 0 WITNESSED, 10 SIGNED-ONLY, 11 STALE, 12 INCOMPLETE, 13 RECOVERED, 20 UNANCHORED, 30 DIVERGED,
     /// 40 INVALID; 1 if the replay itself fails, 2 for wrong usage, such as a path that is not a readable bundle.
     Replay(Replay),
-    /// Print the logs of a bundle's roster as lines for a policy file.
+    /// Print the hubs' log keys, as lines for a witness policy file.
     Keys(Keys),
-    /// Proof that a log signed two histories.
+    /// Verify proof that a hub signed two different histories of its log.
     #[command(subcommand)]
     Evidence(Evidence),
     /// Turn single bits of a bundle and demand that each changes the verdict.
@@ -49,17 +65,14 @@ enum Command {
 
 #[derive(Args)]
 struct Replay {
-    /// Bundle directories.
+    /// Directories that `cresset export` wrote.
     #[arg(required = true, value_name = "BUNDLE")]
     bundles: Vec<PathBuf>,
     #[command(flatten)]
     terms: Terms,
-    /// Exit with 0 for this level or a better one.
+    /// Exit with 0 for this verdict or a better one.
     #[arg(long, value_name = "LEVEL")]
     require: Option<Required>,
-    /// Print the JSON instead of the report; its SHA-256 is the result's name.
-    #[arg(long)]
-    json: bool,
     /// Write the readable report to a file.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -67,22 +80,22 @@ struct Replay {
 
 #[derive(Args)]
 struct Terms {
-    /// Consortium id, as you know it from elsewhere (hexadecimal, or digits). Without it the result is UNANCHORED.
-    #[arg(long, value_name = "ID", value_parser = read_consortium_id)]
+    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file. Without it the result is UNANCHORED.
+    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
     consortium: Option<ConsortiumId>,
-    /// C2SP tlog-policy file that says whose confirmations are demanded.
+    /// Witness policy (C2SP tlog-policy): which hubs must have confirmed a log.
     #[arg(long, value_name = "FILE", conflicts_with = "confirmed_by")]
     policy: Option<PathBuf>,
-    /// Fraction of the other Member States whose confirmation is demanded.
+    /// Fraction of the other Member States that must have confirmed a log.
     #[arg(long, value_name = "FRACTION", default_value = "majority")]
     confirmed_by: Fraction,
-    /// Audit the public part only: private openings are not expected.
+    /// Audit only the public records; the bundle need not contain the hub's private ones.
     #[arg(long)]
     public_only: bool,
-    /// End of the period under audit: later leaves need no confirmation, and need not be in the hub's bundle (RFC 3339, or POSIX seconds).
+    /// End of the audited period (RFC 3339, or Unix time). Later log entries may be missing or unconfirmed.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<UnixSeconds>,
-    /// The hub under audit (domain, country code or hub id); its own bundle must be among those given. Default: the hubs that exported the bundles.
+    /// The audited hub: domain, country or id. Its own bundle must be given [default: the hubs that exported the bundles].
     #[arg(long, value_name = "HUB")]
     hub: Vec<String>,
 }
@@ -91,14 +104,14 @@ struct Terms {
 struct Keys {
     /// Bundle directory.
     bundle: PathBuf,
-    /// Consortium id.
-    #[arg(long, value_name = "ID", value_parser = read_consortium_id)]
+    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
+    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
     consortium: ConsortiumId,
 }
 
 #[derive(Subcommand)]
 enum Evidence {
-    /// Verify an evidence file, as `cresset evidence --write` gives it.
+    /// Verify a file from `cresset evidence --write`.
     ///
     /// Exit codes: 0 if it proves that the log signed two histories, 9 if it does not.
     Verify(EvidenceVerify),
@@ -108,18 +121,15 @@ enum Evidence {
 struct EvidenceVerify {
     /// Evidence file.
     file: PathBuf,
-    /// Consortium id, as you know it from elsewhere (hexadecimal, or digits).
-    #[arg(long, value_name = "ID", value_parser = read_consortium_id)]
+    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
+    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
     consortium: ConsortiumId,
-    /// Bundle directory with the rosters.
+    /// Take the roster from this bundle.
     #[arg(long, value_name = "BUNDLE", required_unless_present = "roster", conflicts_with = "roster")]
     bundle: Option<PathBuf>,
-    /// Roster chain file.
+    /// Take the roster from this file.
     #[arg(long, value_name = "FILE")]
     roster: Option<PathBuf>,
-    /// Print JSON instead of text.
-    #[arg(long)]
-    json: bool,
 }
 
 #[derive(Args)]
@@ -146,20 +156,20 @@ impl Cli {
     /// Runs the command and returns its exit code.
     pub(crate) fn run(self) -> Result<u8> {
         match self.command {
-            Command::Replay(args) => args.run(),
+            Command::Replay(args) => args.run(self.json),
             Command::Keys(args) => {
-                let lines = policy_lines(&locate(&args.bundle)?, &args.consortium);
-                print(&lines.map_err(anyhow::Error::msg)?)?;
+                let text = policy_lines(&locate(&args.bundle)?, &args.consortium).map_err(anyhow::Error::msg)?;
+                print(&if self.json { format!("{:#}\n", serde_json::json!({ "policy": text })) } else { text })?;
                 Ok(0)
             }
-            Command::Evidence(Evidence::Verify(args)) => args.run(),
+            Command::Evidence(Evidence::Verify(args)) => args.run(self.json),
             Command::FlipTest(args) => args.run(),
         }
     }
 }
 
 impl Replay {
-    fn run(self) -> Result<u8> {
+    fn run(self, json: bool) -> Result<u8> {
         let directories: Vec<Directory> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
         let sources = directories.iter().map(|directory| directory as &dyn Source).collect();
         let report = try_replay(&self.terms.request(sources)?).map_err(|unreadable| {
@@ -167,13 +177,12 @@ impl Replay {
             Misuse::unreadable(path, &unreadable.fault)
         })?;
         if !report.bundles.is_empty() && report.bundles.len() < self.bundles.len() {
-            eprintln!("cresset-audit: note: the same bundle was named more than once, and counts once");
+            eprintln!("note: the same bundle was named more than once, and counts once");
         }
         if let Some(path) = &self.report {
-            std::fs::write(path, report.to_text())
-                .with_context(|| format!("`{}` cannot be written", path.display()))?;
+            std::fs::write(path, report.to_text()).with_context(|| format!("cannot write `{}`", path.display()))?;
         }
-        if self.json {
+        if json {
             print(&report.to_json())?;
             eprintln!("{} result sha256:{}", report.verdict(), report.digest());
         } else if self.report.is_some() {
@@ -186,15 +195,25 @@ impl Replay {
 }
 
 impl EvidenceVerify {
-    fn run(self) -> Result<u8> {
+    fn run(self, json: bool) -> Result<u8> {
         let chain = match (&self.bundle, &self.roster) {
             (Some(bundle), _) => evidence::chain_of_bundle(&locate(bundle)?, &self.consortium),
-            (None, Some(file)) => evidence::chain_of_file(&read(file, ROSTER_CHAIN_BYTES_MAX)?, &self.consortium),
+            (None, Some(file)) => {
+                let bytes = read(file, ROSTER_CHAIN_BYTES_MAX)?;
+                if let Some(kind) = FileKind::of(&bytes).filter(|kind| *kind != FileKind::Roster) {
+                    bail!("`{}` is {}; --roster needs {}", file.display(), kind.name(), FileKind::Roster.name());
+                }
+                evidence::chain_of_file(&bytes, &self.consortium)
+            }
             (None, None) => bail!("name the rosters with --bundle or --roster"),
         };
-        let chain = chain.map_err(anyhow::Error::msg).context("the rosters are refused")?;
-        let report = evidence::verify(&read(&self.file, SHARE_BYTES_MAX)?, &chain);
-        print(&if self.json { report.to_json() } else { report.to_text() })?;
+        let chain = chain.map_err(anyhow::Error::msg).context("the roster does not verify")?;
+        let bytes = read(&self.file, SHARE_BYTES_MAX)?;
+        let report = evidence::verify(&bytes, &chain);
+        if let Some(kind) = FileKind::of(&bytes).filter(|_| !report.proven) {
+            eprintln!("note: `{}` is {}, not an evidence file", self.file.display(), kind.name());
+        }
+        print(&if json { report.to_json() } else { report.to_text() })?;
         Ok(if report.proven { 0 } else { DOES_NOT_VERIFY })
     }
 }
@@ -238,7 +257,7 @@ impl Terms {
 
 /// Reads a file, no further than its limit.
 fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
-    let unreadable = || format!("`{}` cannot be read", path.display());
+    let unreadable = || format!("cannot read `{}`", path.display());
     let file = std::fs::File::open(path).with_context(unreadable)?;
     let mut bytes = Vec::new();
     file.take(bytes_max as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;
@@ -254,6 +273,18 @@ fn read_policy(path: &Path) -> Result<String> {
     Ok(bytes.iter().map(|b| char::from(*b)).collect())
 }
 
+/// The text counts first: a file that is named like another id must not replace it.
+fn parse_consortium(text: &str) -> Result<ConsortiumId, String> {
+    let id = match read_consortium_id(text) {
+        Err(_) if Path::new(text).is_file() => {
+            let bytes = read(Path::new(text), ID_FILE_BYTES_MAX).map_err(|error| format!("{error:#}"))?;
+            read_consortium_id(&String::from_utf8_lossy(&bytes))
+        }
+        id => id,
+    };
+    id.map_err(|error| error.to_string())
+}
+
 fn parse_time(text: &str) -> Result<UnixSeconds, String> {
     if let Ok(seconds) = text.parse() {
         return Ok(UnixSeconds(seconds));
@@ -266,6 +297,21 @@ fn print(text: &str) -> Result<()> {
     match std::io::stdout().lock().write_all(text.as_bytes()) {
         // Whoever reads only the beginning has what they want; the exit code still counts.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-        other => other.context("stdout cannot be written"),
+        other => other.context("cannot write to stdout"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn every_command_has_a_group_and_an_example_that_parses() {
+        let id = "ab".repeat(32);
+        let examples = HELP.examples.iter().map(|example| &*example.replace("$ID", &id).leak());
+        let help = Help { examples: examples.collect::<Vec<_>>().leak(), ..HELP };
+        assert_eq!(help.problems(&Cli::command()), [""; 0]);
     }
 }

@@ -29,7 +29,7 @@ const PERMISSIONS: &str = "check the permissions: `cresset export` writes as the
 
 /// A mistake of the person at the keyboard. It ends the program without a verdict.
 #[derive(Debug, Error)]
-#[error("{cause}\nhint: {hint}")]
+#[error("{cause}")]
 pub(crate) struct Misuse {
     cause: String,
     hint: String,
@@ -38,6 +38,11 @@ pub(crate) struct Misuse {
 impl Misuse {
     fn new(path: &Path, cause: impl std::fmt::Display, hint: impl Into<String>) -> Self {
         Self { cause: printable(&format!("`{}` {cause}", path.display())), hint: printable(&hint.into()) }
+    }
+
+    /// What to do about it.
+    pub(crate) fn hint(&self) -> &str {
+        &self.hint
     }
 
     /// A bundle that was found and cannot be read.

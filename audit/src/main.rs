@@ -7,17 +7,17 @@ mod locate;
 
 use std::process::ExitCode;
 
-use clap::Parser;
-
-/// "Wrong use of the command line" in the table of exit codes that all programs share.
+/// Codes from the table that all programs share.
+const FAILURE: u8 = 1;
 const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
-    match cli::Cli::parse().run() {
-        Ok(code) => ExitCode::from(code),
-        Err(error) => {
-            eprintln!("cresset-audit: {error:#}");
-            if error.is::<locate::Misuse>() { ExitCode::from(USAGE) } else { ExitCode::FAILURE }
-        }
-    }
+    let cli: cli::Cli = cresset_cli::parse(&cli::HELP);
+    let json = cli.json;
+    ExitCode::from(cli.run().unwrap_or_else(|error| {
+        let hint = error.downcast_ref::<locate::Misuse>().map(locate::Misuse::hint);
+        let code = if hint.is_some() { USAGE } else { FAILURE };
+        cresset_cli::print_error(json, &*error, hint, code);
+        code
+    }))
 }
