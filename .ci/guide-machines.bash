@@ -3,8 +3,8 @@
 
 set -eEuo pipefail
 export PATH=${CRESSET_BIN:?the folder of the programs}:$PATH
-module=${CRESSET_SOFTTOKEN:-$("$(dirname "${BASH_SOURCE[0]}")/../testnet/softtoken/build.sh" --path)}
-[ -f "$module" ] || { echo "the software token is not built (make softtoken)"; exit 1; }
+module=${CRESSET_SOFTHSM:-/usr/lib/softhsm/libsofthsm2.so}
+[ -f "$module" ] || { echo "the guides use SoftHSM 2 (apt install softhsm2)"; exit 1; }
 mkdir "$SCRATCH/exchange" "$SCRATCH/here"
 exec 3>&1 # the log, also while a block's output goes into `printed`
 cp "$(dirname "${BASH_SOURCE[0]}")/../deploy/config/cresset.toml" "$SCRATCH/example.toml"
@@ -106,14 +106,14 @@ machine() { # NAME: go there; the first time it gets a folder, an empty token an
     mkdir -m 700 "$home"
     ln -s ../exchange "$home/exchange"
     (umask 077 && printf guide-pin >"$home/pin")
-    # Two slots: a hub may move to another token.
-    printf '[[slots]]\nslot = %s\ndbtype = "sqlite"\ndbargs = "%s/token-%s.sqlite"\n' 1 "$home" 1 2 "$home" 2 >"$home/token.conf"
+    mkdir "$home/tokens"
+    printf 'directories.tokendir = %s/tokens\nlog.level = ERROR\n' "$home" >"$home/token.conf"
     python3 -c 'import socket
 sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
 print(*(one.getsockname()[1] for one in sockets))' >"$home/ports"
   fi
   read -r port metrics_port national_port <"$home/ports"
-  export KRYOPTIC_CONF=$home/token.conf
+  export SOFTHSM2_CONF=$home/token.conf
   cd "$home"
 }
 
@@ -123,7 +123,8 @@ python() { "$PYMISP" "$@"; }
 # The programs, with the answers that a person would type.
 cresset-pki() {
   case "$1 ${2:-}" in
-    "token init") command cresset-pki "$@" --so-pin-file pin --pin-file pin ;;
+    "init "* | "token init") command cresset-pki "$@" --so-pin-file pin --pin-file pin ;;
+    "continue "*) command cresset-pki "$@" < <(yes yes) ;;
     "token doctor") command cresset-pki "$@" --pin-file pin ;;
     "ceremony sign" | "roster sign" | "roster endorse" | "issuing certify") command cresset-pki "$@" --yes ;;
     *) command cresset-pki "$@" ;;
@@ -148,7 +149,7 @@ as_somebody_else() { # another Unix user (so guides run as root)
 
 configure_hub() { # the example that `cresset init` writes, and what an editor does to it; beforehand, so that nothing lands outside
   sed -e "s#/usr/lib/softhsm/libsofthsm2.so#$module#" -e 's/{ label = "cresset" }/{ label = "'"$(basename "$home")"'" }/' \
-    -e "s#^pin = .*#pin = { source = \"file\", path = \"$home/pin\" }#" -e "s#^data_dir = .*#data_dir = \"$home/data\"#" \
+    -e "s#^pin = .*#pin = { source = \"file\", path = \"$home/pin\" }#" -e "s#\"/var/lib/cresset\([\"/]\)#\"$home/data\1#" \
     -e "s|^# listen = \[.*|listen = [\"127.0.0.1:$port\"]|" -e "s|^# listen = \"127.*|listen = \"127.0.0.1:$metrics_port\"|" \
     -e "s|^# socket = .*|socket = \"$home/api.sock\"|" "$SCRATCH/example.toml" >cresset.toml
 }
