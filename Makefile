@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs softtoken demo package install test-install test-monitoring test test-long test-clients guides lint fuzz-check docs deny bench bench-micro bench-large oracle
+.PHONY: help setup build programs softtoken demo package install test-install test-monitoring test test-long test-clients guides reference lint fuzz-check docs deny bench bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -59,6 +59,9 @@ test-clients: build softtoken ## other people's programs at a running hub: PyMIS
 
 guides: build softtoken ## found a consortium and enrol hubs from the text of the guides
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/guides
+
+reference: programs ## regenerate the reference pages of the manual from the programs
+	./.ci/reference
 
 oracle: softtoken ## tests against OpenSSL 3.6 (links OpenSSL, built apart)
 	cargo test --release -p cresset-oracle
