@@ -104,8 +104,12 @@ impl Store {
             }
             destroyed += self.settle_fates(fates)?;
         }
-        for cf in [Cf::Object, Cf::Payload, Cf::Summary, Cf::Index] {
+        for cf in [Cf::Object, Cf::Payload] {
             self.db.compact(cf, &[]);
+        }
+        // The tombstone of a posting has its keyed hash, and an ordinary compaction may move that file without rewriting it.
+        for cf in [Cf::Summary, Cf::Index] {
+            self.db.rewrite_files(cf);
         }
         Ok(destroyed)
     }

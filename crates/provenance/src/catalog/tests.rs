@@ -3,14 +3,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cresset_protocol::ids::{
-    ConsortiumId, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
+    Binding, Commitment, ConsortiumId, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
 };
+use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_token::{FileKeyStore, KeyName, KeyStore};
 use zeroize::Zeroizing;
 
 use super::*;
 use crate::desk::Ruling;
 use crate::erasure::DataKeys;
+use crate::foreign::Fate;
 use crate::fsck::{Fsck, Part};
 use crate::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
 use crate::queues::QueueNumber;
@@ -218,6 +221,37 @@ fn erasure_leaves_no_entry_and_keeps_the_postings_of_other_versions() {
     store.erase_object(&second).unwrap();
     assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.scan(cf, &[], None).count()), [0, 0]);
     assert_eq!(store.details(&current).unwrap().and_then(|details| details.summary().map(<[u8]>::len)), None);
+}
+
+#[test]
+fn dropping_a_case_and_leaving_destroy_every_entry() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let leaf = |n: u8| Entry {
+        leaf: Leaf {
+            kind: LeafKind::Private,
+            flags: LeafFlags::default(),
+            time: UnixSeconds(1),
+            commitment: Commitment([n; 32]),
+            binding: Binding([0; 32]),
+        },
+        header: None,
+        opening: None,
+    };
+    store.commit_mirror(&LOG, LeafIndex(0), &(0..20).map(leaf).collect::<Vec<_>>(), None, &[]).unwrap();
+    // Both versions go in one batch, and share a posting.
+    for version in [1, 2] {
+        put(&store, record(0, version), &["canary-shared"]);
+    }
+    let held = ObjectRecord { standing: ObjectStanding::Held, ..record(1, 1) };
+    let (object, review) = (held.object, Some(b"canary-case".to_vec()));
+    store.receive(vec![Reception { review, ..reception(held, Some(entry(&store, &["canary-held"]))) }]).unwrap();
+    store.rule_on(QueueNumber(0), &object, Ruling::Drop, b"").unwrap();
+    assert_eq!(store.candidates(&[vec![term(&store, "canary-held")]]).unwrap(), [Some([].into())]);
+    assert_eq!(leaks(&store, dir.path()), [""; 0]);
+    assert_eq!(store.destroy_foreign_objects(&HubId([1; 16]), |_, _| Fate::Destroyed(Vec::new())).unwrap(), 2);
+    assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.bytes(cf)), [0, 0]);
+    assert_eq!(leaks(&store, dir.path()), [""; 0]);
 }
 
 #[test]
