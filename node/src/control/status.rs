@@ -254,7 +254,7 @@ impl Status {
             gate: cresset_hub::log::status::words(&self.log),
             backed_up: opening_backup::backed_up(&self.log)?.0,
             peers,
-            objects: self.store.objects_since(UnixSeconds(0), COUNTED_MAX)?.len() as u64,
+            objects: self.store.object_count(COUNTED_MAX)?,
             unreadable_objects: self.disk.unreadable().objects,
             unreadable_documents: self.disk.unreadable().documents,
             lag: replication.lag,

@@ -117,10 +117,9 @@ impl Publisher {
     /// The newest version of an object that this hub published, unless it is withdrawn, with its content if all of that can be read. The
     /// content is unfiltered: it is the base of the next version, never to be served.
     pub fn local_version(&self, id: &ObjectUuid) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
-        let local = self.store.object_versions(id)?.into_iter().filter(|record| record.origin == self.me);
-        // After a restore, a local object may be stored as the views that other hubs had of it, and the fullest one wins.
-        let newest = local.max_by_key(|record| (record.object.version, record.units, record.object.index));
-        let Some(record) = newest.filter(|record| record.standing == ObjectStanding::Own) else { return Ok(None) };
+        let Some(record) = self.catalog.current(id)?.live().filter(|record| record.origin == self.me) else {
+            return Ok(None);
+        };
         let view = match stored_view::open(&self.catalog, &record.object) {
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
             view => view.ok().flatten(),

@@ -54,7 +54,7 @@ const WRITER_EVENTS_MAX: usize = 1_024;
 /// Notes of deliveries that wait to be compared; beyond it they are dropped, since heads are compared anyway.
 const SEEN_NOTES_MAX: usize = 64;
 /// How long the start waits for the check of the data keys; in a large store it goes on beside everything else.
-const KEY_CHECK_WAIT: Duration = Duration::from_secs(5);
+const KEY_CHECK_WAIT: Duration = Duration::from_secs(2);
 /// How often envelopes past their retention and expired audience keys are looked for.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
 const EXPIRED_PER_ROUND: usize = 4_096;
