@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use super::members::search;
 use crate::fixture;
 use crate::founding;
 use crate::hub::{Hub, PENDING};
@@ -43,7 +44,26 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     story.step("Luxembourg releases one event and drops another", || reviewed(&mut network, directory))?;
     story.step("A plan goes out exactly, or not at all", || planned(network.hub(AUSTRIA), directory))?;
     story.step("An unlabelled event gets its label", || labelled(&mut network, directory))?;
+    story.step("Luxembourg leaves, and its disk holds no title or value", || left(&network, directory))?;
     network.stop_all()
+}
+
+/// Checks that no file of a hub's data directory holds the title or the value of a small event.
+fn holds_nothing_of(hub: Hub<'_>, name: &str) -> Result<()> {
+    let (_, event) = fixture::small(name);
+    let mut searched = 0;
+    for text in [&event["Event"]["info"], &event["Event"]["Attribute"][0]["value"]] {
+        search(&hub.site.data(), text.as_str().context("no text")?.as_bytes(), &mut searched)?;
+    }
+    ensure!(searched > 0, "the data directory is empty");
+    Ok(())
+}
+
+fn left(network: &Network<'_>, directory: &Path) -> Result<()> {
+    let (hub, departure) = (network.hub(LUXEMBOURG), directory.join("departure"));
+    hub.run(&["leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path(&departure)?], &[0])?;
+    ensure!(hub.show(&fixture::small("released").0)?.is_none(), "it still serves another hub's event");
+    ["released", "unlabelled"].into_iter().try_for_each(|name| holds_nothing_of(hub, name))
 }
 
 fn taken_back(network: &mut Network<'_>, directory: &Path) -> Result<()> {
@@ -74,6 +94,7 @@ fn reviewed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
         ask(network.hub(LUXEMBOURG), &["review", order, &id, "--reason", "read it"], 0)?;
         let is_served = network.hub(LUXEMBOURG).show(&uuid)?.is_some();
         ensure!(is_served == (order == "release"), "after `{order}` it is served: {is_served}");
+        holds_nothing_of(network.hub(LUXEMBOURG), name)?;
     }
     Ok(())
 }

@@ -266,8 +266,8 @@ impl Tale<'_, '_> {
     }
 }
 
-/// Looks for octets in every file below a directory.
-fn search(directory: &Path, canary: &[u8], searched: &mut usize) -> Result<()> {
+/// Fails if any file below a directory holds these bytes.
+pub(super) fn search(directory: &Path, canary: &[u8], searched: &mut usize) -> Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         let kind = entry.file_type()?;
@@ -278,8 +278,9 @@ fn search(directory: &Path, canary: &[u8], searched: &mut usize) -> Result<()> {
             let Ok(bytes) = std::fs::read(entry.path()) else { continue };
             ensure!(
                 !bytes.windows(canary.len()).any(|window| window == canary),
-                "`{}` holds a name in the clear",
-                entry.path().display()
+                "`{}` holds `{}` in the clear",
+                entry.path().display(),
+                String::from_utf8_lossy(canary)
             );
             *searched += 1;
         }
