@@ -234,6 +234,22 @@ fn a_victim_is_looked_for_in_every_text() {
 }
 
 #[test]
+fn a_restricted_cluster_restricts_its_name_and_not_its_elements() {
+    let cluster = |number: u32, name: &str, distribution: &str| {
+        let elements = json!([{ "key": "country", "value": "Ruritania" }]);
+        json!({ "uuid": uuid(number), "value": name, "default": false, "distribution": distribution, "GalaxyElement": elements })
+    };
+    let clusters = [cluster(1, "Quiet Otter", "0"), cluster(2, "Loud Heron", "3")];
+    let planned = Planned::of(&event(json!({
+        "Attribute": [attribute(3, "domain", "one.example", json!({ "comment": "used by Quiet Otter" }))],
+        "Galaxy": [{ "name": "Actors", "GalaxyCluster": clusters }],
+    })));
+    let sent = planned.sent();
+    assert!(!sent.contains("otter") && sent.contains("one.example"), "{sent}");
+    assert!(sent.contains("loud heron") && sent.contains("ruritania"), "{sent}");
+}
+
+#[test]
 fn the_chatham_house_rule_hides_the_source_everywhere() {
     let source = json!({ "name": "Quiet Source", "uuid": uuid(77) });
     let planned = Planned::of(&event(json!({

@@ -2,7 +2,7 @@
 //!
 //! Short and common values are left out: a restricted port 443 or the word `Victim` would hold back half an event.
 
-use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 use data_encoding::BASE64;
 
@@ -38,14 +38,19 @@ pub(super) fn each_value(
         let value_type = schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other));
         values.of_indicator(&value, value_type, holding, is_labelled);
     }
+    let mut name: Option<&Attribute> = None;
     for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
         let roles = schema.roles(unit, field);
-        if roles.has(FieldRoles::NAME) {
-            values.add(Holding::Mention, &scalar_text(field).unwrap_or_default());
+        // The outermost name is the unit's own. Deeper ones belong to its parts, such as a country that many units share.
+        if roles.has(FieldRoles::NAME) && name.is_none_or(|name| field.path.len() < name.path.len()) {
+            name = Some(field);
         }
         if let Some(prose) = text(field).filter(|_| roles.has(FieldRoles::PROSE)) {
             values.of_prose(&prose, roles.has(FieldRoles::BODY));
         }
+    }
+    if let Some(name) = name.and_then(scalar_text) {
+        values.add(Holding::Mention, &name);
     }
 }
 
