@@ -4,7 +4,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | [`text`], [`duration`], [`http`], [`error`], [`order`] | Small shared types |
+//! | [`text`], [`duration`], [`http`], [`error`], [`order`], `parallel` | Small shared types and helpers |
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
 //! | [`state`] | The data directory and the clock |
@@ -35,6 +35,7 @@ pub mod lifecycle;
 pub mod log;
 pub mod membership;
 pub mod order;
+mod parallel;
 pub mod policy;
 pub mod publish;
 pub mod review;

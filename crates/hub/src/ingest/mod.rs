@@ -8,7 +8,6 @@ mod checks;
 mod error;
 mod inbox;
 mod open;
-mod parallel;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -32,6 +31,7 @@ use tokio::sync::watch;
 use crate::catalog::Catalog;
 use crate::log::LocalLog;
 use crate::membership::Membership;
+use crate::parallel;
 use crate::policy::Policy;
 use crate::review::not_taken::{NotTaken, NotTakenCounts};
 use crate::review::{self, CASES_PER_LOG_MAX, ReviewQueue};
@@ -244,7 +244,7 @@ impl<'a> Intake<'a> {
         let keys = open::AudienceKeys::of(self.ingest, &batch);
         let (ingest, held) = (self.ingest, AtomicU64::new(0));
         let open = |received: &Received| open::open(ingest, &keys, received);
-        let ahead = parallel::map(&batch, |received| {
+        let ahead = parallel::INGEST.map(batch.iter().collect(), |received: &Received| {
             let opened = (held.load(Ordering::Relaxed) < OPENED_BYTES_MAX).then(|| open(received));
             if let Some(Ok(Opened::View(opened))) = &opened {
                 held.fetch_add(opened.view.units().octets(), Ordering::Relaxed);

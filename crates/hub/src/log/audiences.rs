@@ -67,16 +67,25 @@ impl Audiences {
         snapshot: &Snapshot,
         me: HubId,
         now: UnixSeconds,
-        mut audiences: impl Iterator<Item = &'a [HubId]>,
+        audiences: impl Iterator<Item = &'a [HubId]>,
     ) -> Option<MutexGuard<'_, ()>> {
-        let in_force = {
-            let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-            audiences.all(|members| {
-                let name = (snapshot.roster.digest(), with(me, members));
-                state.open.get(&name).is_some_and(|open| open.in_force(now))
-            })
-        };
+        let in_force = self.are_in_force(snapshot, me, now, audiences);
         (!in_force).then(|| self.granting.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Whether all these audiences have a key whose grant is in the log.
+    pub(crate) fn are_in_force<'a>(
+        &self,
+        snapshot: &Snapshot,
+        me: HubId,
+        now: UnixSeconds,
+        mut audiences: impl Iterator<Item = &'a [HubId]>,
+    ) -> bool {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        audiences.all(|members| {
+            let name = (snapshot.roster.digest(), with(me, members));
+            state.open.get(&name).is_some_and(|open| open.in_force(now))
+        })
     }
 
     /// Gives the key of an audience, granting a new one where there is none in force. `members` need not name oneself.

@@ -59,19 +59,26 @@ impl Made {
     }
 }
 
-/// Makes the leaves of one object: views are encrypted, decisions recorded; nothing is logged yet.
+/// Makes the leaves of one object: views are encrypted, decisions recorded; nothing is logged yet. `has_versions` says whether the
+/// store has any record of its UUID.
 pub(super) fn make(
     service: &Publisher,
     audiences: &Audiences,
     snapshot: &Snapshot,
     maker: &LeafMaker<'_>,
     planned: &Planned,
+    has_versions: bool,
 ) -> Result<Made, PublishError> {
     let object = &planned.parsed.object;
-    refuse_foreign_version(service, object)?;
-    let seed = planned.seed.clone().map_or_else(|| seed_of(service, object), Ok)?;
-    let tree = AttributeTree::build(object, seed)?;
-    refuse_other_content(service, object, tree.object_root())?;
+    let tree = if has_versions {
+        refuse_foreign_version(service, object)?;
+        let seed = planned.seed.clone().map_or_else(|| seed_of(service, object), Ok)?;
+        let tree = AttributeTree::build(object, seed)?;
+        refuse_other_content(service, object, tree.object_root())?;
+        tree
+    } else {
+        AttributeTree::build(object, planned.seed.clone().map_or_else(|| random_bytes().map(AttributeSeed::new), Ok)?)?
+    };
     let strictest = object.strictest_marking();
     let own_share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, &tree), strictest.clone());
     let own_copy = own_object(service, object, &own_share, &tree, &strictest)?;

@@ -36,6 +36,7 @@ use crate::log::LocalLog;
 use crate::membership::first_contact::FirstContact;
 use crate::membership::{Membership, Snapshot};
 use crate::order::PublishOrder;
+use crate::parallel;
 use crate::policy::Policy;
 use crate::review::quality::Checks;
 use crate::review::quality::report::Quality;
@@ -195,16 +196,18 @@ pub struct PublishedViewLeaf {
 ///
 /// Detectors cut units, so whoever speaks of a unit by its number means one that comes out here.
 fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
-    let mut objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    for parsed in &mut objects {
+    let objects = format.parse_all(native).map_err(PublishError::Parse)?;
+    let schema = format.schema();
+    let marked = parallel::PUBLISH.map(objects, |mut parsed| {
         engine.label(&mut parsed.object);
-        let repeats = service.detectors.examine_in(format.schema(), &mut parsed.object)?;
+        let repeats = service.detectors.examine_in(schema, &mut parsed.object)?;
         parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
             Warning::Repeats { unit, type_name, source_unit: source, restriction }
         }));
         parsed.warnings.extend((repeats.further > 0).then_some(Warning::MoreRepeats(repeats.further)));
-    }
-    Ok(objects)
+        Ok(parsed)
+    });
+    marked.into_iter().collect()
 }
 
 /// The object of a document that holds one, marked as it would be for a release now.
@@ -242,9 +245,10 @@ fn plan_document(
 ) -> Result<Vec<Planned>, PublishError> {
     let format = service.format(order.media_type.as_deref());
     let mut plans = plan_under(service, snapshot, engine, read(service, engine, format, native)?, order)?;
-    for planned in &mut plans {
-        planned.quality = service.checks.examine(format.schema(), &planned.parsed.object, &planned.plan);
-    }
+    let schema = format.schema();
+    parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut Planned| {
+        planned.quality = service.checks.examine(schema, &planned.parsed.object, &planned.plan);
+    });
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
         let events = plans.iter_mut().zip(format.summarise(native)?);
         for (planned, event) in events.filter(|(planned, _)| planned.plan.releases_nothing()) {
@@ -272,7 +276,7 @@ fn plan_under(
     let recipients = recipients(snapshot, &service.me);
     let lane = if order.urgent { Lane::Urgent } else { Lane::Normal };
     let origin = Origin { hub: service.me, country: own.country, now: service.log.now(), lane };
-    let planned = objects.into_iter().map(|mut parsed| {
+    let planned = parallel::PUBLISH.map(objects, |mut parsed| {
         let schema = service.catalog.formats.schema(&parsed.object.media_type);
         let plan = plan_release_in(schema, engine, &parsed.object, &recipients, &order.addressing, &origin)?;
         let amended = order.amendments.get(&(plan.object, plan.version));
@@ -289,7 +293,7 @@ fn plan_under(
             earlier: Vec::new(),
         })
     });
-    planned.collect()
+    planned.into_iter().collect()
 }
 
 /// Every hub that could be a recipient, as policy sees it.

@@ -20,6 +20,7 @@ use crate::log::is_durable;
 use crate::log::records::LeafMaker;
 use crate::membership::Snapshot;
 use crate::order::PublishOrder;
+use crate::parallel;
 
 /// Leaves handed to the writer together.
 const ROUND_LEAVES: usize = 1_024;
@@ -27,18 +28,29 @@ const ROUND_LEAVES: usize = 1_024;
 const ROUND_BYTES: u64 = 16 << 20;
 /// Rounds whose answers are awaited at once: more leaves than one flush takes, fewer than the writer refuses.
 const ROUNDS_UNDER_WAY: usize = 4;
+/// Objects that are prepared in parallel.
+const BATCH_OBJECTS: usize = 256;
+/// Memory of their units; a larger object is prepared alone.
+const BATCH_BYTES: u64 = 4 << 20;
 
 /// Executes plans in order and waits for the writer's answers. An object that cannot be published keeps back no other.
 pub fn execute(service: &Publisher, plans: Vec<Planned>, order: &PublishOrder) -> Vec<Outcome> {
     // Until the log has answered nobody else gives these versions another content.
     let _passage = service.under_way.enter(plans.iter().map(|planned| planned.plan.object).collect());
     let mut rounds = Rounds::new(service, lane(order.urgent, plans.len(), service.log.writer.status().outstanding));
-    for (place, planned) in plans.into_iter().enumerate() {
-        if rounds.uuids.contains(&planned.plan.object) {
+    for batch in batches(plans) {
+        if batch.iter().any(|(_, planned)| rounds.uuids.contains(&planned.plan.object)) {
             // The seed of its attribute tree comes from the version before.
             rounds.wait_for_all();
         }
-        execute_one(&mut rounds, &service.log.audiences, place, planned, order);
+        let is_stuck = rounds.is_stuck;
+        let batch = parallel::PUBLISH.map(batch, |(place, mut planned)| {
+            let prepared = prepare(service, is_stuck, &mut planned, order, None);
+            (place, planned, prepared)
+        });
+        for (place, planned, prepared) in batch {
+            submit(&mut rounds, (place, planned), prepared, None, order);
+        }
     }
     rounds.wait_for_all();
     rounds.done.into_values().collect()
@@ -50,18 +62,41 @@ fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
     if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
 }
 
-fn execute_one(
-    rounds: &mut Rounds<'_>,
-    audiences: &Audiences,
-    place: usize,
-    mut planned: Planned,
+/// Cuts a document into runs of objects that can be prepared side by side: each object once, and little memory together.
+fn batches(plans: Vec<Planned>) -> impl Iterator<Item = Vec<(usize, Planned)>> {
+    let mut plans = plans.into_iter().enumerate().peekable();
+    std::iter::from_fn(move || {
+        let (mut batch, mut uuids, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        while let Some(next) = plans.next_if(|(_, planned)| {
+            bytes += planned.parsed.object.units.octets();
+            let fits = uuids.insert(planned.plan.object) && batch.len() < BATCH_OBJECTS && bytes <= BATCH_BYTES;
+            fits || batch.is_empty()
+        }) {
+            batch.push(next);
+        }
+        (!batch.is_empty()).then_some(batch)
+    })
+}
+
+/// Hands a prepared object to the writer, or notes why not. `granting` is the lock under which it was prepared, if any.
+fn submit<'a>(
+    rounds: &mut Rounds<'a>,
+    (place, mut planned): (usize, Planned),
+    prepared: Result<Prepared, PublishError>,
+    mut granting: Option<MutexGuard<'a, ()>>,
     order: &PublishOrder,
 ) {
-    let outcome = match prepare(rounds, audiences, &mut planned, order) {
+    let service = rounds.service;
+    let audiences = &service.log.audiences;
+    let outcome = match prepared {
+        Ok(Prepared::NeedsGrant) => {
+            let prepared = prepare(service, rounds.is_stuck, &mut planned, order, Some(&mut granting));
+            return submit(rounds, (place, planned), prepared, granting, order);
+        }
         Ok(Prepared::Nothing) => Outcome::Unreleased(Box::new(planned)),
         // Nothing is waited for: a feed that is mostly old must not cost a flush for each object.
         Ok(Prepared::Before(first)) => Outcome::Published(Box::new(Published::repeated(planned, first))),
-        Ok(Prepared::Now(made, granting)) => {
+        Ok(Prepared::Now(made)) => {
             let granted = made.granted.clone();
             rounds.add(place, planned, made);
             if granting.is_some() {
@@ -81,30 +116,41 @@ fn execute_one(
 }
 
 /// An object that may be published.
-enum Prepared<'a> {
+enum Prepared {
     /// There is nothing to log.
     Nothing,
     /// It was, under this index.
     Before(Option<LeafIndex>),
-    /// Its leaves; while keys are granted with them, held until the answer: nobody else may use a key whose grant is not durable yet.
-    Now(Made, Option<MutexGuard<'a, ()>>),
+    /// Its leaves.
+    Now(Made),
+    /// An audience has no key yet, and the caller did not allow a grant.
+    NeedsGrant,
 }
 
+/// Keys are granted only with `granting`, which then gets a lock to hold until the writer has answered: nobody else may use a key
+/// whose grant is not durable yet.
 fn prepare<'a>(
-    rounds: &Rounds<'_>,
-    audiences: &'a Audiences,
+    service: &'a Publisher,
+    is_stuck: bool,
     planned: &mut Planned,
     order: &PublishOrder,
-) -> Result<Prepared<'a>, PublishError> {
-    let service = rounds.service;
+    granting: Option<&mut Option<MutexGuard<'a, ()>>>,
+) -> Result<Prepared, PublishError> {
+    let audiences = &service.log.audiences;
     let snapshot = service.membership.snapshot();
     check_membership(&snapshot, planned)?;
-    if rounds.is_stuck {
+    if is_stuck {
         return Err(PublishError::WriterStuck);
     }
     let mut before = published_before(service, planned)?;
     let releases_nothing = planned.plan.releases_nothing();
-    if before.is_none() && !releases_nothing && adopt_stored_digest(service, &mut planned.parsed.object)? {
+    // Most objects of a feed are new, and each look at earlier versions is a seek in the store.
+    let has_versions = !service.store.object_records(&planned.plan.object)?.is_empty();
+    if has_versions
+        && before.is_none()
+        && !releases_nothing
+        && adopt_stored_digest(service, &mut planned.parsed.object)?
+    {
         before = published_before(service, planned)?;
     }
     let Succession { keep, holders, notices } = supersede::examine(service, planned, order)?;
@@ -125,8 +171,13 @@ fn prepare<'a>(
     };
     let views = planned.plan.views.iter().chain(notices.iter().flat_map(|notice| &notice.planned.plan.views));
     let announced = views.filter(|view| view.carriage == Carriage::Audience).map(|view| view.hubs.as_slice());
-    let granting = audiences.reserve(&snapshot, service.me, maker.time, announced);
-    let mut made = if is_new { make(service, audiences, &snapshot, &maker, planned)? } else { Made::default() };
+    if let Some(granting) = granting {
+        *granting = audiences.reserve(&snapshot, service.me, maker.time, announced);
+    } else if !audiences.are_in_force(&snapshot, service.me, maker.time, announced) {
+        return Ok(Prepared::NeedsGrant);
+    }
+    let mut made =
+        if is_new { make(service, audiences, &snapshot, &maker, planned, has_versions)? } else { Made::default() };
     // In the same append, so that a crash cannot separate a version from its notices.
     for notice in &notices {
         match add_notice(service, audiences, &snapshot, &maker, notice, &mut made) {
@@ -145,7 +196,7 @@ fn prepare<'a>(
         made.granted.iter().for_each(|key| audiences.forget(key));
         return Err(error);
     }
-    Ok(Prepared::Now(made, granting))
+    Ok(Prepared::Now(made))
 }
 
 /// Refuses what its rules want a second person for, unless one has approved exactly this.
@@ -260,6 +311,9 @@ impl<'a> Rounds<'a> {
 
     fn wait_for_all(&mut self) {
         self.submit();
+        if self.lane == Lane::Normal && !self.under_way.is_empty() {
+            self.service.log.writer.flush_soon();
+        }
         while !self.under_way.is_empty() {
             self.wait_for_oldest();
         }

@@ -1,5 +1,6 @@
-//! The membership changes between plan and execution.
+//! Executing plans: a feed, and a membership that changes after the plan is made.
 
+use cresset_protocol::log::leaf::LeafKind;
 use serde_json::json;
 
 use super::*;
@@ -47,4 +48,27 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
     let answer = tokio::task::block_in_place(|| carry_out(hub, &request, draft)).unwrap();
     assert!(answer.hold.is_some(), "{answer:?}");
     assert_eq!(answer.objects[0].quality.listed.len(), 1);
+}
+
+/// The feed is long enough to be prepared in parallel, begins with a grant, and holds two versions of one event.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_is_logged_in_its_order_with_one_grant() {
+    let alone = TestHub::start(|_| {}).await;
+    let hub = &alone.services.publisher;
+    let uuid = |n: u64| format!("5f1c2d8e-0d3c-4a3d-9f5e-{n:012}");
+    let event = |n: u64, version: u64| json!({ "uuid": uuid(n), "timestamp": version.to_string(), "info": "Feed", "Tag": [{ "name": "tlp:green" }] });
+    let names: Vec<(u64, u64)> = (0..40).map(|n| (n, 1)).chain([(3, 2)]).chain((40..80).map(|n| (n, 1))).collect();
+    let feed = json!(names.iter().map(|(n, version)| event(*n, *version)).collect::<Vec<_>>()).to_string();
+
+    let report = hub.publish(ALICE, feed.clone().into_bytes(), PublishQuery::default()).await.unwrap();
+    let published: Vec<_> = report.objects.iter().map(|object| (object.uuid.clone(), object.version)).collect();
+    assert_eq!(published, names.iter().map(|(n, version)| (uuid(*n), *version)).collect::<Vec<_>>());
+    let indexes: Vec<u64> =
+        report.objects.iter().map(|object| object.release.as_ref().unwrap().index.unwrap()).collect();
+    assert!(indexes.is_sorted(), "{indexes:?}");
+    let entries = hub.store.entries(&hub.log.id, indexes[0]..*indexes.last().unwrap()).unwrap();
+    assert_eq!(entries.iter().filter(|entry| entry.leaf.kind == LeafKind::KeyGrant).count(), 1);
+
+    let again = hub.publish(ALICE, feed.into_bytes(), PublishQuery::default()).await.unwrap();
+    assert!(again.objects.iter().all(|object| object.release.as_ref().unwrap().state == "repeated"));
 }
