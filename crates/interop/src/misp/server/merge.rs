@@ -8,6 +8,7 @@
 mod change;
 mod unseen;
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
@@ -17,11 +18,12 @@ use thiserror::Error;
 use change::{Shown, changed_tags, is_change};
 
 use super::newcomers::{Newcomers, holds_elements};
+use super::packed::{LISTS, PackedEvent, PackedShown, reparse};
 use super::tokens::Tokens;
 use super::values::{fields_of, list_of, time_of, uuid_of};
 use super::{Fields, ServedEvent, members};
 use crate::format::ParseError;
-use crate::json::{Kind, Value, parse};
+use crate::json::{Kind, Value, parse, parse_large};
 use crate::misp::labels::TAG_KEYS;
 use crate::misp::units::is_true;
 use crate::misp::{WRAPPER, not_misp};
@@ -65,8 +67,37 @@ pub struct Merged {
 /// # Errors
 /// [`MergeError::Unreadable`] for anything but strict JSON of that form, [`MergeError::NotNewer`] for a change that is older than the event.
 pub fn merge(document: &[u8], change: &[u8], sender: Sender<'_>, stamp: Stamp) -> Result<Merged, MergeError> {
-    let (document, change) = (parse(document).map_err(ParseError::from)?, parse(change).map_err(ParseError::from)?);
-    let (old, new) = (event_of(&document)?, event_of(&change)?);
+    let (merged, out) = merge_into_tokens(document, change, sender, None, stamp)?;
+    Ok(Merged { document: out.finish(), ..merged })
+}
+
+/// [`merge`] for events of any size, from a server if `is_push` and else from a client. The result takes the memory of the change.
+///
+/// # Errors
+/// As [`merge`].
+pub fn merge_packed(
+    stored: &PackedEvent,
+    change: Vec<u8>,
+    shown: &PackedShown,
+    is_push: bool,
+    stamp: Stamp,
+) -> Result<Merged, MergeError> {
+    let sender = if is_push { Sender::Server(shown.outline()) } else { Sender::Client(shown.outline()) };
+    let (merged, out) = merge_into_tokens(stored.outline(), &change, sender, Some(Packed { stored, shown }), stamp)?;
+    Ok(Merged { document: out.finish_in(change), ..merged })
+}
+
+/// Gives the document apart from the rest.
+fn merge_into_tokens(
+    document: &[u8],
+    change: &[u8],
+    sender: Sender<'_>,
+    packed: Option<Packed<'_>>,
+    stamp: Stamp,
+) -> Result<(Merged, Tokens), MergeError> {
+    let document = parse(document).map_err(ParseError::from)?;
+    let change = parse_large(change).map_err(ParseError::from)?;
+    let (old, new) = (event_of(&document)?, &with_short_lists(event_of(&change)?));
     let sent = time_of(new);
     if sent.is_some_and(|sent| sent <= time_of(old).unwrap_or(0)) {
         return Err(MergeError::NotNewer);
@@ -86,13 +117,26 @@ pub fn merge(document: &[u8], change: &[u8], sender: Sender<'_>, stamp: Stamp) -
     merge.out.open('{');
     merge.out.key(WRAPPER);
     merge.out.open('{');
-    merge.fields(Pair { old, new, shown }, Some(version));
+    merge.fields(Pair { old, new, shown }, Some(version), packed);
     merge.out.close('}');
     merge.out.close('}');
     let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
     let title = title.and_then(Value::text).unwrap_or_default().into_owned();
     let is_published = is_true(new.get("published"));
-    Ok(Merged { version: ObjectVersion(version), title, is_published, document: merge.out.finish() })
+    Ok((Merged { version: ObjectVersion(version), title, is_published, document: Vec::new() }, merge.out))
+}
+
+/// An event in which only the lists of attributes and objects may be left unparsed.
+fn with_short_lists<'a>(event: &Value<'a>) -> Value<'a> {
+    let mut event = event.clone();
+    if let Kind::Object(fields) = &mut event.kind {
+        for (key, value) in fields {
+            if !(LISTS.contains(&key.as_ref()) && matches!(value.kind, Kind::Long(_))) {
+                *value = reparse(value.raw);
+            }
+        }
+    }
+    event
 }
 
 /// Why a change is not made.
@@ -115,6 +159,13 @@ struct Pair<'p, 'a> {
     shown: Shown<'p>,
 }
 
+/// Members of the event's lists that are missing from its [`Pair`].
+#[derive(Clone, Copy)]
+struct Packed<'p> {
+    stored: &'p PackedEvent,
+    shown: &'p PackedShown,
+}
+
 struct Merge {
     now: u64,
     newcomers: Newcomers,
@@ -123,7 +174,7 @@ struct Merge {
 
 impl Merge {
     /// The fields of an element. With a time they change; without one only what stands in its lists does.
-    fn fields(&mut self, pair: Pair<'_, '_>, time: Option<u64>) {
+    fn fields(&mut self, pair: Pair<'_, '_>, time: Option<u64>, packed: Option<Packed<'_>>) {
         let Pair { old, new, shown } = pair;
         if let Some(time) = time {
             self.out.text("timestamp", &time.to_string());
@@ -136,7 +187,7 @@ impl Merge {
                 continue;
             }
             if holds_elements(key) {
-                self.elements(key, Some(value), change, shown);
+                self.elements(key, Some(value), change, shown, packed);
             } else if TAG_KEYS.contains(&key) {
                 self.tags(key, Some(value), change.filter(|_| time.is_some()), shown);
             } else {
@@ -147,7 +198,7 @@ impl Merge {
         }
         for (key, value) in fields_of(new).filter(|(key, _)| old.get(key).is_none()) {
             if holds_elements(key) {
-                self.elements(key, None, Some(value), shown);
+                self.elements(key, None, Some(value), shown, packed);
             } else if time.is_some() && key == "Tag" {
                 self.tags(key, None, Some(value), shown);
             } else if time.is_some() && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
@@ -158,55 +209,82 @@ impl Merge {
     }
 
     /// A list of elements: those that are there in their order, then new ones.
-    fn elements(&mut self, key: &str, old: Option<&Value<'_>>, new: Option<&Value<'_>>, shown: Shown<'_>) {
-        let (Some(sent), true) = (new.and_then(list_of), old.is_none_or(|old| list_of(old).is_some())) else {
-            if let Some(old) = old {
-                self.out.key(key);
-                self.out.value(old.raw);
-            }
-            return;
+    fn elements(
+        &mut self,
+        key: &str,
+        old: Option<&Value<'_>>,
+        new: Option<&Value<'_>>,
+        shown: Shown<'_>,
+        packed: Option<Packed<'_>>,
+    ) {
+        let new = new.filter(|new| matches!(new.kind, Kind::Array(_) | Kind::Long(_)));
+        let (Some(new), true) = (new, old.is_none_or(|old| list_of(old).is_some())) else {
+            return self.unchanged(key, old, packed);
         };
-        let mut by_uuid: HashMap<ObjectUuid, &Value<'_>> = HashMap::with_capacity(sent.len());
+        // As texts: parsed, all of a long list would take many times the room.
+        let sent: Vec<(Option<ObjectUuid>, &str)> = new.members().map(|one| (uuid_of(&one), one.raw)).collect();
+        let mut by_uuid: HashMap<ObjectUuid, &str> = HashMap::with_capacity(sent.len());
         let mut newcomers = Vec::new();
-        for element in sent {
-            match uuid_of(element) {
-                Some(uuid) => drop(by_uuid.entry(uuid).or_insert(element)),
-                None => newcomers.push(element),
+        for (uuid, text) in sent.iter().copied() {
+            match uuid {
+                Some(uuid) => drop(by_uuid.entry(uuid).or_insert(text)),
+                None => newcomers.push(text),
             }
         }
         let seen = members(shown.fields(), key).filter_map(|one| Some((one.get("uuid")?.as_str()?, one)));
         let seen: HashMap<&str, &Fields> = seen.collect();
-        let is_shown = |uuid: &ObjectUuid| seen.contains_key(uuid.hyphenated().as_str());
+        let is_shown = |uuid: &ObjectUuid| {
+            seen.contains_key(uuid.hyphenated().as_str()) || packed.is_some_and(|it| it.shown.has_member(key, uuid))
+        };
+        let as_shown = |uuid: &ObjectUuid| {
+            let later = packed.and_then(|it| it.shown.member(key, uuid)).map(Cow::Owned);
+            later.or_else(|| seen.get(uuid.hyphenated().as_str()).copied().map(Cow::Borrowed))
+        };
         if old.is_none() && newcomers.is_empty() && by_uuid.keys().all(is_shown) {
             // A list that the server made for an event without any is none of the event.
             return;
         }
         self.out.key(key);
         self.out.open('[');
-        for element in old.and_then(list_of).into_iter().flatten() {
-            let change = uuid_of(element).and_then(|uuid| Some((uuid, by_uuid.remove(&uuid)?)));
+        let mut merge_one = |element: &Value<'_>| {
+            let change = uuid_of(element).and_then(|uuid| Some((uuid, reparse(by_uuid.remove(&uuid)?))));
             let Some((uuid, change)) = change else {
                 if !shown.is_to_server() {
                     self.out.value(element.raw);
                 }
-                continue;
+                return;
             };
-            match seen.get(uuid.hyphenated().as_str()) {
-                Some(fields) => self.element(Pair { old: element, new: change, shown: shown.inside(fields) }),
+            match as_shown(&uuid) {
+                Some(fields) => self.element(Pair { old: element, new: &change, shown: shown.inside(&fields) }),
                 // Its author has changed it there, perhaps to lift a label. Nothing of the old element is kept.
-                None if shown.is_to_server() && time_of(change) > time_of(element) => {
-                    self.newcomers.write(change, &mut self.out);
+                None if shown.is_to_server() && time_of(&change) > time_of(element) => {
+                    self.newcomers.write(&change, &mut self.out);
                 }
-                None => self.unseen(element, change),
+                None => self.unseen(element, &change),
             }
+        };
+        old.and_then(list_of).into_iter().flatten().for_each(&mut merge_one);
+        if let Some(packed) = packed {
+            packed.stored.each_member(key, &mut |text| merge_one(&reparse(text)));
         }
         // One that was shown and is not among ours has no UUID of its own: it cannot be found again, and stays as it is.
-        let is_new =
-            |element: &&Value<'_>| uuid_of(element).is_some_and(|uuid| by_uuid.contains_key(&uuid) && !is_shown(&uuid));
         // Twice the same UUID in one list is one element.
         let mut added = BTreeSet::new();
-        newcomers.extend(sent.iter().filter(is_new).filter(|element| added.insert(uuid_of(element))));
-        newcomers.into_iter().for_each(|element| self.newcomers.write(element, &mut self.out));
+        let mut is_new = |uuid: ObjectUuid| by_uuid.contains_key(&uuid) && !is_shown(&uuid) && added.insert(uuid);
+        newcomers.extend(sent.into_iter().filter(|(uuid, _)| uuid.is_some_and(&mut is_new)).map(|(_, text)| text));
+        newcomers.into_iter().for_each(|text| self.newcomers.write(&reparse(text), &mut self.out));
+        self.out.close(']');
+    }
+
+    /// A list of elements that the change does not touch.
+    fn unchanged(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<Packed<'_>>) {
+        let Some(old) = old else { return };
+        self.out.key(key);
+        let Some(packed) = packed.filter(|packed| packed.stored.has_members(key)) else {
+            return self.out.value(old.raw);
+        };
+        self.out.open('[');
+        packed.stored.each_member(key, &mut |text| self.out.value(text));
         self.out.close(']');
     }
 
@@ -226,7 +304,7 @@ impl Merge {
             return self.out.value(old.raw);
         }
         self.out.open('{');
-        self.fields(pair, time);
+        self.fields(pair, time, None);
         self.out.close('}');
     }
 

@@ -20,10 +20,7 @@ impl Tokens {
     /// Begins an object or a list with its bracket.
     pub(super) fn open(&mut self, bracket: char) {
         self.separate();
-        if self.text.len() > PIECE_BYTES {
-            self.pieces.push(compress_prepend_size(self.text.as_bytes()).as_slice().into());
-            self.text.clear();
-        }
+        self.compress();
         self.text.push(bracket);
     }
 
@@ -41,6 +38,7 @@ impl Tokens {
     /// A whole value.
     pub(super) fn value(&mut self, raw: &str) {
         self.separate();
+        self.compress();
         self.text.push_str(raw);
     }
 
@@ -62,6 +60,14 @@ impl Tokens {
         }
         room.extend_from_slice(self.text.as_bytes());
         room
+    }
+
+    /// Only between a separator and the token behind it: the text must end with a token when the next one comes.
+    fn compress(&mut self) {
+        if self.text.len() > PIECE_BYTES {
+            self.pieces.push(compress_prepend_size(self.text.as_bytes()).as_slice().into());
+            self.text.clear();
+        }
     }
 
     fn separate(&mut self) {

@@ -3,7 +3,7 @@ use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use super::super::tests::{corpus, on_shelf, view_of};
-use super::super::{DocumentWriter, Fields, IndexEntry};
+use super::super::{DocumentWriter, Fields, IndexEntry, PackedEvent, PackedShown, Sender, Stamp, merge, merge_packed};
 use super::*;
 use crate::misp::MispFormat;
 use crate::{Format, Parsed};
@@ -47,7 +47,52 @@ fn check(view: &VerifiedView, place: &str) -> usize {
         count = count.max(small.iter().count());
     }
     crate::check(view).unwrap();
+    check_next_versions(view, &event, place);
     count
+}
+
+/// Checks that changes come to the same whether the event is packed or not.
+fn check_next_versions(view: &VerifiedView, whole: &ServedEvent, place: &str) {
+    let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap();
+    let document = MispFormat.rebuild(view).unwrap();
+    let stored = PackedEvent::planned(view, &Plan::with_room(view, 1).unwrap()).unwrap();
+    let event_of = |document: Value| document.get("Event").cloned().unwrap_or(document);
+    assert_eq!(event_of(json(&stored.document())), event_of(json(&document)), "{place}");
+
+    // Of each list one member is left out and one is changed.
+    let mut change = whole.fields.clone();
+    change.remove("timestamp");
+    for list in ["Attribute", "Object"] {
+        let Some(Value::Array(members)) = change.get_mut(list) else { continue };
+        members.pop();
+        if let Some(Value::Object(last)) = members.last_mut() {
+            last.remove("timestamp");
+            last.insert("comment".into(), "changed".into());
+        }
+        members.push(json!({ "type": "domain", "value": "new.example" }));
+    }
+    let shown = PackedShown::of(portions(view, 1).iter()).unwrap().unwrap();
+    let stamp = Stamp { now: UnixSeconds(1_900_000_000), after: None, spare: ObjectUuid([5; 16]) };
+    let changes = [Value::Object(change).to_string(), r#"{"info":"renamed"}"#.to_owned()];
+    for (change, is_push) in changes.iter().flat_map(|change| [(change, false), (change, true)]) {
+        let sender = if is_push { Sender::Server(whole) } else { Sender::Client(whole) };
+        let expected = merge(&stored.document(), change.as_bytes(), sender, stamp).unwrap();
+        let merged = merge_packed(&stored, change.clone().into(), &shown, is_push, stamp).unwrap();
+        assert_eq!(json(&merged.document), json(&expected.document), "{place}, push: {is_push}");
+    }
+}
+
+#[test]
+fn a_long_document_is_packed_and_its_annotated_elements_are_found() {
+    let uuid = |n: usize| format!("0b1c2d3e-0000-4000-8000-{n:012}");
+    let mut attributes: Vec<Value> = (0..1_200).map(|n| json!({ "uuid": uuid(n), "value": "é".repeat(450) })).collect();
+    attributes[700]["Note"] = json!([{ "uuid": uuid(9_999) }]);
+    let event = |attributes: &[Value]| json!({ "Event": { "info": "long", "Attribute": attributes, "Object": [] } });
+    let packed = PackedEvent::from(event(&attributes).to_string().into_bytes()).pack().unwrap();
+    assert!(packed.outline().len() < 100);
+    let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap();
+    assert!(json(&packed.document()) == event(&attributes));
+    assert_eq!(json(&packed.annotated()), event(&attributes[700..701]));
 }
 
 #[test]

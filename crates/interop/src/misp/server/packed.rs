@@ -1,0 +1,308 @@
+//! The stored version of an event while the next one is made. The change to a large event is in memory as text, so its attributes
+//! and objects wait compressed.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::view::VerifiedView;
+use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
+
+use super::revision::{Revision, event_of};
+use super::tokens::Tokens;
+use super::values::fields_of;
+use super::{ElementKind, Fields, ServedEvent};
+use crate::format::{Format, ParseError, RebuildError};
+use crate::json::{Kind, Value, parse, parse_large};
+use crate::misp::portions::{CONTENT, Plan};
+use crate::misp::{MispFormat, WRAPPER, check_format};
+
+/// The lists of an event that are packed.
+pub(super) const LISTS: [&str; 2] = ["Attribute", "Object"];
+/// Text that is compressed together.
+const RUN_BYTES: usize = 64 << 10;
+/// A shorter document is not worth packing.
+const PACKED_BYTES_MIN: usize = 1 << 20;
+
+/// The document of an event. A small one stays as it is.
+#[derive(Clone, Debug)]
+pub struct PackedEvent {
+    /// The document without the members that are in `lists`.
+    outline: Vec<u8>,
+    lists: Arc<[Runs; LISTS.len()]>,
+}
+
+impl From<Vec<u8>> for PackedEvent {
+    fn from(document: Vec<u8>) -> Self {
+        Self { outline: document, lists: Arc::default() }
+    }
+}
+
+impl PackedEvent {
+    /// Rebuilds a view portion by portion.
+    ///
+    /// # Errors
+    /// As [`Format::rebuild`].
+    pub fn of_view(view: &VerifiedView) -> Result<Self, RebuildError> {
+        check_format(view)?;
+        Self::planned(view, &Plan::of(view)?)
+    }
+
+    pub(super) fn planned(view: &VerifiedView, plan: &Plan) -> Result<Self, RebuildError> {
+        if plan.len() == 1 {
+            return MispFormat.rebuild(view).map(Self::from);
+        }
+        let mut packer = Packer::default();
+        for portion in 0..plan.len() {
+            let document = plan.document(view, portion)?.finish().unwrap_or_else(|| b"{}".to_vec());
+            packer.add(&parse_large(&document).map_err(|_| RebuildError::Overfull)?);
+        }
+        Ok(packer.finish())
+    }
+
+    /// Packs a long document that was given as text.
+    ///
+    /// # Errors
+    /// A document that is not strict JSON.
+    pub fn pack(self) -> Result<Self, ParseError> {
+        if self.is_packed() || self.outline.len() < PACKED_BYTES_MIN {
+            return Ok(self);
+        }
+        let mut packer = Packer::default();
+        packer.add(&parse_large(&self.outline)?);
+        Ok(packer.finish())
+    }
+
+    /// The same event with another `timestamp`.
+    ///
+    /// # Errors
+    /// A document that is not strict JSON.
+    pub fn with_version(&self, version: ObjectVersion) -> Result<Self, ParseError> {
+        let mut revision = Revision::default();
+        revision.set_version(version);
+        Ok(Self { outline: revision.apply(&self.outline)?, lists: self.lists.clone() })
+    }
+
+    /// The whole document.
+    pub fn document(&self) -> Cow<'_, [u8]> {
+        self.with_members(|_| true)
+    }
+
+    /// A document with at least those elements that carry analyst data or galaxy clusters: all that a [`Revision`] needs of an
+    /// earlier version.
+    pub fn annotated(&self) -> Cow<'_, [u8]> {
+        let kinds = || ElementKind::ANALYST_DATA.into_iter().chain([ElementKind::Cluster]);
+        self.with_members(|member| kinds().any(|kind| member.contains(kind.key())))
+    }
+
+    pub(super) fn outline(&self) -> &[u8] {
+        &self.outline
+    }
+
+    /// Whether members of a list are missing from the outline.
+    pub(super) fn has_members(&self, list: &str) -> bool {
+        self.members(list).is_some_and(|runs| runs.len() > 0)
+    }
+
+    /// Visits the texts of those members, in order.
+    pub(super) fn each_member(&self, list: &str, visit: &mut dyn FnMut(&str)) {
+        let Some(runs) = self.members(list) else { return };
+        (0..runs.len()).for_each(|number| runs.with(number, &mut *visit));
+    }
+
+    fn members(&self, list: &str) -> Option<&Runs> {
+        self.lists.get(place_of(list)?)
+    }
+
+    fn is_packed(&self) -> bool {
+        LISTS.iter().any(|list| self.has_members(list))
+    }
+
+    fn with_members(&self, keep: impl Fn(&str) -> bool) -> Cow<'_, [u8]> {
+        if !self.is_packed() {
+            return Cow::Borrowed(&self.outline);
+        }
+        let outline = parse_large(&self.outline).expect("an outline is made of parsed tokens");
+        let mut out = begin_document();
+        for (key, value) in fields_of(event_of(&outline)) {
+            out.key(key);
+            if self.has_members(key) {
+                out.open('[');
+                self.each_member(key, &mut |member| {
+                    if keep(member) {
+                        out.value(member);
+                    }
+                });
+                out.close(']');
+            } else {
+                out.value(value.raw);
+            }
+        }
+        Cow::Owned(end_document(out))
+    }
+}
+
+/// Takes the portions of an event, each with all of the event's own fields.
+#[derive(Default)]
+struct Packer {
+    /// The outline up to the lists of content, from the first portion.
+    own: Option<Tokens>,
+    /// Lists of content that occur, with the members that are not packed.
+    content: BTreeMap<&'static str, Vec<String>>,
+    lists: [Runs; LISTS.len()],
+}
+
+impl Packer {
+    fn add(&mut self, document: &Value<'_>) {
+        let mut own = self.own.is_none().then(begin_document);
+        for (key, value) in fields_of(event_of(document)) {
+            let is_list = matches!(value.kind, Kind::Array(_) | Kind::Long(_));
+            if let Some(list) = CONTENT.into_iter().find(|list| is_list && *list == key) {
+                self.add_members(list, value);
+            } else if let Some(own) = &mut own {
+                own.key(key);
+                own.value(value.raw);
+            }
+        }
+        self.own = self.own.take().or(own);
+    }
+
+    fn add_members(&mut self, list: &'static str, members: &Value<'_>) {
+        let unpacked = self.content.entry(list).or_default();
+        let mut packed = place_of(list).and_then(|list| self.lists.get_mut(list));
+        for member in members.members() {
+            match &mut packed {
+                Some(runs) => runs.push(member.raw),
+                None => unpacked.push(member.raw.to_owned()),
+            }
+        }
+    }
+
+    fn finish(self) -> PackedEvent {
+        let mut out = self.own.unwrap_or_else(begin_document);
+        for (list, members) in self.content {
+            out.key(list);
+            out.value(&format!("[{}]", members.join(",")));
+        }
+        PackedEvent { outline: end_document(out), lists: Arc::new(self.lists) }
+    }
+}
+
+/// An event as one caller is shown it: the first portion as it is, attributes and objects of the others compressed.
+#[derive(Debug)]
+pub struct PackedShown {
+    first: ServedEvent,
+    members: Runs,
+    /// Numbers in `members`, by list and UUID.
+    numbers: HashMap<(usize, ObjectUuid), usize>,
+}
+
+impl PackedShown {
+    /// Takes portions one by one; `None` where there is none.
+    ///
+    /// # Errors
+    /// The first that a portion has.
+    pub fn of<E>(portions: impl IntoIterator<Item = Result<ServedEvent, E>>) -> Result<Option<Self>, E> {
+        let (mut members, mut numbers) = (Runs::default(), HashMap::new());
+        let without_members = portions.into_iter().enumerate().map(|(portion, event)| {
+            let mut event = event?;
+            for (list, key) in LISTS.into_iter().enumerate().filter(|_| portion > 0) {
+                let taken = event.fields.get_mut(key).and_then(|list| list.as_array_mut()).map(std::mem::take);
+                for member in taken.unwrap_or_default() {
+                    let text = member.get("uuid").and_then(|uuid| uuid.as_str()).unwrap_or_default();
+                    if let Some(uuid) = ObjectUuid::parse_hyphenated(text).ok().filter(|it| it.hyphenated() == text) {
+                        numbers.insert((list, uuid), members.len());
+                        members.push(&member.to_string());
+                    }
+                }
+            }
+            Ok(event)
+        });
+        let first = ServedEvent::joined(without_members)?;
+        Ok(first.map(|first| Self { first, members, numbers }))
+    }
+
+    /// The event without the members that are packed.
+    pub(super) fn outline(&self) -> &ServedEvent {
+        &self.first
+    }
+
+    pub(super) fn has_member(&self, list: &str, uuid: &ObjectUuid) -> bool {
+        self.number(list, uuid).is_some()
+    }
+
+    /// A packed member. Quick in the order in which they are shown.
+    pub(super) fn member(&self, list: &str, uuid: &ObjectUuid) -> Option<Fields> {
+        self.members.with(self.number(list, uuid)?, |text| serde_json::from_str(text).ok())
+    }
+
+    fn number(&self, list: &str, uuid: &ObjectUuid) -> Option<usize> {
+        self.numbers.get(&(place_of(list)?, *uuid)).copied()
+    }
+}
+
+/// Texts, compressed in runs.
+#[derive(Debug, Default)]
+struct Runs {
+    compressed: Vec<Box<[u8]>>,
+    /// The run that is being filled.
+    last: String,
+    /// The run of each text, and its place there.
+    places: Vec<(usize, Range<usize>)>,
+    /// The run that was read last, with its number.
+    unpacked: Mutex<Option<(usize, String)>>,
+}
+
+impl Runs {
+    fn len(&self) -> usize {
+        self.places.len()
+    }
+
+    fn push(&mut self, text: &str) {
+        if self.last.len() >= RUN_BYTES {
+            self.compressed.push(compress_prepend_size(self.last.as_bytes()).as_slice().into());
+            self.last.clear();
+        }
+        self.places.push((self.compressed.len(), self.last.len()..self.last.len() + text.len()));
+        self.last.push_str(text);
+    }
+
+    /// Reads a text. Runs never leave this process, so one that cannot be read is a panic and not a lost element.
+    fn with<T>(&self, number: usize, read: impl FnOnce(&str) -> T) -> T {
+        let (run, place) = self.places.get(number).cloned().expect("a text is asked for by its number");
+        let mut unpacked = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
+        unpacked.take_if(|(known, _)| *known != run);
+        let text = if let Some(compressed) = self.compressed.get(run) {
+            let unpack = || decompress_size_prepended(compressed).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+            &unpacked.get_or_insert_with(|| (run, unpack().expect("a run is as it was compressed"))).1
+        } else {
+            &self.last
+        };
+        read(text.get(place).expect("a text is where it was put"))
+    }
+}
+
+/// Parses a part of a document again, this time with the members of all its lists.
+pub(super) fn reparse(text: &str) -> Value<'_> {
+    parse(text.as_bytes()).expect("a part of a parsed document is valid")
+}
+
+fn place_of(list: &str) -> Option<usize> {
+    LISTS.iter().position(|known| *known == list)
+}
+
+fn begin_document() -> Tokens {
+    let mut out = Tokens::default();
+    out.open('{');
+    out.key(WRAPPER);
+    out.open('{');
+    out
+}
+
+fn end_document(mut out: Tokens) -> Vec<u8> {
+    out.close('}');
+    out.close('}');
+    out.finish()
+}
