@@ -11,7 +11,7 @@ use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::editing::{PendingVersion, begin_edit, own_event};
+use super::editing::{PendingVersion, begin_edit_in_portions, own_event};
 use super::error::{ApiError, forbidden};
 use super::read::with_reader;
 use super::saving::{Saved, respond, run_to_completion, save};
@@ -62,7 +62,7 @@ async fn change(
     change: Vec<u8>,
 ) -> Result<PendingVersion, ApiError> {
     let work = move |reader: &EventReader<'_>| {
-        begin_edit(reader, name)?.merge(reader.events(), &change, is_push, Revision::default())
+        begin_edit_in_portions(reader, name)?.merge(reader.events(), change, is_push, Revision::default())
     };
     with_reader(api.clone(), caller.clone(), Surface::Misp, work).await
 }
@@ -128,7 +128,7 @@ enum Next {
 
 async fn at(api: &Arc<ApiState>, caller: &Caller, name: EventName) -> Result<Next, ApiError> {
     let work = move |reader: &EventReader<'_>| {
-        let subject = begin_edit(reader, name)?;
+        let subject = begin_edit_in_portions(reader, name)?;
         Ok(match subject.entry.contribution.state {
             Status::Published | Status::OnHold => Next::Nothing(subject.entry.contribution.event),
             _ => Next::Share(Box::new(subject.into_published())),

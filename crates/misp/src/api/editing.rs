@@ -2,28 +2,30 @@
 //!
 //! An event belongs to the organisation that submitted it. Others get "not found", unless they can see it anyway.
 
+use std::borrow::Cow;
+
 use cresset_hub::access::AccountId;
 use cresset_interop::misp::intake;
 use cresset_interop::misp::server::{
-    EventName, MergeError, Merged, Revision, Sender, ServedEvent, Stamp, merge, stated_version,
+    EventName, MergeError, Merged, PackedEvent, PackedShown, Revision, ServedEvent, Stamp, merge_packed, stated_version,
 };
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::error::{ApiError, forbidden};
 use crate::contributions::{Contribution, Entry, EventLock, Status};
-use crate::reader::{EventReader, Events, OVERTAKEN};
+use crate::reader::{EventReader, EventView, Events, OVERTAKEN};
 
 /// The error for editing a visible event of another organisation.
 pub(super) const NOT_THEIRS: &str =
     "Only the organisation that handed this event in changes it. Others propose changes, or add notes.";
 
 /// An event that is locked for the caller to change.
-pub(super) struct EventEdit {
+pub(super) struct EventEdit<S = ServedEvent> {
     pub(super) entry: Entry,
     /// Its whole document, unfiltered.
-    document: Vec<u8>,
-    /// What the caller sees of it.
-    pub(super) shown: ServedEvent,
+    document: PackedEvent,
+    /// What the caller sees of it: whole, or in portions.
+    pub(super) shown: S,
     /// The timestamp of the change.
     pub(super) now: UnixSeconds,
     /// The newest version that is published or on hold.
@@ -55,6 +57,15 @@ pub(super) struct PendingVersion {
 
 /// Locks and loads an event of the caller's organisation.
 pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit, ApiError> {
+    let (edit, shown) = begin_edit_in_portions(reader, name)?.replace_shown(());
+    Ok(edit.replace_shown(shown.whole().ok_or_else(ApiError::event_not_found)?).0)
+}
+
+/// The same for callers that do not look into the event, so that a large one is never whole in memory.
+pub(super) fn begin_edit_in_portions(
+    reader: &EventReader<'_>,
+    name: EventName,
+) -> Result<EventEdit<EventView>, ApiError> {
     let subject = own_event(reader, name)?;
     match reader.is_overtaken(&subject.entry)? {
         true => Err(forbidden(OVERTAKEN)),
@@ -63,7 +74,7 @@ pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<Ev
 }
 
 /// The same, even if it is overtaken: such a draft can only be deleted.
-pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit, ApiError> {
+pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit<EventView>, ApiError> {
     let contributions = reader.contributions();
     let Some(known) = reader.own_contribution(name)? else {
         return Err(if reader.event(name)?.is_some() { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
@@ -86,10 +97,10 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
             } else {
                 after
             };
-            (after, document, reader.draft(&entry)?)
+            (after, document.into(), reader.draft(&entry)?)
         }
     };
-    let shown = shown.and_then(|event| event.whole()).ok_or_else(ApiError::event_not_found)?;
+    let shown = shown.ok_or_else(ApiError::event_not_found)?;
     let editor = (reader.account().id, reader.saw_all(&entry)?);
     // A version that an operator published later has no authors.
     let is_theirs = entry.contribution.state != Status::Published || entry.contribution.published == after;
@@ -103,55 +114,80 @@ pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<
     lock.ok_or_else(|| forbidden("Somebody is changing this event at the moment: try again."))
 }
 
-impl EventEdit {
-    /// Whether any version of it has left its organisation, or is about to.
-    pub(super) fn is_out(&self) -> bool {
-        self.after.is_some()
-    }
-
+impl EventEdit<EventView> {
     /// Merges a change and then applies a revision. A server that pushes has the whole event; a client has only what it was shown.
     pub(super) fn merge(
         self,
         events: &Events,
-        change: &[u8],
+        change: Vec<u8>,
         is_push: bool,
         mut revision: Revision,
     ) -> Result<PendingVersion, ApiError> {
-        let change = &intake::normalise_change(change.to_vec())?;
-        let stamp = Stamp { now: self.now, after: self.after, spare: random_uuid() };
-        let sender = if is_push { Sender::Server(&self.shown) } else { Sender::Client(&self.shown) };
-        let source_version = self.entry.contribution.source_version.filter(|_| is_push);
+        let (mut edit, view) = self.replace_shown(());
+        edit.document = edit.document.pack()?;
+        let shown = PackedShown::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
+        let shown = shown.ok().flatten().ok_or_else(ApiError::event_not_found)?;
+        drop(view);
+
+        let change = intake::normalise_change(change)?;
+        match is_push {
+            true => revision.keep_analyst_data(&edit.document.annotated())?,
+            false => revision.add_new_analyst_data(&change)?,
+        }
+        let source_version = edit.entry.contribution.source_version.filter(|_| is_push);
+        let sent = source_version.and_then(|_| stated_version(&change));
         // A server's next version is newer than the one that it sent last, but not always newer than those that its notes have made here.
-        let as_sent = source_version.map(|version| {
-            let mut revision = Revision::default();
-            revision.set_version(version);
-            revision.apply(&self.document)
-        });
-        let merged = merge(as_sent.transpose()?.as_ref().unwrap_or(&self.document), change, sender, stamp);
+        let as_sent = source_version.map(|version| edit.document.with_version(version)).transpose()?;
+        let stamp = Stamp { now: edit.now, after: edit.after, spare: random_uuid() };
+        let merged = merge_packed(as_sent.as_ref().unwrap_or(&edit.document), change, &shown, is_push, stamp);
+        drop(shown);
         let merged = merged.map_err(|error| match error {
             MergeError::NotNewer => forbidden(error.to_string()),
             MergeError::Unreadable(error) => error.into(),
             other => ApiError::bad_request(other.to_string()),
         })?;
         let merged = Merged { document: intake::normalise(merged.document, None)?.document, ..merged };
-        match is_push {
-            true => revision.keep_analyst_data(&self.document)?,
-            false => revision.add_new_analyst_data(change)?,
-        }
-        self.attach_clusters(events, &merged.document, &mut revision)?;
-        let source_version = source_version.and_then(|_| stated_version(change)).filter(|sent| *sent < merged.version);
-        self.finish(events, merged, &revision, source_version)
+        edit.attach_clusters(events, &merged.document, &mut revision)?;
+        let source_version = sent.filter(|sent| *sent < merged.version);
+        edit.finish(events, merged, &revision, source_version)
+    }
+}
+
+impl EventEdit {
+    /// The same merge for an event that was loaded whole.
+    pub(super) fn merge(
+        self,
+        events: &Events,
+        change: &[u8],
+        is_push: bool,
+        revision: Revision,
+    ) -> Result<PendingVersion, ApiError> {
+        let (edit, shown) = self.replace_shown(());
+        edit.replace_shown(EventView::from(shown)).0.merge(events, change.to_vec(), is_push, revision)
     }
 
     /// Makes a draft with a revision in it.
     pub(super) fn revise(self, events: &Events, revision: Revision) -> Result<PendingVersion, ApiError> {
         self.merge(events, b"{}", false, revision)
     }
+}
+
+impl<S> EventEdit<S> {
+    /// Whether any version of it has left its organisation, or is about to.
+    pub(super) fn is_out(&self) -> bool {
+        self.after.is_some()
+    }
+
+    fn replace_shown<T>(self, with: T) -> (EventEdit<T>, S) {
+        let Self { entry, document, shown, now, after, editor, authors, lock } = self;
+        (EventEdit { entry, document, shown: with, now, after, editor, authors, lock }, shown)
+    }
 
     /// Adds what belongs to the event but arrives separately. A draft stays a draft; otherwise this is the next version, and is shared.
     /// `None` if nothing changes.
     pub(super) fn amend(self, events: &Events, mut revision: Revision) -> Result<Option<PendingVersion>, ApiError> {
-        self.attach_clusters(events, &self.document, &mut revision)?;
+        let document = self.document.document().into_owned();
+        self.attach_clusters(events, &document, &mut revision)?;
         if revision.is_empty() {
             return Ok(None);
         }
@@ -160,7 +196,7 @@ impl EventEdit {
         let version = self.after.map_or(version, |after| version.max(ObjectVersion(after.0.saturating_add(1))));
         revision.set_version(version);
         let is_published = !matches!(state, Status::Draft | Status::Refused(_));
-        let unchanged = Merged { version, title: title.clone(), is_published, document: self.document.clone() };
+        let unchanged = Merged { version, title: title.clone(), is_published, document };
         self.finish(events, unchanged, &revision, Some(source_version)).map(Some)
     }
 
@@ -168,13 +204,13 @@ impl EventEdit {
     pub(super) fn into_published(self) -> PendingVersion {
         let Contribution { event, version, title, source_version, .. } = self.entry.contribution.clone();
         let (authors, before) = (self.authors, Some(self.entry.contribution));
-        let (document, _lock) = (self.document, self.lock);
+        let (document, _lock) = (self.document.document().into_owned(), self.lock);
         PendingVersion { event, version, title, is_published: true, document, before, authors, source_version, _lock }
     }
 
     fn attach_clusters(&self, events: &Events, document: &[u8], revision: &mut Revision) -> Result<(), ApiError> {
         let pushed = |tag: &str| events.clusters.get(&self.entry.contribution.organisation, tag);
-        Ok(revision.attach_clusters(document, Some(&self.document), &pushed)?)
+        Ok(revision.attach_clusters(document, Some(&self.document.annotated()), &pushed)?)
     }
 
     fn finish(

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
 use cresset_hub::access::AccountId;
+use cresset_interop::misp::server::PackedEvent;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 
@@ -20,13 +21,14 @@ impl Contributions {
         &self,
         earlier: &[AccountId],
         (editor, saw_all): (AccountId, bool),
-        before: &[u8],
+        before: &PackedEvent,
         after: &[u8],
     ) -> Vec<AccountId> {
         let mut authors: Vec<AccountId> = earlier.iter().copied().filter(|author| *author != editor).collect();
         if !authors.is_empty() {
             let hasher = RandomState::new();
-            let [before, after] = [before, after].map(|document| self.restricted_units(document, &hasher));
+            let before = self.restricted_units(&before.document(), &hasher);
+            let after = self.restricted_units(after, &hasher);
             if !after.zip(before).is_some_and(|(after, before)| after.is_subset(&before)) {
                 authors.clear();
             }

@@ -8,6 +8,7 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::publish::hold::{HeldPublish, HoldError};
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
+use cresset_interop::misp::server::PackedEvent;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -26,11 +27,11 @@ pub struct Contributions {
 }
 
 /// An event that this hub has published.
-pub struct PublishedDocument {
+pub struct PublishedDocument<D = Vec<u8>> {
     /// Its newest version.
     pub version: ObjectVersion,
     /// That version as it was submitted; `None` if this hub has only a part of it, or cannot read it.
-    pub native: Option<Vec<u8>>,
+    pub native: Option<D>,
 }
 
 impl Contributions {
@@ -140,8 +141,14 @@ impl Contributions {
     }
 
     /// [`Self::published`] if the entry's organisation has published the event: what others published under its UUID is not its own.
-    pub(crate) fn published_by(&self, entry: &Entry) -> Result<Option<PublishedDocument>, StoreError> {
-        if entry.contribution.published.is_none() { Ok(None) } else { self.published(&entry.contribution.event) }
+    pub(crate) fn published_by(&self, entry: &Entry) -> Result<Option<PublishedDocument<PackedEvent>>, StoreError> {
+        if entry.contribution.published.is_none() {
+            return Ok(None);
+        }
+        Ok(self.publisher.local_version(&entry.contribution.event)?.map(|(version, view)| PublishedDocument {
+            version,
+            native: view.and_then(|view| PackedEvent::of_view(&view).ok()),
+        }))
     }
 
     /// The newest version of an event that this hub published, unless it is withdrawn. It is unfiltered: the base of the next version,
