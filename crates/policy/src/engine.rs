@@ -252,6 +252,11 @@ impl Engine {
         self.reads_anchoring
     }
 
+    /// Whether a rule reads the time. If none does, a decision changes only when an embargo or a retention period ends.
+    pub fn reads_clock(&self) -> bool {
+        self.clock_matters
+    }
+
     /// The schema in force.
     pub fn schema(&self) -> &Schema {
         &self.schema

@@ -229,6 +229,15 @@ impl Store {
         self.get_private(Cf::Cursor, name)
     }
 
+    /// The names of the progress marks that begin with a prefix, without it.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn cursor_names(&self, prefix: &str) -> Result<Vec<String>> {
+        let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), None);
+        rows.map(|row| Ok(String::from_utf8_lossy(row?.0.get(prefix.len()..).unwrap_or_default()).into_owned())).collect()
+    }
+
     pub(crate) fn numbered_bytes(&self, cf: Cf, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
         let rows = self.db.scan(cf, &[], None).take(limit);
         rows.map(|row| row.map(|(key, value)| (QueueNumber(last_number(&key).unwrap_or_default()), value.into_vec())))

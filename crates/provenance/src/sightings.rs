@@ -1,7 +1,10 @@
 //! Sightings of attributes, beside the events that hold them: whoever saw something adds to an event and changes nothing of it.
 
+mod recent;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{MutexGuard, PoisonError};
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
@@ -9,6 +12,8 @@ use crate::db::Batch;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
+
+pub(crate) use recent::RecentChanges;
 
 /// Sightings of one event that are kept of each reporter: the newest.
 pub const SIGHTINGS_PER_REPORTER_MAX: usize = 1_000;
@@ -100,6 +105,8 @@ impl Store {
         }
         if !added.is_empty() {
             batch.commit()?;
+            let mut recent = self.recent_sightings();
+            kept.keys().for_each(|(event, _)| recent.record(*event));
         }
         Ok(added.into_values().collect())
     }
@@ -169,7 +176,9 @@ impl Store {
         let place = self.db.get(Cf::Sighting, Row::Place.key(name.uuid.as_bytes()))?;
         let mut batch = self.db.batch();
         place.iter().for_each(|place| forget(&mut batch, place));
-        batch.commit()
+        batch.commit()?;
+        self.recent_sightings().record(name.event);
+        Ok(())
     }
 
     /// Forgets every sighting.
@@ -180,8 +189,39 @@ impl Store {
         let mut batch = self.db.batch();
         batch.delete_from(Cf::Sighting, &[], &[]);
         batch.commit()?;
+        self.recent_sightings().record_all();
         self.db.compact(Cf::Sighting, &[]);
         Ok(())
+    }
+
+    /// The events that have sightings, in order.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
+        let (mut events, mut from) = (Vec::new(), Some(0_u128));
+        while let Some(start) = from.map(|from| Row::Sighting.key(&from.to_be_bytes()))
+            && let Some(row) = self.db.scan(Cf::Sighting, &[Row::Sighting as u8], Some(start.as_ref())).next()
+        {
+            let name = row?.0.get(1..).and_then(name_of).ok_or(StoreError::Inconsistent { what: "sighting" })?;
+            from = u128::from_be_bytes(name.event.0).checked_add(1);
+            events.push(name.event);
+        }
+        Ok(events)
+    }
+
+    /// A position for [`Store::sightings_changed_since`], valid until the store is closed.
+    pub fn sightings_position(&self) -> u64 {
+        self.recent_sightings().position()
+    }
+
+    /// The events whose sightings changed after a position. `None` if there were too many changes to remember.
+    pub fn sightings_changed_since(&self, position: u64) -> Option<Vec<ObjectUuid>> {
+        self.recent_sightings().since(position)
+    }
+
+    fn recent_sightings(&self) -> MutexGuard<'_, RecentChanges> {
+        self.sighting_changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -223,9 +263,13 @@ mod tests {
         assert_eq!(store.sightings_due(10).unwrap(), [other.name, one.name, third.name]);
         let from = |uuid| store.sightings_from(&ObjectUuid([uuid; 16]), 10).unwrap();
         assert_eq!(from(4), [third.name, one.name]);
+        let events = vec![one.name.event, third.name.event];
+        assert_eq!((store.sighted_events().unwrap(), store.sightings_changed_since(0)), (events.clone(), Some(events)));
 
+        let position = store.sightings_position();
         store.settle_sightings(&[one.name, other.name]).unwrap();
         store.remove_sighting(&third.name).unwrap();
+        assert_eq!(store.sightings_changed_since(position), Some(vec![third.name.event]));
         assert!(store.sightings_due(10).unwrap().is_empty());
         assert_eq!((from(0), store.sighting(&third.name).unwrap()), (vec![other.name, one.name], None));
         store.remove_sightings().unwrap();

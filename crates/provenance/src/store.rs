@@ -22,6 +22,7 @@ use crate::unreadable::Item;
 pub struct Store {
     pub(crate) db: Arc<Db>,
     pub(crate) logs: RwLock<BTreeMap<LogId, LocalLog>>,
+    pub(crate) sighting_changes: Mutex<crate::sightings::RecentChanges>,
     pub(crate) edges: Mutex<BTreeMap<LocalLog, Edges>>,
     /// Serialises read-modify-write commits; RocksDB orders the batches themselves.
     pub(crate) commit: Mutex<()>,
@@ -126,6 +127,7 @@ impl Store {
         let store = Self {
             logs: RwLock::new(crate::logs::load_numbers(&db)?),
             db: Arc::new(db),
+            sighting_changes: Mutex::default(),
             edges: Mutex::default(),
             commit: Mutex::default(),
             data_keys: OnceLock::new(),

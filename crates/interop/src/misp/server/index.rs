@@ -3,10 +3,10 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
-use super::{ElementKind, Fields, ServedEvent, portable_uuid};
+use super::{ElementKind, Fields, ServedEvent, moment, portable_uuid};
 
 /// An event without its content, as `events/index` lists it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,6 +16,31 @@ pub struct IndexEntry {
     attribute_tags: BTreeMap<(String, String), usize>,
     /// Its elements other than attributes, so that a look-up opens only the event that has one.
     others: BTreeSet<(ElementKind, ObjectUuid)>,
+}
+
+/// An [`IndexEntry`] for a cache: as text its fields take a fifth of the memory.
+#[derive(Debug)]
+pub struct PackedEntry {
+    event: Box<[u8]>,
+    attribute_tags: Box<[((String, String), usize)]>,
+    others: Box<[(ElementKind, ObjectUuid)]>,
+}
+
+impl PackedEntry {
+    /// The entry that was packed.
+    pub fn unpack(&self) -> Option<IndexEntry> {
+        Some(IndexEntry {
+            event: serde_json::from_slice(&self.event).ok()?,
+            attribute_tags: self.attribute_tags.iter().cloned().collect(),
+            others: self.others.iter().copied().collect(),
+        })
+    }
+
+    /// Heap memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let names: usize = self.attribute_tags.iter().map(|((name, colour), _)| name.len() + colour.len()).sum();
+        self.event.len() + size_of_val(&*self.attribute_tags) + names + size_of_val(&*self.others)
+    }
 }
 
 const FIELDS: [&str; 22] = [
@@ -73,6 +98,26 @@ impl IndexEntry {
             }
         }
         Ok(whole)
+    }
+
+    /// The same in less memory.
+    pub fn pack(self) -> PackedEntry {
+        PackedEntry {
+            event: Value::Object(self.event).to_string().into_bytes().into(),
+            attribute_tags: self.attribute_tags.into_iter().collect(),
+            others: self.others.into_iter().collect(),
+        }
+    }
+
+    /// An entry that has only what [`Self::minimal`] needs.
+    pub fn outline(uuid: &ObjectUuid, id: u64, version: ObjectVersion, creator: &ObjectUuid) -> Self {
+        let fields = [
+            ("uuid", uuid.hyphenated().into()),
+            ("id", id.to_string().into()),
+            ("timestamp", moment::in_seconds(version.0).to_string().into()),
+            ("Orgc", json!({ "uuid": creator.hyphenated() })),
+        ];
+        Self { event: fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(), ..Self::default() }
     }
 
     /// The fields that an [`super::Criteria`] looks at, named as in the event.
@@ -140,4 +185,29 @@ fn tags(element: &Fields) -> Vec<(String, String)> {
         Some((tag.get("name")?.as_str()?.to_owned(), colour.to_owned()))
     })
     .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::misp::server::number_of;
+    use crate::misp::server::tests::serve;
+
+    #[test]
+    fn packed_entries_and_outlines_say_the_same_as_the_whole_entry() {
+        let creator = ObjectUuid::parse_hyphenated("5b1f2c6e-0000-4000-8000-00000000feed").unwrap();
+        let event = serve(json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1795302750000", "info": "Packed",
+            "Orgc": { "name": "CERT", "uuid": creator.hyphenated() },
+            "Object": [{ "name": "file", "Attribute": [{ "type": "filename", "value": "a", "Tag": [{ "name": "c2" }] }] }],
+        }}));
+        let entry = IndexEntry::from(&event);
+        assert_eq!(entry.clone().pack().unpack().unwrap().full().to_string(), entry.full().to_string());
+        assert_eq!(entry.clone().pack().unpack().as_ref(), Some(&entry));
+        let version = ObjectVersion(1_795_302_750_000);
+        assert_eq!(
+            IndexEntry::outline(event.uuid(), number_of(event.uuid()), version, &creator).minimal(),
+            entry.minimal()
+        );
+    }
 }

@@ -71,7 +71,7 @@ pub use for_server::unstamp_deleted_objects;
 pub use freetext::{Indicator, indicators};
 pub use galaxies::Galaxies;
 pub use history::History;
-pub use index::IndexEntry;
+pub use index::{IndexEntry, PackedEntry};
 pub use merge::{MergeError, Merged, Sender, Stamp, merge, merge_packed};
 pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
 pub use own_notes::{is_local, is_unexported};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
 
 use super::{Criteria, EventName};
 use crate::misp::server::terms::Terms;
@@ -30,6 +31,8 @@ pub enum Feature {
     Value(String),
     /// A tag on the event or on anything in it.
     Tag(String),
+    /// The TLP of one of its units.
+    Tlp(Tlp),
     /// The type name of one of its units.
     Type(String),
     /// The UUID or id of the event or of anything in it.
@@ -52,6 +55,19 @@ impl Selection {
     /// Events that contain an element of one of these kinds. Not for attributes and objects, whose units are named by their own type.
     pub fn with_kinds(kinds: impl IntoIterator<Item = ElementKind>) -> Self {
         Self::any_of(kinds.into_iter().map(|kind| Feature::Type(kind.key().to_lowercase())))
+    }
+
+    /// Whether every event meets it.
+    pub fn is_everything(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Events that may contain an element with this UUID or id.
+    pub fn with_element(name: EventName) -> Self {
+        match name {
+            EventName::Uuid(uuid) if is_derived(&uuid) => Self::default(),
+            name => Self::any_of([Feature::Element(name)]),
+        }
     }
 
     /// Events that may have this tag.
@@ -112,6 +128,11 @@ impl Criteria {
     }
 }
 
+/// An element without a UUID is served under a derived one, of version 8, which no index has.
+fn is_derived(uuid: &ObjectUuid) -> bool {
+    uuid::Uuid::from_bytes(uuid.0).get_version_num() == 8
+}
+
 // Each of these gives the features of which an event has one if it matches a term; `None` if it can match without any.
 
 fn event_name(term: &str) -> Option<Vec<Feature>> {
@@ -120,9 +141,8 @@ fn event_name(term: &str) -> Option<Vec<Feature>> {
 
 fn element(term: &str) -> Option<Vec<Feature>> {
     let uuid = ObjectUuid::parse_hyphenated(term).ok();
-    // An element without a UUID is served under a derived one, of version 8.
-    let is_derived = uuid.is_some_and(|uuid| uuid::Uuid::from_bytes(uuid.0).get_version_num() == 8);
-    (!is_derived).then(|| uuid.map(|uuid| Feature::Element(EventName::Uuid(uuid))).into_iter().collect())
+    (!uuid.as_ref().is_some_and(is_derived))
+        .then(|| uuid.map(|uuid| Feature::Element(EventName::Uuid(uuid))).into_iter().collect())
 }
 
 fn value(term: &str) -> Option<Vec<Feature>> {
@@ -130,6 +150,12 @@ fn value(term: &str) -> Option<Vec<Feature>> {
 }
 
 fn tag(term: &str) -> Option<Vec<Feature>> {
+    // Not the stricter labels: they are also written for limits that MISP cannot express.
+    if let Some(tlp) =
+        [Tlp::Clear, Tlp::Green, Tlp::Amber].into_iter().find(|tlp| tlp.label().eq_ignore_ascii_case(term))
+    {
+        return Some(vec![Feature::Tag(term.to_owned()), Feature::Tlp(tlp)]);
+    }
     let may_be_id = term.parse::<u64>().is_ok();
     let may_be_written = SERVED_ONLY_TAGS.iter().any(|prefix| term.starts_with(prefix));
     (!may_be_id && !may_be_written).then(|| vec![Feature::Tag(term.to_owned())])

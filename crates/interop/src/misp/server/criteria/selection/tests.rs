@@ -44,6 +44,7 @@ fn is_selected(object: &CtiObject, selection: &Selection) -> bool {
         object.units.iter().any(|unit| match feature {
             Feature::Value(text) => readings(text)
                 .any(|value| of_unit(&unit).iter().any(|held| held.key().eq_ignore_ascii_case(&value.key()))),
+            Feature::Tlp(tlp) => unit.marking.tlp == *tlp,
             Feature::Type(name) => unit.type_name.eq_ignore_ascii_case(name),
             Feature::Element(name) => unit.uuid.is_some_and(|uuid| name.is_of(&uuid)),
             Feature::Tag(name) => {
@@ -119,6 +120,7 @@ fn the_usual_searches_rule_events_out_without_opening_them() {
         json!({ "value": "192.0.2.1", "type": "sha256", "tags": "absent" }),
         json!({ "tags": { "AND": ["c2", "absent"] } }),
         json!({ "event_tags": "absent" }),
+        json!({ "tags": "tlp:clear" }),
         json!({ "uuid": "2b1c2d3e-0000-4000-8000-000000000002" }),
         json!({ "eventid": 7 }),
         json!({ "timestamp": 1_790_000_501 }),

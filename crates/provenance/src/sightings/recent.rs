@@ -1,0 +1,60 @@
+//! Which events had their sightings changed lately, so that a poll need not read the sightings of all.
+
+use std::collections::VecDeque;
+
+use cresset_protocol::ids::ObjectUuid;
+
+/// Changes that are remembered: 1 MiB.
+const CHANGES_MAX: usize = 1 << 16;
+
+/// The events of the latest changes. In memory only: positions mean nothing after a restart.
+#[derive(Debug, Default)]
+pub(crate) struct RecentChanges {
+    events: VecDeque<ObjectUuid>,
+    /// Position after the last of them.
+    end: u64,
+}
+
+impl RecentChanges {
+    pub(super) fn position(&self) -> u64 {
+        self.end
+    }
+
+    pub(super) fn record(&mut self, event: ObjectUuid) {
+        if self.events.len() == CHANGES_MAX {
+            self.events.pop_front();
+        }
+        self.events.push_back(event);
+        self.end += 1;
+    }
+
+    /// Records a change to any number of events.
+    pub(super) fn record_all(&mut self) {
+        self.events.clear();
+        self.end += 1;
+    }
+
+    /// `None` if some of the changes after the position are not known.
+    pub(super) fn since(&self, position: u64) -> Option<Vec<ObjectUuid>> {
+        let count = usize::try_from(self.end.checked_sub(position)?).ok()?;
+        Some(self.events.range(self.events.len().checked_sub(count)?..).copied().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_are_complete_or_unknown() {
+        let (mut changes, [one, other]) = (RecentChanges::default(), [1, 2].map(|byte| ObjectUuid([byte; 16])));
+        changes.record(one);
+        changes.record(other);
+        assert_eq!([0, 2].map(|position| changes.since(position)), [Some(vec![one, other]), Some(Vec::new())]);
+        (1..CHANGES_MAX).for_each(|_| changes.record(one));
+        assert_eq!([0, 1].map(|position| changes.since(position).map(|all| all.len())), [None, Some(CHANGES_MAX)]);
+        let before = changes.position();
+        changes.record_all();
+        assert_eq!((changes.since(before), changes.since(changes.position())), (None, Some(Vec::new())));
+    }
+}
