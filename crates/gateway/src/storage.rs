@@ -56,6 +56,11 @@ impl KeyValues {
         self.store.cursor(&format!("{}{name}", self.prefix))
     }
 
+    /// The names that begin with `prefix`, without it.
+    pub fn names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+        self.store.cursor_names(&format!("{}{prefix}", self.prefix))
+    }
+
     /// Writes a value.
     pub fn set(&self, name: &str, value: &[u8]) -> Result<(), StoreError> {
         self.store.set_cursor(&format!("{}{name}", self.prefix), value)

@@ -1,7 +1,7 @@
 //! MISP's numeric ids. The store records which UUID has which, so that no two share one.
 
 use cresset_gateway::storage::IdRegistry;
-use cresset_hub::access::AuthorisedView;
+use cresset_hub::access::{AuthorisedView, Memo, Reader};
 use cresset_interop::misp::server::{EventName, Numbering, candidate_number, first_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -10,6 +10,15 @@ use cresset_provenance::StoreError;
 pub(crate) struct NumericIds {
     registry: IdRegistry,
     numbering: Numbering,
+}
+
+/// Marks a cached event whose ids are registered.
+struct Registered;
+
+impl Memo for Registered {
+    fn bytes(&self) -> usize {
+        0
+    }
 }
 
 impl NumericIds {
@@ -29,9 +38,8 @@ impl NumericIds {
     }
 
     /// Registers an event and everything in it. This has to happen before any of it is served.
-    pub(crate) fn register_event(&self, event: &AuthorisedView) {
-        struct Registered;
-        event.grant().memoise(|| {
+    pub(crate) fn register_event(&self, reader: &Reader<'_>, event: &AuthorisedView) {
+        reader.memoise(event.grant(), || {
             let mut uuids = vec![event.view().share().uuid];
             uuids.extend(event.view().units().iter().filter_map(|unit| unit.uuid));
             self.register(&uuids);

@@ -235,7 +235,8 @@ impl Store {
     /// The database's.
     pub fn cursor_names(&self, prefix: &str) -> Result<Vec<String>> {
         let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), None);
-        rows.map(|row| Ok(String::from_utf8_lossy(row?.0.get(prefix.len()..).unwrap_or_default()).into_owned())).collect()
+        rows.map(|row| Ok(String::from_utf8_lossy(row?.0.get(prefix.len()..).unwrap_or_default()).into_owned()))
+            .collect()
     }
 
     pub(crate) fn numbered_bytes(&self, cf: Cf, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {

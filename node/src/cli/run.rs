@@ -12,7 +12,6 @@ use cresset_crypto::Verifier;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
-use cresset_hub::access::prefetch;
 use cresset_hub::lifecycle::{repair, succession};
 use cresset_hub::membership::Snapshot;
 use cresset_hub::state::clock::system_clock;
@@ -158,9 +157,9 @@ async fn live(
     let https_handle = axum_server::Handle::new();
     if let Some((listener, tokens)) = https {
         servers.spawn(listener.serve(gateways.router(tokens), https_handle.clone()));
-        let prefetching = prefetch(gateways.context.access.clone(), node.services.ingest.arrivals.subscribe());
-        servers.spawn(stop.clone().run_until_cancelled_owned(prefetching).map(|_| Ok(())));
     }
+    let evicting = gateways.context.access.clone().evict_removed();
+    servers.spawn(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
     for gateway in gateways.all() {
         servers.spawn(gateway.run(stop.clone()).map(Ok));
     }

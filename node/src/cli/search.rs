@@ -47,7 +47,9 @@ pub(crate) fn run(client: &Client, arguments: &SearchArguments, output: Output) 
         answer.indexing |= part.indexing;
     }
     if answer.indexing {
-        eprintln!("this hub is still making its index anew after an update; ask again in a while for what came before");
+        eprintln!(
+            "this hub is still indexing its objects after an upgrade: the result is complete, but searches are slow"
+        );
     }
     let is_found = answer.values.iter().any(|value| !value.objects.is_empty());
     let loss = unreadable::summary(Unreadable { objects: unreadable_objects, documents: 0 });

@@ -107,7 +107,6 @@ impl Control {
             store: services.log.store.clone(),
             membership: services.log.membership.clone(),
             catalog: services.catalog.clone(),
-            ingest: services.ingest.clone(),
             logs: logs.clone(),
         };
         let export = Export {
@@ -229,7 +228,6 @@ impl Control {
             lifecycle: services.lifecycle.clone(),
         };
         let search = Search {
-            store: services.log.store.clone(),
             catalog: services.catalog.clone(),
             logs: logs.clone(),
             objects: objects.clone(),

@@ -8,7 +8,6 @@ use axum::routing::get;
 use axum::{Json, Router};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::ingest::Ingest;
 use cresset_hub::membership::Membership;
 use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 use cresset_protocol::codec;
@@ -16,7 +15,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::Store;
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::ObjectRecord;
 use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, Asked, asked};
@@ -81,7 +80,6 @@ pub(crate) struct Objects {
     pub(super) store: Arc<Store>,
     pub(super) membership: Arc<Membership>,
     pub(super) catalog: Arc<Catalog>,
-    pub(super) ingest: Arc<Ingest>,
     pub(super) logs: Logs,
 }
 
@@ -103,11 +101,11 @@ impl Objects {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("that is no UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let patience = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
-        let mut arrivals = self.ingest.arrivals.subscribe();
+        let mut changes = self.catalog.subscribe();
         let record = tokio::time::timeout(patience, async {
             loop {
                 match self.newest(&uuid, version) {
-                    Err(error) if error.kind == ErrorKind::NotFound && arrivals.changed().await.is_ok() => {}
+                    Err(error) if error.kind == ErrorKind::NotFound && changes.changed().await.is_ok() => {}
                     outcome => return outcome,
                 }
             }
@@ -127,17 +125,11 @@ impl Objects {
         })
     }
 
-    pub(super) fn newest(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, ServiceError> {
-        let versions = self.store.object_versions(uuid)?;
-        let served = |record: &ObjectRecord| matches!(record.standing, ObjectStanding::Own | ObjectStanding::Admitted);
-        versions
-            .into_iter()
-            .filter(|record| served(record) && record.object.version >= version)
-            // After a restore an own object may be here as the views that others had of it: the fullest one counts.
-            .max_by_key(|record| (record.object.version, record.units, record.object.index))
-            .ok_or_else(|| {
-                ServiceError::not_found("the object").hint("`cresset search VALUE` finds objects by what they hold")
-            })
+    fn newest(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, ServiceError> {
+        self.catalog.current(uuid)?.live().filter(|record| record.object.version >= version).ok_or_else(|| {
+            ServiceError::not_found("the object")
+                .hint("`cresset list` shows what is here; `cresset search VALUE` finds objects by what they hold")
+        })
     }
 
     pub(super) fn summary(&self, record: &ObjectRecord) -> ObjectSummary {

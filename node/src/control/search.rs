@@ -1,22 +1,19 @@
 //! Searching objects by value.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_hub::catalog::Catalog;
-use cresset_hub::catalog::observables::{self, candidates};
-use cresset_hub::catalog::stored_view::{self, StoredViewError};
+use cresset_hub::catalog::{Catalog, Query, Term, title};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::response::UnitLabel;
-use cresset_interop::observable::{Observable, Sought, of_value, values};
-use cresset_protocol::ids::ObjectVersion;
+use cresset_interop::observable::{Observable, Sought, mentioned_in, of_typed_value, values_in};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
-use cresset_protocol::object::view::VerifiedView;
-use cresset_provenance::Store;
 use cresset_provenance::objects::ObjectRecord;
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +52,7 @@ pub(crate) struct SearchOrder {
 pub(crate) struct SearchAnswer {
     /// For each value, in the order of the question.
     pub(crate) values: Vec<SoughtValue>,
-    /// Whether the index is being made anew after an update, so that older objects may be missing for a while.
+    /// Whether objects are still being indexed after an upgrade, so that searches are slow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) indexing: bool,
 }
@@ -110,7 +107,6 @@ pub(crate) struct SearchResponse {
 /// What these routes need.
 #[derive(Clone)]
 pub(crate) struct Search {
-    pub(super) store: Arc<Store>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) logs: Logs,
     pub(super) objects: Objects,
@@ -143,6 +139,8 @@ const OBJECTS: usize = 50;
 const OBJECTS_MAX: usize = 1_000;
 /// Units of one object that are named.
 const UNITS_MAX: usize = 20;
+/// In place of the number of a value: an object may hold any of them.
+const ALL_VALUES: usize = usize::MAX;
 
 impl Search {
     /// Objects that hold values, in their newest version.
@@ -159,51 +157,68 @@ impl Search {
     fn look_for(&self, order: SearchOrder) -> Result<SearchAnswer, ServiceError> {
         let limit = order.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
         let sought: Vec<Sought> = order.values.iter().map(|value| Sought::read(value)).collect();
-        let candidates = candidates(&self.store, &sought)?;
-        let answer = |(number, (value, sought)): (usize, (String, &Sought))| SoughtValue {
+        let answer = |(value, sought): (String, &Sought)| SoughtValue {
             value,
             kind: sought.kind().to_owned(),
             objects: Vec::new(),
-            more: candidates.cut.contains(&number),
+            more: false,
         };
-        let mut values: Vec<SoughtValue> = order.values.into_iter().zip(&sought).enumerate().map(answer).collect();
-        let newest = |(uuid, numbers)| Some((self.objects.newest(uuid, ObjectVersion(0)).ok()?, numbers));
-        let mut objects: Vec<(ObjectRecord, &BTreeSet<usize>)> = candidates.objects.iter().filter_map(newest).collect();
-        objects.sort_by_key(|(record, _)| std::cmp::Reverse(record.stored));
-        for (record, numbers) in objects {
-            self.look_into(&record, numbers, &sought, limit, &mut values)?;
+        let mut values: Vec<SoughtValue> = order.values.into_iter().zip(&sought).map(answer).collect();
+        let mut newest_first = Vec::new();
+        for (uuid, numbers) in self.candidates(&sought)? {
+            newest_first.extend(self.catalog.current(&uuid)?.live().map(|record| (record.stored, uuid, numbers)));
         }
-        Ok(SearchAnswer { values, indexing: !observables::is_current(&self.store)? })
+        newest_first.sort_by_key(|(stored, ..)| std::cmp::Reverse(*stored));
+        for (_, uuid, numbers) in newest_first {
+            self.look_into(&uuid, &numbers, &sought, limit, &mut values)?;
+        }
+        Ok(SearchAnswer { values, indexing: self.catalog.is_indexing() })
+    }
+
+    /// The objects that may hold any of the values, each with the numbers of those values.
+    fn candidates(&self, sought: &[Sought]) -> Result<BTreeMap<ObjectUuid, Vec<usize>>, ServiceError> {
+        let terms: Vec<Term> = sought.iter().cloned().map(Term::Value).collect();
+        let (mut objects, mut common) = (BTreeMap::<ObjectUuid, Vec<usize>>::new(), Vec::new());
+        for (number, uuids) in self.catalog.candidates_each(&terms)?.into_iter().enumerate() {
+            common.extend(uuids.is_none().then_some(number));
+            uuids.into_iter().flatten().for_each(|uuid| objects.entry(uuid).or_default().push(number));
+        }
+        if !common.is_empty() {
+            // Too many candidates to keep apart by value: each is searched for all of these values.
+            let terms = vec![common.iter().filter_map(|number| terms.get(*number).cloned()).collect()];
+            for record in self.catalog.scan(&Query { terms, ..Query::default() }) {
+                objects.entry(record?.object.uuid).or_default().push(ALL_VALUES);
+            }
+        }
+        Ok(objects)
     }
 
     /// Opens an object once for all values that it may hold.
     fn look_into(
         &self,
-        record: &ObjectRecord,
-        numbers: &BTreeSet<usize>,
+        uuid: &ObjectUuid,
+        numbers: &[usize],
         sought: &[Sought],
         limit: usize,
         values: &mut [SoughtValue],
     ) -> Result<(), ServiceError> {
-        let mut held = None;
+        let numbers = if numbers.contains(&ALL_VALUES) { (0..values.len()).collect() } else { numbers.to_vec() };
+        let mut opened = None;
         for number in numbers {
-            let (Some(sought), Some(value)) = (sought.get(*number), values.get_mut(*number)) else { continue };
+            let (Some(sought), Some(value)) = (sought.get(number), values.get_mut(number)) else { continue };
             if value.objects.len() >= limit {
                 value.more = true;
                 continue;
             }
-            let held = match &held {
-                Some(held) => held,
-                None => match self.open(record)? {
-                    Some(view) => held.insert(held_values(view.units())),
-                    None => return Ok(()),
-                },
-            };
+            if opened.is_none() {
+                opened = self.open(uuid)?;
+            }
+            let Some((record, title, held)) = &opened else { break };
             let units = found(held, sought);
             if !units.is_empty() {
                 value.objects.push(FoundObject {
                     summary: self.objects.summary(record),
-                    title: record.title.clone(),
+                    title: title.clone(),
                     anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
                     units,
                 });
@@ -212,12 +227,12 @@ impl Search {
         Ok(())
     }
 
-    /// An object's content; `None` if it was destroyed or cannot be opened: others are found all the same.
-    fn open(&self, record: &ObjectRecord) -> Result<Option<VerifiedView>, ServiceError> {
-        match stored_view::open(&self.catalog, &record.object) {
-            Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
-            view => Ok(view?),
-        }
+    /// Record, title and values of an object; `None` if it is gone or cannot be opened: others are found all the same.
+    fn open(&self, uuid: &ObjectUuid) -> Result<Option<(ObjectRecord, String, Vec<HeldValue>)>, ServiceError> {
+        let Some(record) = self.catalog.current(uuid)?.live() else { return Ok(None) };
+        let (view, schema) =
+            (self.catalog.open_if_readable(&record.object)?, self.catalog.formats.schema(&record.format));
+        Ok(view.map(|view| (record, title(schema, view.units()), held_values(schema, view.units()))))
     }
 }
 
@@ -228,12 +243,17 @@ struct HeldValue {
 }
 
 /// Read once for all values that are looked for.
-fn held_values(units: &Units) -> Vec<HeldValue> {
+fn held_values(schema: &dyn Schema, units: &Units) -> Vec<HeldValue> {
     let mut held = Vec::new();
     for (position, unit) in units.iter().enumerate() {
-        held.extend(values(&unit).map(|value| HeldValue {
-            observables: of_value(&unit.type_name, &value),
+        let stated = values_in(schema, &unit).map(|value| (of_typed_value(schema.value_type(&unit), &value), value));
+        let mut values: Vec<_> = stated.collect();
+        let mut mentioned = BTreeSet::from_iter(mentioned_in(schema, &unit));
+        mentioned.retain(|one| !values.iter().any(|(stated, _)| stated.contains(one)));
+        values.extend(mentioned.into_iter().map(|one| (BTreeSet::from([one.clone()]), one.to_string())));
+        held.extend(values.into_iter().map(|(observables, value)| HeldValue {
             found: FoundUnit { unit: label(position, &unit), value },
+            observables,
         }));
     }
     held

@@ -9,7 +9,7 @@ mod semaphores;
 mod throughput;
 
 pub(crate) use connections::ConnectionLimit;
-pub use padding::pad_latency;
+pub use padding::{pad_latency, pad_search};
 pub(crate) use prefix::client_prefix;
 pub(crate) use rate::{RateLimit, quota};
 pub(crate) use responses::ResponseLimit;

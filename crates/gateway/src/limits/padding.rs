@@ -5,15 +5,22 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 const STEP: Duration = Duration::from_millis(250);
+/// Many times what it takes to rule out a hidden object, and short enough for clients that look up one value after another.
+const SEARCH_STEP: Duration = Duration::from_millis(3);
 
 /// Sleeps until the next multiple of 250 ms after `started`.
 pub async fn pad_latency(started: Instant) {
-    sleep_until(started + padded(started.elapsed())).await;
+    sleep_until(started + padded(started.elapsed(), STEP)).await;
 }
 
-fn padded(elapsed: Duration) -> Duration {
-    let steps = elapsed.as_millis() / STEP.as_millis() + 1;
-    STEP * u32::try_from(steps).unwrap_or(u32::MAX)
+/// Sleeps until the next multiple of 3 ms after `started`.
+pub async fn pad_search(started: Instant) {
+    sleep_until(started + padded(started.elapsed(), SEARCH_STEP)).await;
+}
+
+fn padded(elapsed: Duration, step: Duration) -> Duration {
+    let steps = elapsed.as_millis() / step.as_millis() + 1;
+    step * u32::try_from(steps).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
@@ -23,7 +30,7 @@ mod tests {
     #[test]
     fn latency_is_rounded_up_to_a_step() {
         for (elapsed, expected) in [(0, 250), (249, 250), (250, 500), (300, 500)] {
-            assert_eq!(padded(Duration::from_millis(elapsed)).as_millis(), expected, "{elapsed}");
+            assert_eq!(padded(Duration::from_millis(elapsed), STEP).as_millis(), expected, "{elapsed}");
         }
     }
 }

@@ -1,21 +1,24 @@
 //! Asks the policy engine what a principal may see.
 
-use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{
     Client, ClientKind, DecisionInput, Engine, MarkingClass, ObjectFacts, Obligation, Situation, Surface,
 };
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::ObjectRef;
 
-use super::cache::{Classification, Verdict};
+use super::cache::{Profile, Verdict};
 use super::handle::ObjectHandle;
+use crate::catalog::Classification;
 use crate::log::LocalLog;
 use crate::log::anchoring::Confirmations;
 
@@ -32,7 +35,7 @@ pub enum Visibility {
 /// Policy's permission to see a version of an object: which units, and under which obligations.
 #[derive(Clone)]
 pub struct Grant {
-    pub(super) classification: Arc<Classification>,
+    pub(super) profile: Arc<Profile>,
     pub(super) verdict: Verdict,
 }
 
@@ -46,6 +49,8 @@ pub(super) struct Decider<'a> {
     pub(super) ignores_pap: bool,
     /// Each log is looked up once for a request.
     pub(super) confirmations: Arc<parking_lot::Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
+    /// The earliest time at which one of its decisions may turn.
+    pub(super) expires: Arc<AtomicU64>,
 }
 
 impl Visibility {
@@ -59,8 +64,8 @@ impl Visibility {
 }
 
 impl Grant {
-    pub(super) fn everything(classification: Arc<Classification>) -> Self {
-        Self { verdict: vec![Some(BTreeSet::new()); classification.classes.len()], classification }
+    pub(super) fn everything(profile: Arc<Profile>) -> Self {
+        Self { verdict: vec![Some(BTreeSet::new()); profile.summary.classes.len()], profile }
     }
 
     /// Whether the object's origin must not be named.
@@ -70,7 +75,7 @@ impl Grant {
 
     /// Whether every unit is shown unchanged, and none needs a clearance for TLP:RED.
     pub fn is_unrestricted(&self) -> bool {
-        self.shows_all() && self.classification.classes.iter().all(|class| class.tlp != Tlp::Red)
+        self.shows_all() && self.profile.summary.classes.iter().all(|class| class.tlp != Tlp::Red)
     }
 
     /// An opaque number that changes when policy shows more or less of the version.
@@ -79,53 +84,64 @@ impl Grant {
         digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
     }
 
-    /// Computes a value once for all grants that show the same, as long as the object is cached.
-    pub fn memoise<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) -> Arc<T> {
-        self.classification.memo(&self.verdict).unwrap_or_else(|| {
-            let memo = Arc::new(make());
-            self.classification.add_memo(self.verdict.clone(), memo.clone());
-            memo
-        })
+    /// The attributes of a whole view that are shown together with the times at which they were seen.
+    pub(super) fn timed_attributes(&self, view: &VerifiedView, schema: &dyn Schema) -> Vec<ObjectUuid> {
+        let classes = self.profile.summary.classes.iter().zip(&self.verdict);
+        let is_timed: Vec<bool> =
+            classes.map(|(class, shown)| shown.as_ref().is_some_and(|all| keeps_times(class, all))).collect();
+        let units = view.units().iter().zip(self.classes_by_unit(view, schema).unwrap_or_default());
+        let timed =
+            units.filter(|(unit, class)| unit.kind == UnitKind::Attribute && is_timed.get(*class) == Some(&true));
+        timed.filter_map(|(unit, _)| unit.uuid).collect()
     }
 
-    /// Whether an attribute is shown together with the times at which it was seen.
-    pub(crate) fn shows_times_of(&self, attribute: &ObjectUuid) -> bool {
-        let found = self.classification.attributes_from(attribute).iter().take_while(|(uuid, _)| uuid == attribute);
-        found
-            .filter_map(|(_, class)| self.classification.classes.get(*class).zip(self.verdict.get(*class)?.as_ref()))
-            .any(|(class, obligations)| keeps_times(class, obligations))
+    pub(super) fn is_red(&self, class: usize) -> bool {
+        self.profile.summary.classes.get(class).is_some_and(|class| class.tlp == Tlp::Red)
     }
 
-    pub(super) fn is_container_red(&self) -> bool {
-        self.classification.classes.get(self.classification.container).is_some_and(|class| class.tlp == Tlp::Red)
+    pub(super) fn shows_unchanged(&self, class: usize) -> bool {
+        self.verdict.get(class).and_then(Option::as_ref).is_some_and(BTreeSet::is_empty)
     }
 
     /// Drops hidden units and applies the obligations to the rest.
-    pub(super) fn redact(&self, view: VerifiedView) -> VerifiedView {
+    pub(super) fn redact(&self, view: VerifiedView, schema: &dyn Schema) -> Option<VerifiedView> {
         if self.shows_all() {
-            return view;
+            return Some(view);
         }
-        let obligations = |unit: usize| self.verdict.get(*self.classification.by_unit.get(unit)?)?.as_ref();
-        view.only(|number, unit, attribute| {
-            obligations(number).is_some_and(|all| !all.iter().any(|duty| duty.drops(unit, attribute)))
-        })
+        let by_unit = self.classes_by_unit(&view, schema)?;
+        let obligations = |unit: usize| self.verdict.get(*by_unit.get(unit)?)?.as_ref();
+        Some(view.only(|number, unit, field| {
+            obligations(number).is_some_and(|all| !all.iter().any(|duty| duty.drops_in(schema, unit, field)))
+        }))
     }
 
-    fn shows_all(&self) -> bool {
+    /// `None` if the view has other classes than those that policy was asked about.
+    fn classes_by_unit(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<Vec<usize>> {
+        let found = Classification::of(view.units(), schema)?;
+        let asked: HashMap<&MarkingClass, usize> = self.profile.summary.classes.iter().zip(0..).collect();
+        let Some(numbers) = found.classes.iter().map(|class| asked.get(class).copied()).collect::<Option<Vec<_>>>()
+        else {
+            tracing::error!(object = %view.share().uuid.hyphenated(), "an object does not match its summary and is not served");
+            return None;
+        };
+        found.by_unit.iter().map(|class| numbers.get(*class).copied()).collect()
+    }
+
+    pub(super) fn shows_all(&self) -> bool {
         self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
     }
 }
 
 impl Decider<'_> {
     /// `None` if the principal may not see the container, and so nothing.
-    pub(super) fn grant(&self, handle: &ObjectHandle, classification: Arc<Classification>) -> Option<Grant> {
+    pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<Profile>) -> Option<Grant> {
         let mut situation = self.situation(&handle.origin, handle.stored)?;
-        situation.object.kind = classification.kind;
+        situation.object.kind = profile.kind;
         situation.object.anchoring = self.anchoring(handle);
-        let decide = |class| self.decide_with_pap(class, classification.default_pap, &situation);
-        let verdict: Verdict = classification.classes.iter().map(decide).collect();
-        verdict.get(classification.container)?.as_ref()?;
-        let mut grant = Grant { classification, verdict };
+        let decide = |class| self.decide_with_pap(class, profile.default_pap, &situation);
+        let verdict: Verdict = profile.summary.classes.iter().map(decide).collect();
+        verdict.get(profile.summary.container)?.as_ref()?;
+        let mut grant = Grant { profile, verdict };
         // The container names the origin, so one anonymous unit makes the whole object anonymous.
         if grant.is_anonymous() {
             grant.verdict.iter_mut().flatten().for_each(|all| all.extend([Obligation::StripAttribution]));
@@ -142,7 +158,7 @@ impl Decider<'_> {
 
     /// The anchoring level of an object's leaf, if a rule asks for it.
     fn anchoring(&self, handle: &ObjectHandle) -> Option<Anchoring> {
-        if !self.engine.reads_anchoring() || handle.is_draft {
+        if !self.engine.reads_anchoring() || handle.is_draft() {
             return None;
         }
         let ObjectRef { log, index, .. } = handle.object;
@@ -182,6 +198,9 @@ impl Decider<'_> {
     }
 
     fn decide(&self, class: &MarkingClass, surface: Surface, situation: &Situation) -> Option<BTreeSet<Obligation>> {
+        for turn in [class.not_before, class.destroy_by].into_iter().flatten().filter(|time| *time > situation.now) {
+            self.expires.fetch_min(turn.0, Ordering::Relaxed);
+        }
         let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
         let input = match (self.client.kind, surface) {
             // A person only reads; a system acts on what it fetches and passes it on.

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cresset_interop::misp::{source_of, states_pap_amber};
 use cresset_protocol::object::marking::Pap;
-use cresset_protocol::object::units::Units;
 use serde::Deserialize;
 
-use crate::catalog::observables;
+use crate::catalog::Summary;
 
 /// Matches every source without an entry of its own.
 const ANY: &str = "*";
@@ -36,15 +34,15 @@ impl DefaultPap {
     /// The replacement for PAP:AMBER in an object from a hub of this country.
     ///
     /// A marking does not say whether its PAP:AMBER was stated or assumed, so an object that states it anywhere gets no default.
-    pub(super) fn of_object(&self, units: &Units, country: &str) -> Option<Pap> {
-        if self.0.is_empty() {
+    pub(super) fn of_object(&self, summary: &Summary, country: impl FnOnce() -> String) -> Option<Pap> {
+        if self.0.is_empty() || summary.states_pap_amber {
             return None;
         }
-        let sources =
-            [source_of(units).unwrap_or_default(), observables::source(units), country.to_owned(), ANY.to_owned()];
-        let pap =
-            sources.iter().filter(|source| !source.is_empty()).find_map(|source| self.0.get(&source.to_lowercase()))?;
-        (!states_pap_amber(units)).then_some(*pap)
+        let sources = [summary.source.as_deref().unwrap_or_default(), &summary.source_name, &country(), ANY];
+        sources
+            .iter()
+            .filter(|source| !source.is_empty())
+            .find_map(|source| self.0.get(&source.to_lowercase()).copied())
     }
 
     /// Each entry, for `cresset config check`.

@@ -1,5 +1,7 @@
 //! Names a version of an object without disclosing its content.
 
+use std::sync::Arc;
+
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStanding};
 
@@ -16,26 +18,25 @@ pub struct ObjectHandle {
     pub units: u64,
     /// Whether its owner withdrew it.
     pub is_withdrawn: bool,
-    pub(super) is_draft: bool,
+    /// `None` for a draft.
+    pub(super) record: Option<Arc<ObjectRecord>>,
 }
 
-impl From<&ObjectRecord> for ObjectHandle {
-    fn from(record: &ObjectRecord) -> Self {
+impl From<ObjectRecord> for ObjectHandle {
+    fn from(record: ObjectRecord) -> Self {
         Self {
             object: record.object,
             origin: record.origin,
             stored: record.stored,
             units: record.units,
             is_withdrawn: record.standing == ObjectStanding::Withdrawn,
-            is_draft: false,
+            record: Some(Arc::new(record)),
         }
     }
 }
 
 impl ObjectHandle {
-    /// Orders the records of one object: the highest is current. A withdrawal outranks the version that it withdraws. After a restore,
-    /// a local object may be stored as the views that other hubs had of it, and the fullest one wins.
-    pub(super) fn rank(&self) -> impl Ord + use<> {
-        (self.object.version, self.is_withdrawn, self.units, self.object.index)
+    pub(super) fn is_draft(&self) -> bool {
+        self.record.is_none()
     }
 }

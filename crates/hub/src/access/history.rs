@@ -7,10 +7,9 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStanding;
 
-use super::decision::Visibility;
+use super::decision::{Grant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::{AuthorisedView, Reader};
-use crate::catalog::ownership::versions_taken;
 
 /// Why a principal no longer sees an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,25 +51,25 @@ impl UnitHistory {
 impl Reader<'_> {
     /// One handle for each version of an object, visible or not, oldest first.
     pub fn versions(&self, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
-        let records = self.access.log.store.object_versions(id)?;
-        let mut handles: Vec<_> = records.iter().filter(|record| self.covers(record)).map(ObjectHandle::from).collect();
-        handles.sort_by_key(|handle| std::cmp::Reverse(handle.rank()));
-        handles.dedup_by_key(|handle| handle.object.version);
-        handles.reverse();
-        Ok(handles)
+        let records = self.access.catalog.versions(id)?;
+        Ok(records.into_iter().filter(|record| self.covers(record)).map(ObjectHandle::from).collect())
     }
 
     /// What the principal could see of a superseded version. For comparing with the current one: the read is not logged.
     pub fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some((whole, classification)) = self.access.load_superseded(handle)? else { return Ok(None) };
-        Ok(self.grant(handle, classification).map(|grant| AuthorisedView::new(handle, grant, whole)))
+        self.superseded_grant(handle)?.map_or(Ok(None), |grant| self.open_granted(handle, grant))
+    }
+
+    /// Whether and how the principal could see a superseded version, without opening it.
+    pub fn superseded_grant(&self, handle: &ObjectHandle) -> Result<Option<Grant>, StoreError> {
+        Ok(self.access.uncached_profile(handle)?.and_then(|profile| self.grant(handle, profile)))
     }
 
     /// Why the principal sees nothing of an object. `None` if it does, or if that is uncertain: the object may be damaged, under review
     /// or not here yet.
     pub fn unavailable(&self, id: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
         let Some(newest) = self.versions(id)?.pop() else {
-            let all = self.access.log.store.object_versions(id)?;
+            let all = self.access.log.store.object_records(id)?;
             let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStanding::Dropped);
             return Ok(is_dropped.then_some(Unavailable::Permanently));
         };
@@ -83,8 +82,10 @@ impl Reader<'_> {
     /// The identifiers that any version of an object has had.
     pub fn unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
         let mut history = UnitHistory::default();
-        for record in versions_taken(&self.access.log.store, id)? {
-            match self.access.verified(&ObjectHandle::from(&record))? {
+        let mut records = self.access.log.store.object_records(id)?;
+        records.retain(|record| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped));
+        for record in records {
+            match self.access.verified(&ObjectHandle::from(record))? {
                 Some(view) => view.units().iter().for_each(|unit| history.add(id, &unit)),
                 None => history.has_gaps = true,
             }

@@ -2,26 +2,33 @@
 //!
 //! [`Access`] makes a [`Reader`] for one [`Principal`] and one surface. The reader asks the policy engine about every unit on every
 //! read, and is the only source of an [`AuthorisedView`]. Gateways have no other way to an object's content.
+//!
+//! Decisions are made on the catalog's summaries: an object is opened only to be returned or to confirm a match, a hidden one never.
 
 mod account_id;
 mod audit;
 mod cache;
+mod changes;
 mod decision;
 mod default_pap;
 mod handle;
 mod history;
-mod prefetch;
+mod list;
 mod principal;
 mod reader;
 mod service;
 
 pub use account_id::AccountId;
 pub use audit::{AccessRecord, Action};
+pub use cache::Memo;
+pub use changes::{Checkpoint, VisibleChange, VisibleChanges};
 pub use decision::{Grant, Visibility};
 pub use default_pap::DefaultPap;
 pub use handle::ObjectHandle;
 pub use history::{Unavailable, UnitHistory};
-pub use prefetch::prefetch;
+pub use list::{Description, Listed};
 pub use principal::Principal;
 pub use reader::{ALL_OBJECTS, AuthorisedView, Reader, Step};
 pub use service::{Access, AnchoringSummary, READERS_MAX};
+
+pub use crate::catalog::{Query, Term};

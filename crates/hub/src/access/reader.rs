@@ -1,25 +1,23 @@
 //! Reads for one principal.
 
-use std::any::Any;
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, RangeInclusive};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
-use cresset_interop::observable::Sought;
 use cresset_policy::{Obligation, Surface};
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::objects::ObjectRecord;
 
 use super::audit::{AccessRecord, Action};
-use super::cache::Classification;
+use super::cache::{Memo, Profile};
 use super::decision::{Decider, Grant, Visibility};
 use super::handle::ObjectHandle;
 use super::principal::Principal;
-use super::service::{Access, Classified};
-use crate::catalog::observables;
+use super::service::Access;
 
 /// Every UUID.
 pub const ALL_OBJECTS: RangeInclusive<ObjectUuid> = ObjectUuid([0; 16])..=ObjectUuid([u8::MAX; 16]);
@@ -39,10 +37,19 @@ pub struct AuthorisedView {
 pub struct Reader<'a> {
     pub(super) access: &'a Access,
     principal: Principal,
-    decider: Decider<'a>,
-    media_type: Option<&'static str>,
+    pub(super) decider: Decider<'a>,
+    pub(super) media_type: Option<&'static str>,
     is_author: bool,
     request: Weak<()>,
+}
+
+/// The attributes of an object whose sightings a principal may see, sorted.
+pub(crate) struct TimedAttributes(pub(crate) Box<[ObjectUuid]>);
+
+impl Memo for TimedAttributes {
+    fn bytes(&self) -> usize {
+        size_of_val(&*self.0)
+    }
 }
 
 impl AuthorisedView {
@@ -65,10 +72,6 @@ impl AuthorisedView {
     pub fn into_view(self) -> VerifiedView {
         self.view
     }
-
-    pub(super) fn new(handle: &ObjectHandle, grant: Grant, whole: VerifiedView) -> Self {
-        Self { handle: handle.clone(), view: grant.redact(whole), grant }
-    }
 }
 
 impl Access {
@@ -81,6 +84,7 @@ impl Access {
             surface,
             ignores_pap: false,
             confirmations: Arc::default(),
+            expires: Arc::new(AtomicU64::new(u64::MAX)),
         };
         Reader { access: self, principal, decider, media_type: None, is_author: false, request }
     }
@@ -132,138 +136,73 @@ impl Reader<'_> {
 
     /// The handle of an object's current version, visible or not.
     pub fn current(&self, id: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
-        let mut current = None;
-        self.scan(*id..=*id, &mut |handle| {
-            current = Some(handle);
-            Ok(ControlFlow::Break(()))
-        })?;
-        Ok(current)
+        Ok(self.access.catalog.current(id)?.live().filter(|record| self.covers(record)).map(ObjectHandle::from))
     }
 
-    /// Visits the current version of each object in a range, visible or not. An older version that the principal could see never stands
-    /// in for one that is marked more strictly or withdrawn.
-    pub fn scan(
-        &self,
-        range: RangeInclusive<ObjectUuid>,
-        visit: &mut dyn FnMut(ObjectHandle) -> Step,
-    ) -> Result<(), StoreError> {
-        let mut serve = |handle: ObjectHandle| {
-            if self.is_cancelled() {
-                return Ok(ControlFlow::Break(()));
-            }
-            if handle.is_withdrawn {
-                self.access.cache.remove(&handle.object.uuid);
-                return Ok(ControlFlow::Continue(()));
-            }
-            visit(handle)
-        };
-        let mut newest: Option<ObjectHandle> = None;
-        for record in self.access.log.store.objects_from(range.start()) {
-            let record = record?;
-            if record.object.uuid > *range.end() {
-                break;
-            }
-            if !self.covers(&record) {
-                continue;
-            }
-            let handle = ObjectHandle::from(&record);
-            match &newest {
-                Some(known) if known.object.uuid == handle.object.uuid => {
-                    if known.rank() < handle.rank() {
-                        newest = Some(handle);
-                    }
-                }
-                _ => {
-                    if let Some(done) = newest.replace(handle)
-                        && serve(done)?.is_break()
-                    {
-                        return Ok(());
-                    }
-                }
-            }
-        }
-        newest.map_or(Ok(()), |last| serve(last).map(drop))
+    /// Whether the principal sees the current version of an object, by its summary.
+    pub fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
+        let Some(profile) = self.access.profile(handle)? else { return Ok(Visibility::Unreadable) };
+        Ok(self.grant(handle, profile).map_or(Visibility::Hidden, Visibility::Visible))
     }
 
-    /// Objects that may hold one of the values, visible or not, and whether that list is complete.
-    pub fn candidates(&self, sought: &[Sought]) -> Result<(Vec<ObjectUuid>, bool), StoreError> {
-        let store = &self.access.log.store;
-        let found = observables::candidates(store, sought)?;
-        let is_complete = found.cut.is_empty() && observables::is_current(store)?;
-        Ok((found.objects.into_keys().collect(), is_complete))
-    }
-
-    /// Opens the current version of an object, and logs the read if it shows TLP:RED.
+    /// Opens the current version of an object unless it is hidden, and logs the read if it shows TLP:RED.
     pub fn open(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        // A hidden object should take no longer than an absent one.
-        if matches!(self.cached_visibility(handle), Some(Visibility::Hidden)) {
-            return Ok(None);
-        }
-        self.authorise(handle, self.access.load(handle)?)
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        self.logged(self.open_granted(handle, grant)?)
     }
 
     /// [`Self::open`] for a [draft](Access::draft), whose whole view the caller supplies.
     pub fn open_draft(&self, handle: &ObjectHandle, whole: VerifiedView) -> Result<Option<AuthorisedView>, StoreError> {
-        self.authorise(handle, self.access.classify(handle, whole))
+        self.logged(self.draft_grant(handle, &whole).and_then(|grant| self.authorise(handle, grant, whole)))
+    }
+
+    /// Whether and how the principal sees a [draft](Access::draft), whose whole view the caller supplies.
+    pub fn draft_grant(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Grant> {
+        self.grant(handle, self.access.draft_profile(handle, whole)?)
     }
 
     /// What `make` derives from the visible part of an object, such as its line in a list; memoised, so that the object is opened once.
     /// `make` should use the container only: the read is logged only if that is TLP:RED.
-    pub fn summary<T: Any + Send + Sync>(
+    pub fn derive<T: Memo>(
         &self,
         handle: &ObjectHandle,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
-        self.draft_summary(handle, || self.access.verified(handle), make)
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        self.derive_granted(handle, &grant, || self.access.verified(handle), make)
     }
 
-    /// [`Self::summary`] for a [draft](Access::draft), whose whole view `load` supplies.
-    pub fn draft_summary<T: Any + Send + Sync>(
+    /// [`Self::derive`] for a [draft](Access::draft), whose whole view `load` supplies.
+    pub fn derive_from_draft<T: Memo>(
         &self,
         handle: &ObjectHandle,
         load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
-        let log_read = |grant: &Grant| {
-            if grant.is_container_red() { self.record(Action::Read, &handle.object.uuid) } else { Ok(()) }
-        };
-        if let Some(visibility) = self.cached_visibility(handle) {
-            let Some(grant) = visibility.grant() else { return Ok(None) };
-            if let Some(summary) = grant.classification.memo(&grant.verdict) {
-                return log_read(&grant).map(|()| Some(summary));
-            }
+        if let Some(profile) = self.access.cache.get(handle) {
+            return self
+                .grant(handle, profile)
+                .map_or(Ok(None), |grant| self.derive_granted(handle, &grant, load, make));
         }
-        let Some((whole, classification)) = load()?.and_then(|whole| self.access.classify(handle, whole)) else {
-            return Ok(None);
-        };
-        let Some(grant) = self.grant(handle, classification) else { return Ok(None) };
-        log_read(&grant)?;
-        Ok(make(AuthorisedView::new(handle, grant.clone(), whole)).map(|summary| grant.memoise(|| summary)))
+        let Some(whole) = load()? else { return Ok(None) };
+        let Some(grant) = self.draft_grant(handle, &whole) else { return Ok(None) };
+        self.derive_granted(handle, &grant, || Ok(Some(whole)), make)
     }
 
-    /// Whether the principal sees the current version of an object. Opens it unless it is cached.
-    pub fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
-        if let Some(visibility) = self.cached_visibility(handle) {
-            return Ok(visibility);
-        }
-        Ok(self.access.load(handle)?.map_or(Visibility::Unreadable, |(_, loaded)| self.visibility_of(handle, loaded)))
-    }
-
-    /// The same without opening it; `None` if it is not cached.
-    pub fn cached_visibility(&self, handle: &ObjectHandle) -> Option<Visibility> {
-        Some(self.visibility_of(handle, self.access.cached(handle)?))
-    }
-
-    /// Whether an object is worth opening in search of an attribute: `accepts` gets its first attribute UUID from `from` on.
-    pub fn may_contain(&self, handle: &ObjectHandle, from: &ObjectUuid, accepts: impl Fn(&ObjectUuid) -> bool) -> bool {
-        let cached = self.access.cached(handle);
-        cached.is_none_or(|cached| cached.attributes_from(from).first().is_some_and(|(uuid, _)| accepts(uuid)))
+    /// Computes a value once for all grants that show the same of a version, as long as it is cached.
+    pub fn memoise<T: Memo>(&self, grant: &Grant, make: impl FnOnce() -> T) -> Arc<T> {
+        grant.profile.memo(&grant.verdict).unwrap_or_else(|| {
+            let memo = Arc::new(make());
+            grant.profile.add_memo(grant.verdict.clone(), memo.clone());
+            self.access.cache.insert(&grant.profile);
+            memo
+        })
     }
 
     /// Whether the origin of an object is a member of every sharing group that the object names.
     pub fn is_from_group_member(&self, handle: &ObjectHandle, grant: &Grant) -> bool {
         let snapshot = self.access.log.membership.snapshot();
-        let mut named = grant.classification.classes.iter().flat_map(|class| class.groups.iter().flatten());
+        let mut named = grant.profile.summary.classes.iter().flat_map(|class| class.groups.iter().flatten());
         named.all(|id| snapshot.groups.get(id).is_some_and(|group| group.members.contains(&handle.origin)))
     }
 
@@ -288,34 +227,67 @@ impl Reader<'_> {
         self.decider.sighting(hub, marking, stored)
     }
 
-    /// Whether a record is of this reader's format, and neither under review nor dropped.
-    pub(super) fn covers(&self, record: &ObjectRecord) -> bool {
-        !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped)
-            && self.media_type.is_none_or(|media_type| record.format == media_type)
-    }
-
-    pub(super) fn grant(&self, handle: &ObjectHandle, classification: Arc<Classification>) -> Option<Grant> {
-        if self.is_author && handle.origin == self.access.log.me {
-            return Some(Grant::everything(classification));
+    /// `None` if the object is hidden or unreadable.
+    pub(crate) fn timed_attributes(&self, handle: &ObjectHandle) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        if let Some(memo) = grant.profile.memo(&grant.verdict) {
+            return Ok(Some(memo));
         }
-        self.decider.grant(handle, classification)
+        let Some(whole) = self.access.verified(handle)? else { return Ok(None) };
+        let mut timed = grant.timed_attributes(&whole, self.access.schema_of(&whole));
+        timed.sort_unstable();
+        Ok(Some(self.memoise(&grant, || TimedAttributes(timed.into()))))
     }
 
-    fn visibility_of(&self, handle: &ObjectHandle, classification: Arc<Classification>) -> Visibility {
-        self.grant(handle, classification).map_or(Visibility::Hidden, Visibility::Visible)
+    /// Whether a record is of this reader's format.
+    pub(super) fn covers(&self, record: &ObjectRecord) -> bool {
+        self.media_type.is_none_or(|media_type| record.format == media_type)
     }
 
-    fn authorise(
+    pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<Profile>) -> Option<Grant> {
+        if self.is_author && handle.origin == self.access.log.me {
+            return Some(Grant::everything(profile));
+        }
+        self.decider.grant(handle, profile)
+    }
+
+    /// Opens a stored version without logging the read.
+    pub(super) fn open_granted(
         &self,
         handle: &ObjectHandle,
-        loaded: Option<Classified>,
+        grant: Grant,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some((whole, classification)) = loaded else { return Ok(None) };
-        let Some(grant) = self.grant(handle, classification) else { return Ok(None) };
-        let authorised = AuthorisedView::new(handle, grant, whole);
-        if authorised.view.units().markings().any(|marking| marking.tlp == Tlp::Red) {
-            self.record(Action::Read, &handle.object.uuid)?;
+        Ok(self.access.verified(handle)?.and_then(|whole| self.authorise(handle, grant, whole)))
+    }
+
+    pub(super) fn record_read_if(&self, is_red: bool, handle: &ObjectHandle) -> Result<(), StoreError> {
+        if is_red { self.record(Action::Read, &handle.object.uuid) } else { Ok(()) }
+    }
+
+    fn authorise(&self, handle: &ObjectHandle, grant: Grant, whole: VerifiedView) -> Option<AuthorisedView> {
+        let schema = self.access.schema_of(&whole);
+        Some(AuthorisedView { handle: handle.clone(), view: grant.redact(whole, schema)?, grant })
+    }
+
+    fn logged(&self, authorised: Option<AuthorisedView>) -> Result<Option<AuthorisedView>, StoreError> {
+        if let Some(AuthorisedView { handle, view, .. }) = &authorised {
+            self.record_read_if(view.units().markings().any(|marking| marking.tlp == Tlp::Red), handle)?;
         }
-        Ok(Some(authorised))
+        Ok(authorised)
+    }
+
+    fn derive_granted<T: Memo>(
+        &self,
+        handle: &ObjectHandle,
+        grant: &Grant,
+        load: impl FnOnce() -> Result<Option<VerifiedView>, StoreError>,
+        make: impl FnOnce(AuthorisedView) -> Option<T>,
+    ) -> Result<Option<Arc<T>>, StoreError> {
+        self.record_read_if(grant.is_red(grant.profile.summary.container), handle)?;
+        if let Some(memo) = grant.profile.memo(&grant.verdict) {
+            return Ok(Some(memo));
+        }
+        let made = load()?.and_then(|whole| self.authorise(handle, grant.clone(), whole)).and_then(make);
+        Ok(made.map(|made| self.memoise(grant, || made)))
     }
 }

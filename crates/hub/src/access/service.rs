@@ -1,42 +1,41 @@
 //! The state that all readers share.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_policy::detectors::NationalSources;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_protocol::object::marking::Pap;
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::audit::AccessRecord;
-use super::cache::{ClassCache, Classification};
+use super::cache::{Profile, ProfileCache};
 use super::default_pap::DefaultPap;
 use super::handle::ObjectHandle;
-use crate::catalog::stored_view::StoredViewError;
-use crate::catalog::{Catalog, stored_view};
+use crate::catalog::{Catalog, ChangeKind, Cursor, Summary};
 use crate::log::LocalLog;
 use crate::log::anchoring::Confirmations;
 use crate::policy::Policy;
 
 /// Reads that run at a time, each on a blocking thread: reading many objects is processor work.
 pub const READERS_MAX: usize = 4;
+/// Changes that the cache looks through at a time, and the pause when it has seen all.
+const EVICTION_PAGE: usize = 1_024;
+const EVICTION_PAUSE: Duration = Duration::from_secs(1);
 
 /// Serves stored objects to principals.
 pub struct Access {
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<Policy>,
-    catalog: Arc<Catalog>,
+    pub(super) catalog: Arc<Catalog>,
     sources: NationalSources,
     default_pap: DefaultPap,
-    pub(super) cache: ClassCache,
-    draft_cache: ClassCache,
+    pub(super) cache: ProfileCache,
     permits: Arc<Semaphore>,
 }
-
-/// A whole view, before policy is applied.
-pub(super) type Classified = (VerifiedView, Arc<Classification>);
 
 /// How firmly an object's leaf is anchored. It names no countries: they would reveal the origin, the only one that cannot confirm.
 #[derive(Clone, Copy, Debug)]
@@ -56,9 +55,8 @@ impl Access {
         sources: NationalSources,
         default_pap: DefaultPap,
     ) -> Self {
-        let (cache, draft_cache) = (ClassCache::default(), ClassCache::default());
         let permits = Arc::new(Semaphore::new(READERS_MAX));
-        Self { log, policy, catalog, sources, default_pap, cache, draft_cache, permits }
+        Self { log, policy, catalog, sources, default_pap, cache: ProfileCache::default(), permits }
     }
 
     /// Waits for one of the [`READERS_MAX`] permits; hold it while reading.
@@ -103,54 +101,83 @@ impl Access {
             stored: since,
             units: 0,
             is_withdrawn: false,
-            is_draft: true,
+            record: None,
         }
     }
 
-    pub(super) fn cached(&self, handle: &ObjectHandle) -> Option<Arc<Classification>> {
-        if handle.is_draft { &self.draft_cache } else { &self.cache }.get(&handle.object)
-    }
-
-    /// Opens and verifies a stored object. One that is erased or damaged counts as absent; the disk checks report it.
-    pub(super) fn verified(&self, handle: &ObjectHandle) -> Result<Option<VerifiedView>, StoreError> {
-        match stored_view::open(&self.catalog, &handle.object) {
-            Ok(view) => Ok(view),
-            Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
-            Err(StoredViewError::Store(error)) => Err(error),
-            Err(error) => {
-                tracing::error!(object = %handle.object.uuid.hyphenated(), %error, "a stored object does not verify: not served");
-                Ok(None)
+    /// Drops withdrawn and erased objects from the cache, so that their titles do not stay in memory. Reads never rely on it. Runs until
+    /// it is dropped.
+    pub async fn evict_removed(self: Arc<Self>) {
+        let (mut changes, mut after) = (self.catalog.subscribe(), Cursor::START);
+        loop {
+            match tokio::task::block_in_place(|| self.evict_page(&mut after)) {
+                Ok(true) => tokio::task::yield_now().await,
+                Ok(false) => {
+                    // The catalog, which sends, lives as long as this service.
+                    let _ = changes.changed().await;
+                    tokio::time::sleep(EVICTION_PAUSE).await;
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read the change feed: removed objects stay in the cache for now");
+                    let _ = changes.changed().await;
+                }
             }
         }
     }
 
-    /// Opens the current version of an object and caches its classification.
-    pub(super) fn load(&self, handle: &ObjectHandle) -> Result<Option<Classified>, StoreError> {
-        Ok(self.verified(handle)?.and_then(|view| self.classify(handle, view)))
-    }
-
-    /// Opens a superseded version. It bypasses the cache, which holds one version of each object.
-    pub(super) fn load_superseded(&self, handle: &ObjectHandle) -> Result<Option<Classified>, StoreError> {
-        Ok(self.verified(handle)?.and_then(|view| {
-            let mut classification = Classification::of(&view, &self.sources)?;
-            classification.default_pap = self.default_pap_of(handle, &view);
-            Some((view, Arc::new(classification)))
-        }))
-    }
-
-    pub(super) fn classify(&self, handle: &ObjectHandle, view: VerifiedView) -> Option<Classified> {
-        let mut classification = Classification::of(&view, &self.sources)?;
-        if handle.is_draft {
-            return Some((view, self.draft_cache.insert(handle.object, classification)));
+    /// Whether there are more changes.
+    fn evict_page(&self, after: &mut Cursor) -> Result<bool, StoreError> {
+        let head = self.catalog.head()?;
+        // As at the start: nothing in the feed, which may be long, concerns an empty cache.
+        if self.cache.is_empty() {
+            *after = head;
+            return Ok(false);
         }
-        if self.cached(handle).is_none() {
-            classification.default_pap = self.default_pap_of(handle, &view);
-        }
-        Some((view, self.cache.insert(handle.object, classification)))
+        let page = self.catalog.changes(*after, EVICTION_PAGE)?;
+        let removed = page.items.iter().filter(|change| change.kind != ChangeKind::Stored);
+        removed.for_each(|change| self.cache.remove(&change.record.object.uuid));
+        *after = page.next;
+        Ok(page.more)
     }
 
-    fn default_pap_of(&self, handle: &ObjectHandle, view: &VerifiedView) -> Option<Pap> {
-        let country = self.log.membership.snapshot().roster.hub(&handle.origin).map(|hub| hub.country.to_string());
-        self.default_pap.of_object(view.units(), &country.unwrap_or_default())
+    pub(super) fn schema_of(&self, view: &VerifiedView) -> &dyn Schema {
+        self.catalog.formats.schema(&view.share().media_type)
+    }
+
+    /// Opens and verifies a stored object. One that is erased or damaged counts as absent; the disk checks report it.
+    pub(super) fn verified(&self, handle: &ObjectHandle) -> Result<Option<VerifiedView>, StoreError> {
+        self.catalog.open_if_readable(&handle.object)
+    }
+
+    /// The profile of an object's current version; `None` if it is unreadable.
+    pub(super) fn profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<Profile>>, StoreError> {
+        match self.cache.get(handle) {
+            Some(cached) => Ok(Some(cached)),
+            None => Ok(self.uncached_profile(handle)?.inspect(|profile| self.cache.insert(profile))),
+        }
+    }
+
+    /// The same for any version. It bypasses the cache, which holds one version of each object.
+    pub(super) fn uncached_profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<Profile>>, StoreError> {
+        let summary = handle.record.as_ref().map_or(Ok(None), |record| self.catalog.summary(record))?;
+        Ok(summary.map(|summary| self.new_profile(handle, summary)))
+    }
+
+    /// The profile of a draft, whose whole view the caller supplies.
+    pub(super) fn draft_profile(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Arc<Profile>> {
+        let summary = Summary::of(whole.units(), self.schema_of(whole))?;
+        // The detectors' settings can change what the same document is marked as.
+        let cached = self.cache.get(handle).filter(|cached| cached.summary == summary);
+        cached.or_else(|| Some(self.new_profile(handle, summary)).inspect(|profile| self.cache.insert(profile)))
+    }
+
+    fn new_profile(&self, handle: &ObjectHandle, summary: Summary) -> Arc<Profile> {
+        let country = || {
+            let snapshot = self.log.membership.snapshot();
+            snapshot.roster.hub(&handle.origin).map(|hub| hub.country.to_string()).unwrap_or_default()
+        };
+        let default_pap = if handle.is_draft() { None } else { self.default_pap.of_object(&summary, country) };
+        let kind = summary.kind.max(self.sources.kind_of(summary.source.as_deref()));
+        Arc::new(Profile::new(handle, summary, kind, default_pap))
     }
 }

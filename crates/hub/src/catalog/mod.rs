@@ -3,7 +3,6 @@
 //! The catalog applies no policy. Gateways read through [`crate::access`].
 
 mod indexing;
-pub mod observables;
 pub mod ownership;
 pub mod stored_view;
 mod summary;

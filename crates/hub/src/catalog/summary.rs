@@ -112,7 +112,7 @@ pub struct SummaryTag {
 
 impl Summary {
     /// `None` for a view without its container.
-    pub(super) fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
+    pub(crate) fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
         let (mut tags, mut more_tags, mut title_class) = (BTreeSet::new(), false, None);
         let Classification { classes, container, .. } = Classification::visiting(units, schema, |unit, class| {
             let has = |role| texts(schema, unit, role).next().is_some();

@@ -26,7 +26,6 @@ use cresset_provenance::large::{Bulk, BulkReader};
 use cresset_provenance::queues::{Awaits, InboxEntry};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{Reception, Store, StoreError};
-use tokio::sync::watch;
 
 use crate::catalog::Catalog;
 use crate::log::LocalLog;
@@ -76,7 +75,7 @@ pub struct Ingest {
     /// Held while received envelopes are decided on and stored.
     pub intake: Mutex<()>,
     /// Objects of other hubs that were stored since the start.
-    pub arrivals: watch::Sender<u64>,
+    pub received: AtomicU64,
     /// Objects of other hubs that were held or refused.
     pub not_taken: NotTakenCounts,
 }
@@ -95,7 +94,7 @@ impl Ingest {
             store: log.store.clone(),
             membership: log.membership.clone(),
             intake: Mutex::new(()),
-            arrivals: watch::Sender::new(0),
+            received: AtomicU64::new(0),
             not_taken: NotTakenCounts::default(),
             log,
             policy,
@@ -397,9 +396,7 @@ impl<'a> Intake<'a> {
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;
         granting.iter().try_for_each(|log| inbox::wake(self.ingest, log))?;
-        if objects > 0 {
-            self.ingest.arrivals.send_modify(|count| *count += objects);
-        }
+        self.ingest.received.fetch_add(objects, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -35,9 +35,9 @@ impl Sightings {
         if all.is_empty() {
             return Ok(Vec::new());
         }
-        let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(Vec::new()) };
+        let Some(timed) = reader.timed_attributes(handle)? else { return Ok(Vec::new()) };
         let mut decided = HashMap::new();
-        let visible = all.into_iter().filter(|reported| grant.shows_times_of(&reported.sighting.attribute));
+        let visible = all.into_iter().filter(|reported| timed.0.binary_search(&reported.sighting.attribute).is_ok());
         let visible = visible.filter_map(|reported| {
             let Reporter::Hub { hub, marking, .. } = &reported.reporter else { return Some(reported.into()) };
             let decide = || reader.decide_sighting(hub, marking, reported.stored);
@@ -47,9 +47,9 @@ impl Sightings {
         Ok(visible.collect())
     }
 
-    /// Whether an object has any sighting, visible or not. For skipping work; never to be served.
-    pub fn exist_for(&self, object: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(!self.log.store.sightings(object)?.is_empty())
+    /// The objects that have any sighting, visible or not, in order. For skipping work; never to be served.
+    pub fn sighted_objects(&self) -> Result<Vec<ObjectUuid>, StoreError> {
+        self.log.store.sighted_events()
     }
 
     /// The sightings of an object that the principal's own organisation reported.

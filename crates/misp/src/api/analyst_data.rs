@@ -307,7 +307,8 @@ fn store(
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let read = || NewAnnotation::analyst_data(kind, given, subject, annotator, random_uuid());
     let uuid = uuid_in(given.get("uuid"));
-    let Some(known) = reader.annotation(&|found, own| found == kind && Some(*own) == uuid)? else {
+    let known = uuid.map_or(Ok(None), |uuid| reader.annotation(&|found| found == kind, EventName::Uuid(uuid)))?;
+    let Some(known) = known else {
         let (new, about) = (read()?, target(reader, subject)?);
         let mut annotating = Annotating::begin(reader, EventName::Uuid(about.event))?;
         annotating.add(&about, new);
@@ -334,7 +335,7 @@ fn store(
 /// What analyst data is about, if the caller sees it.
 fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<Target, ApiError> {
     let target = match kind.is_analyst_data() {
-        true => reader.annotation(&|found, own| found == kind && *own == uuid)?.map(|found| found.own),
+        true => reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?.map(|found| found.own),
         false => reader.locate(Listing::AsAuthor, kind, EventName::Uuid(uuid))?.and_then(|found| found.target()),
     };
     target.ok_or_else(no_subject)
@@ -349,7 +350,7 @@ fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<Annota
 }
 
 fn find(reader: &EventReader<'_>, name: EventName) -> Result<Annotation, ApiError> {
-    reader.annotation(&|kind, uuid| kind.is_analyst_data() && name.is_of(uuid))?.ok_or_else(none)
+    reader.annotation(&ElementKind::is_analyst_data, name)?.ok_or_else(none)
 }
 
 async fn shown(api: Arc<ApiState>, caller: Caller, name: EventName) -> Result<Json<Value>, ApiError> {

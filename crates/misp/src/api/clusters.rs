@@ -9,8 +9,7 @@ use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::http::{HeaderMap, StatusCode};
 use cresset_gateway::Caller;
-use cresset_hub::access::ALL_OBJECTS;
-use cresset_interop::misp::server::{CustomCluster, ElementKind, EventName, Fields, Revision, is_true};
+use cresset_interop::misp::server::{CustomCluster, ElementKind, EventName, Fields, Revision, Selection, is_true};
 use cresset_policy::{ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -70,8 +69,9 @@ pub(super) async fn push(
 async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<(), ApiError> {
     let tagged = with_reader(api.clone(), writer.clone(), Surface::Misp, move |reader| {
         let mut events = Vec::new();
-        reader.each_listed(Listing::Own, &ALL_OBJECTS, &mut |listed| {
-            let mut tags = listed.line.event_tags().chain(listed.line.attribute_tags().keys().cloned());
+        reader.each_listed(Listing::Own, &reader.query(&Selection::with_tag(&tag))?, &mut |listed| {
+            let Some(line) = listed.line()? else { return Ok(ControlFlow::Continue(())) };
+            let mut tags = line.event_tags().chain(line.attribute_tags().keys().cloned());
             events.extend(tags.any(|(name, _)| name == tag).then_some(*listed.uuid()));
             Ok(ControlFlow::Continue(()))
         })?;
@@ -209,7 +209,7 @@ fn gather(
                 }
             }
         }
-        None => reader.index(&mut |handle, line| {
+        None => reader.index(&Selection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
             let has_some = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
             Ok(add_all(if has_some { reader.content(handle)? } else { None }))
         })?,

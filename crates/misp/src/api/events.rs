@@ -2,33 +2,27 @@
 
 use std::io;
 use std::io::Write;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::Response;
 use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_interop::misp::server::{
-    Criteria, DocumentWriter, EventName, Fields, IndexEntry, ServedEvent, SightingsByAttribute, is_true,
+    Criteria, DocumentWriter, EventName, Fields, ServedEvent, SightingsByAttribute, is_true,
 };
 use cresset_policy::Surface;
-use cresset_protocol::domain;
-use cresset_protocol::ids::UnixSeconds;
-use data_encoding::HEXLOWER;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::error::ApiError;
+use super::index::{Index, IndexRequest, conditional, known_etags};
 use super::params::Params;
-use super::read::{RESPONSE_BYTES_MAX, pad_not_found, with_reader};
+use super::read::{pad_not_found, with_reader};
 use super::streaming::stream;
 use super::{ApiState, schemas};
 use crate::reader::{Drafts, EventReader, EventView, Listing};
-
-/// Length of an entity tag: that of MISP's, a SHA-1.
-const ETAG_BYTES: usize = 20;
 
 /// The events that the caller may see; with `minimal` what a server that pulls compares.
 #[utoipa::path(
@@ -55,75 +49,17 @@ pub(super) async fn index(
     // Servers that pull get no drafts.
     let with_drafts = !is_minimal && !is_true(params.fields.get("published"));
     let is_pull = is_minimal && is_true(params.fields.get("published"));
-    let response = with_reader(api, caller, Surface::Misp, move |reader| {
-        let (mut count, mut text) = (0, "[".to_owned());
-        let mut append = |entry: &IndexEntry, sighted: Option<UnixSeconds>| {
-            if criteria.page.holds(count) {
-                let mut line = if is_minimal { entry.minimal() } else { entry.full() };
-                // A server that pulls asks for sightings when this advances.
-                let sighted = sighted.map(|at| ("sighting_timestamp".to_owned(), at.to_string().into()));
-                line.as_object_mut().into_iter().for_each(|fields| fields.extend(sighted.clone()));
-                text.push_str(if text.len() > 1 { "," } else { "" });
-                text.push_str(&line.to_string());
-            }
-            count += 1;
-            if text.len() > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        };
-        let mut ordered = Vec::new();
-        let mut add = |entry: Arc<IndexEntry>, sighted: Option<UnixSeconds>| match &criteria.order {
-            Some(order) => {
-                ordered.push((order.key(entry.fields(), entry.fields()), entry, sighted));
-                ControlFlow::Continue(())
-            }
-            None => append(&entry, sighted),
-        };
+    let request = IndexRequest { criteria, is_minimal, is_pull };
+    let tagged = with_reader(api, caller, Surface::Misp, move |reader| {
         let drafts = if with_drafts { reader.drafts()? } else { Drafts::default() };
-        // Drafts are matched by their index lines only.
-        let is_requested = |draft: &&IndexEntry| !criteria.asks_for_content() && criteria.may_hold(draft);
-        let is_full =
-            drafts.lines.values().filter(is_requested).any(|draft| add(Arc::new(draft.clone()), None).is_break());
-        reader.index(&mut |handle, entry| {
-            let is_requested = !is_full
-                && !drafts.lines.contains_key(&handle.object.uuid)
-                && criteria.may_hold(&entry)
-                && (!criteria.asks_for_content()
-                    || reader.content(handle)?.is_some_and(|event| is_found(&event, &criteria)));
-            if !is_requested {
-                return Ok(ControlFlow::Continue(()));
-            }
-            let sighted = reader.last_sighting(handle)?;
-            Ok(match drafts.overtaken.get(&handle.object.uuid) {
-                Some(standing) => add(Arc::new(entry.in_place_of_own(standing.clone())), sighted),
-                None => add(entry, sighted),
-            })
-        })?;
-        if is_pull {
-            // A server empties its copy only of an event that is listed, whatever its pull rules ask for.
-            reader.retired(&mut |event, was_fetched| {
-                let entry = IndexEntry::from(&event);
-                let is_requested = was_fetched || (!criteria.asks_for_content() && criteria.may_hold(&entry));
-                Ok(if is_requested { add(Arc::new(entry), None) } else { ControlFlow::Continue(()) })
-            })?;
-        }
-        ordered.sort_by(|(one, ..), (other, ..)| one.cmp(other));
-        // It stops at the limit that is checked below.
-        let _ = ordered.iter().try_for_each(|(_, entry, sighted)| append(entry, *sighted));
-        if text.len() > RESPONSE_BYTES_MAX {
-            return Err(ApiError::too_long());
-        }
-        text.push(']');
-        Ok((count, text))
+        // Drafts change, and times such as `7d` move, without a change to the store.
+        let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
+        let name = is_stable.then(|| format!("index {}", Value::Object(params.fields)));
+        reader.tagged(name.as_deref(), known_etags(headers), || request.build(reader, &drafts))
     });
-    let (count, body) = response.await?;
-    // Computed from the body, so that hidden events cannot change it.
-    let digest = domain::NATIVE.digest(&[b"index", body.as_bytes()]);
-    let etag = format!("\"{}\"", HEXLOWER.encode(digest.get(..ETAG_BYTES).unwrap_or_default()));
-    let kind = (CONTENT_TYPE, "application/json; charset=UTF-8".to_owned());
-    if headers.get_all(IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok()).any(|known| known.contains(&etag))
-    {
-        return Ok((StatusCode::NOT_MODIFIED, [(ETAG, etag), kind]).into_response());
-    }
-    Ok(([(ETAG, etag), kind, (RESULT_COUNT, count.to_string())], body).into_response())
+    Ok(conditional(tagged.await?, |Index { body, count }| {
+        ([(CONTENT_TYPE, "application/json; charset=UTF-8".to_owned()), (RESULT_COUNT, count.to_string())], body)
+    }))
 }
 
 /// One event, as far as the caller may see it. `HEAD` tells whether there is one.

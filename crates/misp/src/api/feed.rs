@@ -2,43 +2,65 @@
 //!
 //! The feed needs an API key in its headers. There is no `hashes.csv`, because short values are easily recovered from hashes.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cresset_gateway::Caller;
+use cresset_hub::access::Query;
 use cresset_interop::misp::server::{EventName, Fields, is_unexported, portable_uuid};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::error::ApiError;
+use super::index::{conditional, known_etags};
 use super::read::{RESPONSE_BYTES_MAX, with_reader};
 use super::{ApiState, pull, schemas};
+use crate::reader::EventReader;
 
 /// The feed's manifest: its events by UUID.
 #[utoipa::path(
     get,
     path = "/feed/manifest.json",
     tag = "Feed",
-    responses((status = 200, description = "One line for each event, by its UUID.", body = Value))
+    responses(
+        (status = 200, description = "One line for each event, by its UUID.", body = Value),
+        (status = 304, description = "The manifest is the one whose `ETag` the caller showed in `If-None-Match`.")
+    )
 )]
-pub(super) async fn manifest(State(api): State<Arc<ApiState>>, caller: Caller) -> Result<Json<Value>, ApiError> {
-    let lines = with_reader(api, caller, Surface::Feed, |reader| {
-        let (mut lines, mut length) = (Map::new(), 0);
-        let mut add = |uuid: &ObjectUuid, event: &Fields| {
-            let line = line(event);
-            length += line.to_string().len();
-            lines.insert(portable_uuid(uuid).hyphenated(), line);
-            Ok(if length > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        };
-        reader.index(&mut |handle, entry| add(&handle.object.uuid, entry.fields()))?;
-        reader.retired(&mut |event, _| add(event.uuid(), event.fields()))?;
-        if length > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
+pub(super) async fn manifest(
+    State(api): State<Arc<ApiState>>,
+    caller: Caller,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let tagged = with_reader(api, caller, Surface::Feed, |reader| {
+        reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
     });
-    Ok(Json(Value::Object(lines.await?)))
+    Ok(conditional(tagged.await?, |body| ([(CONTENT_TYPE, "application/json")], body)))
+}
+
+/// Visible events by UUID, then tombstones. Written as text at once: as JSON values it would take ten times the memory.
+fn build_manifest(reader: &EventReader<'_>) -> Result<String, ApiError> {
+    let (mut body, mut retired) = ("{".to_owned(), Vec::new());
+    let mut add = |uuid: &ObjectUuid, event: &Fields| {
+        let separator = if body.len() > 1 { "," } else { "" };
+        body.push_str(&format!("{separator}\"{}\":{}", portable_uuid(uuid).hyphenated(), line(event)));
+        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(()) }
+    };
+    for handle in reader.scan(&Query::default()) {
+        let handle = handle?;
+        match reader.index_line(&handle)? {
+            Some(entry) => add(&handle.object.uuid, entry.fields())?,
+            None => retired.extend(reader.was_visible(&handle)?.then_some(handle.object.uuid)),
+        }
+    }
+    for event in retired {
+        reader.tombstone(&event)?.map_or(Ok(()), |tombstone| add(&event, tombstone.fields()))?;
+    }
+    Ok(body + "}")
 }
 
 /// One event of the feed: `UUID.json`.

@@ -10,8 +10,9 @@ use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::ObjectHandle;
 use cresset_interop::misp::server::{Fields, ServedEvent, is_true};
-use cresset_interop::observable::{KeyRange, Observable, Sought, of_value};
+use cresset_interop::observable::{KeyRange, Observable, Sought, in_text, of_value};
 use cresset_policy::Surface;
+use cresset_protocol::object::schema::{MispSchema, ValueKind};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -126,7 +127,11 @@ pub(super) async fn find(
                     None => finding.events.push(holder(reader, handle, portion, attributes)),
                 }
             }
-            Ok(ControlFlow::Continue(()))
+            Ok(if findings.iter().all(|finding| finding.more) {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
         })?;
         Ok(Findings { values: findings })
     });
@@ -168,7 +173,10 @@ impl Held {
         let (mut places, mut observables) = (Vec::new(), BTreeMap::new());
         for attribute in living {
             let (type_name, value) = (text(attribute, "type"), text(attribute, "value"));
-            let found = of_value(&type_name, &value).into_iter();
+            let comment = text(attribute, "comment");
+            let is_text = MispSchema::type_named(&type_name).single() == Some(ValueKind::Text);
+            let mentioned = in_text(&comment).chain(in_text(if is_text { &value } else { "" }));
+            let found = of_value(&type_name, &value).into_iter().chain(mentioned);
             observables.extend(found.map(|observable| ((observable.key(), places.len()), observable)));
             places.push(Place { uuid: text(attribute, "uuid"), type_name, value });
         }

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{EventName, Galaxies};
+use cresset_interop::misp::server::{EventName, Galaxies, Selection};
 use cresset_policy::Surface;
 use serde_json::Value;
 
@@ -60,7 +60,7 @@ pub(super) async fn view(
 
 async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies, ApiError> {
     let gathered = with_reader(api, caller, Surface::Misp, move |reader| {
-        reader.index(&mut |handle, entry| {
+        reader.index(&Selection::default(), &mut |handle, entry| {
             if entry.has_galaxies()
                 && let Some(event) = reader.content(handle)?
             {

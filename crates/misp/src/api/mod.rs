@@ -14,6 +14,7 @@ mod events;
 mod feed;
 mod find;
 mod galaxies;
+mod index;
 mod objects;
 mod params;
 mod paths;

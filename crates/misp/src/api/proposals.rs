@@ -246,7 +246,7 @@ async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, given: F
         Ok((annotating.finish(false)?, (uuid, fields)))
     };
     let (uuid, sent) = write(&api, &upload.writer, store).await?;
-    let show = move |reader: &EventReader<'_>| Ok(reader.annotation(&|kind, own| kind == PROPOSAL && *own == uuid)?);
+    let show = move |reader: &EventReader<'_>| Ok(reader.annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
     Ok(with_reader(api, upload.writer, Surface::Misp, show).await?.map_or(sent, |shown| shown.fields))
 }
 

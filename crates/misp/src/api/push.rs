@@ -1,18 +1,18 @@
 //! What a MISP server asks before it pushes.
 
-use std::collections::HashMap;
-use std::ops::ControlFlow;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::portable_uuid;
+use cresset_gateway::limits::pad_latency;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::ApiState;
 use super::error::ApiError;
@@ -56,18 +56,20 @@ pub(super) async fn wanted(State(api): State<Arc<ApiState>>, upload: Upload) -> 
         let offers: Vec<Offer> = serde_json::from_slice(&body)
             .map_err(|_| ApiError::bad_request("The body is no list of events with `uuid` and `timestamp`."))?;
         let choose = move |reader: &EventReader<'_>| {
-            // One scan for all offers, so that the latency does not reveal which are hidden.
-            let mut visible = HashMap::new();
-            reader.index(&mut |handle, _| {
+            // Each once, so that repeating an offer does not add up the time that a hidden event takes.
+            let offered: BTreeSet<_> =
+                offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
+            let mut visible = BTreeSet::new();
+            for event in offered.iter().take_while(|_| !reader.is_cancelled()) {
                 // A server that has pulled the event offers it under the mapped UUID.
-                let uuids = [handle.object.uuid, portable_uuid(&handle.object.uuid)];
-                visible.extend(uuids.map(|uuid| (uuid, handle.object.version.0)));
-                Ok(ControlFlow::Continue(()))
-            })?;
-            let own = reader.own_versions()?;
+                visible.extend(reader.sees(&reader.events().stored_uuid(event)?)?.then_some(*event));
+            }
+            let own = reader.own_versions(&offered)?;
             Ok(offers.into_iter().map(|offer| offer.event).filter(|event| is_wanted(event, &own, &visible)).collect())
         };
+        let started = Instant::now();
         let wanted: Vec<Offered> = with_reader(api, writer, Surface::Misp, choose).await?;
+        pad_latency(started).await;
         Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
     };
     run_to_completion(work).await
@@ -91,9 +93,9 @@ pub(super) async fn takes_reports(_: Caller) -> Json<Value> {
 }
 
 /// Another organisation's visible event would be rejected; a hidden one is treated as absent.
-fn is_wanted(event: &Offered, own: &HashMap<ObjectUuid, u64>, visible: &HashMap<ObjectUuid, u64>) -> bool {
+fn is_wanted(event: &Offered, own: &HashMap<ObjectUuid, u64>, visible: &BTreeSet<ObjectUuid>) -> bool {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(&event.uuid) else { return false };
-    own.get(&uuid).map_or_else(|| !visible.contains_key(&uuid), |known| event.timestamp > *known)
+    own.get(&uuid).map_or_else(|| !visible.contains(&uuid), |known| event.timestamp > *known)
 }
 
 #[cfg(test)]
@@ -103,7 +105,7 @@ mod tests {
     #[test]
     fn a_server_pushes_what_is_new_or_newer_and_its_own() {
         let [own, foreign, hidden] = [1, 2, 3].map(|n| ObjectUuid([n; 16]));
-        let (versions, visible) = (HashMap::from([(own, 10)]), HashMap::from([(own, 10), (foreign, 10)]));
+        let (versions, visible) = (HashMap::from([(own, 10)]), BTreeSet::from([own, foreign]));
         let check = |uuid: String, time: &str, expected: bool| {
             let event = format!(r#"{{"uuid":"{uuid}","timestamp":{time}}}"#);
             let event: Offered = serde_json::from_str(&event).unwrap();

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{OriginalUri, State};
 use cresset_gateway::Caller;
-use cresset_hub::access::ALL_OBJECTS;
-use cresset_interop::misp::server::{Element, ElementKind, EventName, is_true};
+use cresset_interop::misp::server::{Element, ElementKind, EventName, Selection, is_true};
 use serde_json::{Value, json};
 
 use super::elements::Change;
@@ -50,9 +49,10 @@ pub(super) async fn index(
             Some(name) => {
                 let _ = add(Some(reader.current(name)?.ok_or_else(ApiError::event_not_found)?));
             }
-            None => reader.each_listed(Listing::WithDrafts, &ALL_OBJECTS, &mut |listed| {
-                Ok(add(if listed.line.has_element(&|kind, _| kind == REPORT) { listed.open()? } else { None }))
-            })?,
+            None => {
+                let query = reader.query(&Selection::with_kinds([REPORT]))?;
+                reader.each_listed(Listing::WithDrafts, &query, &mut |listed| Ok(add(listed.open()?)))?;
+            }
         }
         if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
     };

@@ -15,11 +15,13 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_hub::access::ALL_OBJECTS;
-use cresset_interop::misp::server::{Criteria, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
+use cresset_gateway::limits::pad_search;
+use cresset_hub::access::Query;
+use cresset_interop::misp::server::{Criteria, Feature, Fields, Page, Scope, ServedEvent, SightingsByAttribute};
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::{BundleWriter, EventConverter, Shared};
 use serde_json::Value;
+use tokio::time::Instant;
 
 use self::form::{Form, Format};
 use self::results::{Position, Results};
@@ -86,21 +88,31 @@ async fn search(
             "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
         return Err(ApiError::bad_request(message));
     }
-    let publisher = api.publisher.clone();
+    let (publisher, started, selection) = (api.publisher.clone(), Instant::now(), criteria.selection());
+    // The index also finds hidden events, and ruling one out takes a moment.
+    let is_padded = selection.required.iter().flatten().any(|it| matches!(it, Feature::Value(_) | Feature::Element(_)));
     let response = stream(api, caller, form.surface(), move |reader, out| {
-        let search = Search { reader, criteria: &criteria, form: &form, lists: publisher.warning_lists() };
+        let query = reader.query(&selection)?;
+        let search =
+            Search { reader, query: &query, criteria: &criteria, form: &form, lists: publisher.warning_lists() };
         let page = search.run()?;
         let is_emptied_by_pap = form.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
         out.headers = form.headers(page.count, page.skipped, is_emptied_by_pap);
         search.write(page, out)?;
         out.write_all(form.ending(is_emptied_by_pap).as_bytes()).map_err(write_failed)
     });
-    response.await
+    let response = response.await;
+    if is_padded {
+        pad_search(started).await;
+    }
+    response
 }
 
 /// A running search.
 struct Search<'r, 'a> {
     reader: &'r EventReader<'a>,
+    /// Selects the published events that may match.
+    query: &'r Query,
     criteria: &'r Criteria,
     form: &'r Form,
     lists: &'r WarningLists,
@@ -114,15 +126,25 @@ impl Search<'_, '_> {
             let has_room = event.map_or(Ok(true), |event| self.look_into(&event, &mut page))?;
             Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         };
-        // Events are sorted by their index lines, before any is opened.
+        // Events are sorted by their records or index lines, before any is opened.
         let (order, mut ordered) = (criteria.order.as_ref().filter(|order| order.is_by_event()), Vec::new());
-        reader.each_listed(self.listing(), &ALL_OBJECTS, &mut |listed| {
-            let line = &listed.line;
-            match (criteria.may_hold(line), order) {
-                (false, _) => {}
-                (true, Some(order)) => ordered.push((order.key(line.fields(), line.fields()), *listed.uuid())),
-                (true, None) => return visit(listed.open()?),
+        // What an index has selected nearly always matches, so it is opened at once. Otherwise its cached line may rule it out.
+        let is_selective = !self.query.terms.is_empty() && order.is_none();
+        reader.each_listed(self.listing(), self.query, &mut |listed| {
+            let published = listed.published();
+            let needs_line = published.is_none() || criteria.asks_for_event_fields();
+            if published.is_some_and(|handle| !criteria.accept_published(handle.object.version, handle.stored)) {
+                return Ok(ControlFlow::Continue(()));
             }
+            if is_selective && published.is_some() {
+                let may_hold = |event: &EventView| event.index_line().is_some_and(|line| criteria.may_hold(&line));
+                return visit(listed.open()?.filter(|event| !needs_line || may_hold(event)));
+            }
+            if needs_line && !listed.line()?.is_some_and(|line| criteria.may_hold(&line)) {
+                return Ok(ControlFlow::Continue(()));
+            }
+            let Some(order) = order else { return visit(listed.open()?) };
+            ordered.extend(listed.sort_key(order)?.map(|key| (key, *listed.uuid())));
             Ok(ControlFlow::Continue(()))
         })?;
         ordered.sort_unstable();

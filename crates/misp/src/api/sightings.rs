@@ -1,7 +1,6 @@
 //! Sightings: reported by accounts, passed on by MISP servers, and visible to those who see the attribute.
 
 use std::collections::{HashMap, HashSet};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::Json;
@@ -11,7 +10,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
-use cresset_hub::access::ALL_OBJECTS;
 use cresset_interop::misp::server::{
     EventName, Numbering, ServedSighting, Sighted, SightingCriteria, SightingReport, portable_uuid, pushed_sightings,
 };
@@ -24,7 +22,7 @@ use super::error::ApiError;
 use super::params::Params;
 use super::read::{RESPONSE_BYTES_MAX, look_up, with_reader};
 use super::{ApiState, params, schemas};
-use crate::reader::{EventReader, EventView, Listing};
+use crate::reader::{EventReader, EventView};
 
 /// Largest list of sightings that a server pushes at once.
 const PUSHED_BYTES_MAX: usize = 8 << 20;
@@ -280,7 +278,7 @@ async fn find(
                 }
             }
             _ => {
-                for event in sighted(reader)? {
+                for event in reader.sighted_events()? {
                     open(EventName::Uuid(event))?.map_or(Ok(()), |event| add(event, None))?;
                 }
             }
@@ -294,17 +292,6 @@ async fn find(
         pad_latency(started).await;
     }
     Ok(found)
-}
-
-/// Events of which the caller may see a sighting.
-fn sighted(reader: &EventReader<'_>) -> Result<Vec<ObjectUuid>, ApiError> {
-    let mut events = Vec::new();
-    reader.each_listed(Listing::AsAuthor, &ALL_OBJECTS, &mut |listed| {
-        let has_some = reader.may_have_sightings(listed.uuid())?;
-        events.extend(has_some.then_some(*listed.uuid()));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(events)
 }
 
 /// Sightings of one event, each with what was asked for of its attribute and the event.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{TagCriteria, is_true, number_of_name};
+use cresset_interop::misp::server::{Selection, TagCriteria, is_true, number_of_name};
 use cresset_policy::Surface;
 use serde_json::{Value, json};
 
@@ -79,7 +79,7 @@ pub(super) async fn add(params: Params) -> Result<Json<Value>, ApiError> {
 pub(super) async fn filtering_rules(State(api): State<Arc<ApiState>>, caller: Caller) -> Result<Json<Value>, ApiError> {
     let names = with_reader(api, caller, Surface::Misp, |reader| {
         let (mut organisations, mut tags) = (BTreeSet::new(), BTreeSet::new());
-        reader.index(&mut |_, entry| {
+        reader.index(&Selection::default(), &mut |_, entry| {
             let creator = entry.fields().get("Orgc").and_then(|creator| creator.get("name")?.as_str());
             organisations.extend(creator.map(str::to_owned));
             tags.extend(entry.event_tags().chain(entry.attribute_tags().keys().cloned()).map(|(name, _)| name));
@@ -94,7 +94,7 @@ pub(super) async fn filtering_rules(State(api): State<Arc<ApiState>>, caller: Ca
 pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), Uses>, ApiError> {
     let tags = with_reader(api, caller, Surface::Misp, |reader| {
         let mut tags = BTreeMap::<(String, String), Uses>::new();
-        reader.index(&mut |_, entry| {
+        reader.index(&Selection::default(), &mut |_, entry| {
             entry.event_tags().for_each(|tag| tags.entry(tag).or_default().events += 1);
             for (tag, count) in entry.attribute_tags() {
                 tags.entry(tag.clone()).or_default().attributes += count;

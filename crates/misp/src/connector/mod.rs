@@ -5,6 +5,7 @@
 //! organisations that are local on its MISP. And over one connector an event only ever goes one way: what was pulled is never pushed back,
 //! and what was pushed is never published for that server.
 
+mod backlog;
 mod config;
 mod error;
 mod failures;

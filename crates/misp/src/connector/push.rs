@@ -9,6 +9,7 @@ use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
+use super::backlog::Survey;
 use super::failures::FailureCounter;
 use super::remote_copy::RemoteCopy;
 use super::server::Server;
@@ -34,8 +35,14 @@ pub(super) async fn run(
     if !pushes && !state.entries().any(|(_, entry)| entry.marks().was_pushed) {
         return Ok(());
     }
-    let shown = connector.read(|reader| reader.fingerprints()).await?;
-    let closed = retraction::closed(connector, state, &shown).await?;
+    let survey = Survey::take(connector, state, pushes).await?;
+    // Before any work: whatever fails or is put off in this round is looked at again in the next.
+    state.backlog = survey.backlog(|event, fingerprint| match state.get(event) {
+        Some(entry) if pushes || entry.marks().was_pushed => !is_settled(entry, fingerprint),
+        _ => pushes,
+    });
+    let Survey { shown, hidden, .. } = survey;
+    let closed = retraction::closed(connector, state, hidden).await?;
     let (updates, mut offers) = due(connector, state, &shown, retries);
     offers.retain(|_| pushes);
     let is_told = !pushes || !sightings::has_news(state, &shown);
@@ -71,6 +78,21 @@ pub(super) async fn run(
 
 type Visible = (ObjectUuid, Fingerprint);
 
+/// Whether the server may lack the current version of an event that it was offered.
+fn is_outdated(entry: &Entry, fingerprint: &Fingerprint, retries: bool) -> bool {
+    entry.version < fingerprint.version
+        || matches!(entry.outcome, Outcome::Failed | Outcome::StillThere | Outcome::Retracted)
+        || (retries && entry.outcome == Outcome::Incomplete)
+        || (matches!(entry.outcome, Outcome::Pushed | Outcome::Declined) && !entry.marks().is_verified)
+}
+
+/// Whether no round has anything to do about a visible event until it changes.
+fn is_settled(entry: &Entry, fingerprint: &Fingerprint) -> bool {
+    let marks = entry.marks();
+    let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
+    (entry.outcome.is_from_there() || !is_due) && [0, marks.told].contains(&fingerprint.sightings)
+}
+
 /// Events whose copy on the server has to be checked, and events that it may lack. The server's own events are never pushed.
 fn due(
     connector: &Connector,
@@ -89,10 +111,7 @@ fn due(
             continue;
         }
         let marks = entry.marks();
-        let is_to_do = entry.version < fingerprint.version
-            || matches!(entry.outcome, Outcome::Failed | Outcome::StillThere | Outcome::Retracted)
-            || (retries && entry.outcome == Outcome::Incomplete)
-            || (matches!(entry.outcome, Outcome::Pushed | Outcome::Declined) && !marks.is_verified);
+        let is_to_do = is_outdated(entry, fingerprint, retries);
         match marks.was_pushed {
             true if is_to_do || (may_retract && marks.view != fingerprint.view) => updates.push((*event, *fingerprint)),
             false if is_to_do => offers.push((*event, *fingerprint)),

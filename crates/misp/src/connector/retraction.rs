@@ -4,8 +4,6 @@
 //! An event that is permanently unavailable is deleted there. MISP never accepts a deleted event again, so one that policy may show again
 //! is emptied instead.
 
-use std::collections::BTreeMap;
-
 use cresset_hub::access::Unavailable;
 use cresset_interop::misp::server::DELETED;
 use cresset_protocol::ids::ObjectUuid;
@@ -15,23 +13,19 @@ use super::remote_copy::{RemoteCopy, hash_content};
 use super::server::Server;
 use super::update::{Deletion, emptied};
 use super::{Connector, ConnectorError, Entry, Outcome, SyncState, reason};
-use crate::reader::{Fingerprint, KnownElements};
+use crate::reader::KnownElements;
 
 /// Whether retractions may be sent now. They must not follow from a passing policy fault, or from the erasure of a hub that leaves.
 pub(super) fn is_time(connector: &Connector) -> bool {
     connector.publisher.is_policy_settled()
 }
 
-/// Pushed events that the server may no longer have.
+/// Those of the pushed and now `hidden` events that the server may no longer have.
 pub(super) async fn closed(
     connector: &Connector,
     state: &mut SyncState,
-    shown: &BTreeMap<ObjectUuid, Fingerprint>,
+    hidden: Vec<ObjectUuid>,
 ) -> Result<Vec<(ObjectUuid, Unavailable)>, ConnectorError> {
-    let was_pushed =
-        |entry: &Entry| entry.marks().was_pushed && entry.outcome.was_offered() && entry.outcome != Outcome::Retracted;
-    let hidden = state.entries().filter(|(event, entry)| was_pushed(entry) && !shown.contains_key(*event));
-    let hidden: Vec<ObjectUuid> = hidden.map(|(event, _)| *event).collect();
     if hidden.is_empty() || !is_time(connector) {
         return Ok(Vec::new());
     }

@@ -12,6 +12,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
+use super::backlog::Backlog;
 use super::{EventOutcome, Outcome};
 
 const SHARDS: usize = 256;
@@ -97,6 +98,11 @@ impl Entry {
         self.marks.unwrap_or_else(|| Marks { was_pushed: self.outcome == Outcome::Pushed, ..Marks::default() })
     }
 
+    /// Whether the server may have the event from this hub.
+    pub(super) fn is_retractable(&self) -> bool {
+        self.marks().was_pushed && self.outcome.was_offered() && self.outcome != Outcome::Retracted
+    }
+
     /// The same event, to be tried once more.
     pub(super) fn failed(self, outcome: Outcome, why: String) -> Self {
         Self { outcome, detail: why, failures: self.failures.saturating_add(1), ..self }
@@ -128,6 +134,8 @@ pub struct SyncState {
     changed: BTreeSet<ObjectUuid>,
     /// Sightings that were synced since then.
     sightings: usize,
+    /// What the last push left for the next.
+    pub(super) backlog: Option<Backlog>,
 }
 
 impl SyncState {
@@ -148,7 +156,14 @@ impl SyncState {
             Ok(kept.into_iter().collect())
         };
         let shards = (0..SHARDS).map(read).collect::<Result<_, StoreError>>()?;
-        Ok(Self { stored, shards, mark: mark.unwrap_or_default(), changed: BTreeSet::new(), sightings: 0 })
+        Ok(Self {
+            stored,
+            shards,
+            mark: mark.unwrap_or_default(),
+            changed: BTreeSet::new(),
+            sightings: 0,
+            backlog: None,
+        })
     }
 
     pub(super) fn mark(&self) -> &IndexMark {

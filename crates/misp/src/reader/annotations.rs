@@ -4,8 +4,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
-use cresset_hub::access::ALL_OBJECTS;
-use cresset_interop::misp::server::{Annotation, ElementKind, EventName, annotation_events};
+use cresset_hub::access::Query;
+use cresset_interop::misp::server::{Annotation, ElementKind, EventName, Feature, Selection, annotation_events};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::{EventReader, EventView, Listing};
@@ -22,12 +22,24 @@ impl EventReader<'_> {
         is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
     ) -> Result<(), ContributionError> {
+        let kinds = ElementKind::ANALYST_DATA.into_iter().chain([ElementKind::Proposal]);
+        self.each_selected_annotation(listing, &Selection::with_kinds(kinds), is_wanted, visit)
+    }
+
+    fn each_selected_annotation(
+        &self,
+        listing: Listing,
+        selection: &Selection,
+        is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
+        visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
+    ) -> Result<(), ContributionError> {
         let is_wanted = |kind: ElementKind, uuid: &ObjectUuid| kind.is_annotation() && is_wanted(kind, uuid);
         let mut events = BTreeSet::new();
-        for range in [ALL_OBJECTS, annotation_events(None)] {
-            self.for_event(range.start()).each_listed(listing, &range, &mut |listed| {
-                if listed.line.has_element(&is_wanted) {
-                    events.insert(listed.line.annotated_event().unwrap_or(*listed.uuid()));
+        let query = self.query(selection)?;
+        for query in [query.clone(), Query { uuids: annotation_events(None), ..query }] {
+            self.for_event(query.uuids.start()).each_listed(listing, &query, &mut |listed| {
+                if let Some(line) = listed.line()?.filter(|line| line.has_element(&is_wanted)) {
+                    events.insert(line.annotated_event().unwrap_or(*listed.uuid()));
                 }
                 Ok(ControlFlow::Continue(()))
             })?;
@@ -43,16 +55,25 @@ impl EventReader<'_> {
         Ok(())
     }
 
-    /// The first annotation that `is_wanted` accepts.
+    /// The first annotation with this UUID or id whose kind `is_kind` accepts.
     pub(crate) fn annotation(
         &self,
-        is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
+        is_kind: &dyn Fn(ElementKind) -> bool,
+        name: EventName,
     ) -> Result<Option<Annotation>, ContributionError> {
-        let mut found = None;
-        self.each_annotation(Listing::AsAuthor, is_wanted, &mut |annotation| {
+        let (is_wanted, mut found) = (|kind, uuid: &ObjectUuid| is_kind(kind) && name.is_of(uuid), None);
+        let mut keep = |annotation| {
             found = Some(annotation);
             ControlFlow::Break(())
-        })?;
+        };
+        match name {
+            // A proposal's identity is derived from its content, and annotations have no registered ids.
+            EventName::Uuid(_) if !is_kind(ElementKind::Proposal) => {
+                let selection = Selection::any_of([Feature::Element(name)]);
+                self.each_selected_annotation(Listing::AsAuthor, &selection, &is_wanted, &mut keep)?;
+            }
+            _ => self.each_annotation(Listing::AsAuthor, &is_wanted, &mut keep)?,
+        }
         Ok(found)
     }
 
@@ -75,9 +96,10 @@ impl EventReader<'_> {
         listing: Listing,
         event: &EventView,
     ) -> Result<Vec<Annotation>, ContributionError> {
-        let (range, mut waiting) = (annotation_events(Some(event.uuid())), Vec::new());
-        self.for_event(range.start()).each_listed(listing, &range, &mut |listed| {
-            if listed.line.annotated_event().as_ref() == Some(event.uuid()) {
+        let (query, mut waiting) =
+            (Query { uuids: annotation_events(Some(event.uuid())), ..Query::default() }, Vec::new());
+        self.for_event(query.uuids.start()).each_listed(listing, &query, &mut |listed| {
+            if listed.line()?.and_then(|line| line.annotated_event()).as_ref() == Some(event.uuid()) {
                 waiting.extend(
                     listed.open()?.iter().flat_map(EventView::readable).flat_map(|portion| portion.annotations()),
                 );

@@ -3,10 +3,10 @@
 //! A draft is *overtaken* when somebody else publishes its UUID. An account that sees that event is told so. For any other account there
 //! is no such event: its draft looks as before, and an operator decides about it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 
-use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Visibility};
+use cresset_hub::access::{ALL_OBJECTS, ObjectHandle};
 use cresset_interop::misp::server::{EventName, IndexEntry, ServedEvent, first_uuid};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -57,10 +57,13 @@ impl EventReader<'_> {
         Ok(drafts)
     }
 
-    /// The version of each event of the account's organisation, as its source server has it.
-    pub(crate) fn own_versions(&self) -> Result<HashMap<ObjectUuid, u64>, ContributionError> {
+    /// The version of those of `events` that are of the account's organisation, as its source server has it.
+    pub(crate) fn own_versions(
+        &self,
+        events: &BTreeSet<ObjectUuid>,
+    ) -> Result<HashMap<ObjectUuid, u64>, ContributionError> {
         let (drafts, mut own) = (self.drafts()?.lines, HashMap::new());
-        for entry in self.contributions().queue.list(|one| self.is_own(one))? {
+        for entry in self.contributions().queue.list(|one| self.is_own(one) && events.contains(&one.event))? {
             let Contribution { event, version, source_version, .. } = entry.contribution;
             // The version of a colleague's hidden event is hidden, too.
             if (drafts.contains_key(&event) || self.is_author(&entry) || self.sees(&event)?)
@@ -110,16 +113,19 @@ impl EventReader<'_> {
     /// Whether the account, which has just been shown a contribution, saw all of it. A clearance for TLP:RED makes nobody an author,
     /// because it can be revoked.
     pub(crate) fn saw_all(&self, entry: &Entry) -> Result<bool, StoreError> {
-        let (handle, is_author) = match entry.contribution.state {
-            Status::Published => {
-                let Some(handle) = self.handle(&entry.contribution.event)? else { return Ok(false) };
-                let is_author = self.is_author_of_version(entry, &handle);
-                (handle, is_author)
-            }
-            _ => (self.draft_handle(entry), self.is_author(entry)),
+        let grant = match entry.contribution.state {
+            Status::Published => match self.handle(&entry.contribution.event)? {
+                Some(handle) if self.is_author_of_version(entry, &handle) => return Ok(true),
+                Some(handle) => self.objects.visibility(&handle)?.grant(),
+                None => None,
+            },
+            _ if self.is_author(entry) => return Ok(true),
+            _ => self
+                .contributions()
+                .view(entry)?
+                .and_then(|it| self.objects.draft_grant(&self.draft_handle(entry), &it)),
         };
-        let grant = || self.objects.cached_visibility(&handle).and_then(Visibility::grant);
-        Ok(is_author || grant().is_some_and(|grant| grant.is_unrestricted()))
+        Ok(grant.is_some_and(|grant| grant.is_unrestricted()))
     }
 
     /// Whether the account sees somebody else's event in place of its organisation's draft.
@@ -145,8 +151,9 @@ impl EventReader<'_> {
     }
 
     pub(super) fn draft_line(&self, entry: &Entry) -> Result<Option<IndexEntry>, StoreError> {
-        let (load, make) = (|| self.contributions().view(entry), |authorised| self.render(authorised)?.index_line());
-        Ok(match self.for_document(entry).objects.draft_summary(&self.draft_handle(entry), load, make)? {
+        let (load, make) = (|| self.contributions().view(entry), |authorised| self.line(authorised));
+        let line = self.for_document(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
+        Ok(match line.and_then(|line| line.0.unpack()) {
             Some(line) => Some(line.to_draft(entry.contribution.status_json())),
             None => self.undisclosed(entry).as_ref().map(IndexEntry::from),
         })

@@ -14,6 +14,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::etags::EtagCache;
 use super::history::RetiredCache;
 use crate::contributions::Contributions;
 use crate::ids::NumericIds;
@@ -33,6 +34,7 @@ pub struct Events {
     /// The versions that each account has pulled.
     pub(super) pulled: KeyValues,
     pub(super) retired: RetiredCache,
+    pub(super) etags: EtagCache,
 }
 
 /// Reads for one account, under one state of the policy. Every call blocks.
@@ -60,6 +62,7 @@ impl Events {
             clusters: PushedClusters::default(),
             pulled: storage.key_values("pulled/"),
             retired: RetiredCache::default(),
+            etags: EtagCache::default(),
         }
     }
 

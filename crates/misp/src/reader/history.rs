@@ -1,9 +1,8 @@
 //! Tombstones for what an account could see in earlier versions: a MISP server that pulls keeps what it fetched until it is told otherwise.
 
-use std::collections::HashMap;
-use std::ops::ControlFlow;
+use std::collections::BTreeSet;
 
-use cresset_hub::access::{ALL_OBJECTS, AccountId, Grant, ObjectHandle, Step, Visibility};
+use cresset_hub::access::{AccountId, Checkpoint, Grant, ObjectHandle, Visibility};
 use cresset_interop::misp::server::{EventName, History, ServedEvent, Shelf};
 use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -17,12 +16,18 @@ use crate::organisations::host;
 const REPLAYED_UNITS_MAX: u64 = 4_000_000;
 /// Fetched versions that are remembered for each account and event.
 const FETCHED_MAX: usize = 256;
-/// Entries of [`RetiredCache`]; it is cleared when it is full.
-const CACHED_MAX: usize = 200_000;
+/// UUIDs in the [`RetiredCache`], of all accounts together.
+const CACHED_MAX: u64 = 200_000;
 
-/// Whether an account that cannot see a version could see one before it. Each list would otherwise open all of them again.
-#[derive(Default)]
-pub(super) struct RetiredCache(parking_lot::Mutex<HashMap<(ObjectRef, AccountId, bool), bool>>);
+/// For each account that pulls, the events that it has fetched and may no longer see.
+pub(super) struct RetiredCache(moka::sync::Cache<AccountId, (Checkpoint, BTreeSet<ObjectUuid>)>);
+
+impl Default for RetiredCache {
+    fn default() -> Self {
+        let weigh = |_: &_, (_, events): &(_, BTreeSet<_>)| u32::try_from(events.len() + 1).unwrap_or(u32::MAX);
+        Self(moka::sync::Cache::builder().max_capacity(CACHED_MAX).weigher(weigh).build())
+    }
+}
 
 /// An event for a MISP server.
 pub(crate) struct Pulled {
@@ -100,15 +105,40 @@ impl EventReader<'_> {
         Ok(Some(Pulled { event, has_groups, is_feed, history }))
     }
 
-    /// Visits an empty stand-in for each event that the account could see in an earlier version and cannot now, with whether the account
-    /// is known to have fetched it.
-    pub(crate) fn retired(&self, visit: &mut dyn FnMut(ServedEvent, bool) -> Step) -> Result<(), StoreError> {
-        self.scan(ALL_OBJECTS, &mut |handle| {
-            if !matches!(self.objects.visibility(&handle)?, Visibility::Hidden) || !self.was_visible(&handle)? {
-                return Ok(ControlFlow::Continue(()));
+    /// An empty stand-in for an event that the account could see in an earlier version and cannot now.
+    pub(crate) fn tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
+        let Some(handle) = self.handle(event)? else { return Ok(None) };
+        let is_retired =
+            matches!(self.objects.visibility(&handle)?, Visibility::Hidden) && self.was_visible(&handle)?;
+        Ok(is_retired.then(|| self.stand_in(&handle)))
+    }
+
+    /// The events with a [tombstone](Self::tombstone) that the account has fetched. After the first call only changed events are read.
+    pub(crate) fn retired_after_fetch(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        let (cache, account) = (&self.events.retired.0, self.account.id);
+        let known = cache.get(&account);
+        let (checkpoint, changed) = self.objects.changed_since(known.as_ref().map(|(checkpoint, _)| checkpoint))?;
+        let candidates = match known.zip(changed) {
+            Some(((_, retired), changed)) => &retired | &changed,
+            None => {
+                let fetched = self.events.pulled.names(&format!("{account}/"))?;
+                fetched.iter().filter_map(|event| ObjectUuid::parse_hyphenated(event).ok()).collect()
             }
-            visit(self.stand_in(&handle), !self.fetched(&handle.object.uuid)?.is_empty())
-        })
+        };
+        let mut retired = BTreeSet::new();
+        // Not cancelled with the request: the next one would have to start again.
+        for event in candidates {
+            if self.tombstone(&event)?.is_some() && self.has_fetched(&event)? {
+                retired.insert(event);
+            }
+        }
+        cache.insert(account, (checkpoint, retired.clone()));
+        Ok(retired)
+    }
+
+    /// Whether the account is known to have fetched a version of an event.
+    pub(crate) fn has_fetched(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
+        Ok(!self.fetched(event)?.is_empty())
     }
 
     fn stand_in(&self, handle: &ObjectHandle) -> ServedEvent {
@@ -118,27 +148,15 @@ impl EventReader<'_> {
     }
 
     /// Whether the account can see a version before this one.
-    fn was_visible(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
-        let key = (newest.object, self.account.id, self.objects.surface() == Surface::Feed);
-        let cache = &self.events.retired.0;
-        if let Some(known) = cache.lock().get(&key) {
-            return Ok(*known);
-        }
+    pub(crate) fn was_visible(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
         let mut versions = self.objects.versions(&newest.object.uuid)?;
         versions.retain(|handle| handle.object.version < newest.object.version);
-        let mut was_visible = false;
         for handle in replayed(&versions).iter().rev() {
-            was_visible = self.earlier(handle)?.is_some();
-            if was_visible {
-                break;
+            if self.objects.superseded_grant(handle)?.is_some() {
+                return Ok(true);
             }
         }
-        let mut cache = cache.lock();
-        if cache.len() >= CACHED_MAX {
-            cache.clear();
-        }
-        cache.insert(key, was_visible);
-        Ok(was_visible)
+        Ok(false)
     }
 
     /// The visible part of a superseded version, and whether it comes with sharing groups.

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, RangeInclusive};
-use std::sync::Arc;
 
-use cresset_hub::access::{ALL_OBJECTS, ObjectHandle};
-use cresset_interop::misp::server::{Element, ElementKind, EventName, IndexEntry, ServedEvent, Target};
+use cresset_hub::access::{ObjectHandle, Query};
+use cresset_interop::misp::server::{
+    Element, ElementKind, EventName, Feature, IndexEntry, Order, Selection, ServedEvent, SortKey, Target,
+};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::{EventReader, EventView};
 use crate::contributions::{ContributionError, Entry};
-use crate::ids::lowest_uuid;
 
 /// Which events a list has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,13 +26,11 @@ pub(crate) enum Listing {
     Own,
 }
 
-/// An event in a list.
+/// An event that may be in a list. If it is hidden, it has no line, sort key or content.
 pub(crate) struct Listed<'l, 'a> {
-    /// Its index line.
-    pub(crate) line: Arc<IndexEntry>,
     reader: &'l EventReader<'a>,
     handle: &'l ObjectHandle,
-    draft: Option<&'l Entry>,
+    draft: Option<(&'l Entry, &'l IndexEntry)>,
 }
 
 /// An element with the portion of its event that holds it.
@@ -51,16 +49,25 @@ impl Listed<'_, '_> {
 
     /// Its content.
     pub(crate) fn open(&self) -> Result<Option<EventView>, StoreError> {
-        self.draft.map_or_else(|| self.reader.content(self.handle), |entry| self.reader.draft(entry))
+        self.draft.map_or_else(|| self.reader.content(self.handle), |(entry, _)| self.reader.draft(entry))
     }
 
-    /// Whether it is worth opening in search of an element.
-    fn may_have(&self, kind: ElementKind, name: EventName) -> bool {
-        if kind != ElementKind::Attribute {
-            return self.line.has_element(&|found, uuid| found == kind && name.is_of(uuid));
+    /// `None` for a draft.
+    pub(crate) fn published(&self) -> Option<&ObjectHandle> {
+        self.draft.is_none().then_some(self.handle)
+    }
+
+    /// Its index line.
+    pub(crate) fn line(&self) -> Result<Option<IndexEntry>, StoreError> {
+        self.draft.map_or_else(|| self.reader.index_line(self.handle), |(_, line)| Ok(Some(line.clone())))
+    }
+
+    /// Its place in an order by the fields of events.
+    pub(crate) fn sort_key(&self, order: &Order) -> Result<Option<SortKey>, StoreError> {
+        match self.published().and_then(|it| order.key_of_published(&it.object.uuid, it.object.version, it.stored)) {
+            Some(key) => Ok(self.reader.visibility(self.handle)?.grant().map(|_| key)),
+            None => Ok(self.line()?.map(|line| order.key(line.fields(), line.fields()))),
         }
-        lowest_uuid(name)
-            .is_some_and(|from| self.reader.objects.may_contain(self.handle, &from, |uuid| name.is_of(uuid)))
     }
 }
 
@@ -83,17 +90,17 @@ impl Located {
 }
 
 impl<'a> EventReader<'a> {
-    /// Visits the events in a range of UUIDs: drafts first, in the order in which they were saved.
+    /// Visits the drafts in the query's range of UUIDs, in the order in which they were saved, then the published events that may match it.
     pub(crate) fn each_listed(
         &self,
         listing: Listing,
-        range: &RangeInclusive<ObjectUuid>,
+        query: &Query,
         visit: Visit<'_, 'a>,
     ) -> Result<(), ContributionError> {
         let mut drafted = BTreeSet::new();
         if listing != Listing::Published {
             let mut is_done = false;
-            self.each_draft(range, &mut |listed| {
+            self.each_draft(&query.uuids, &mut |listed| {
                 drafted.insert(*listed.uuid());
                 visit(listed).inspect(|next| is_done = next.is_break())
             })?;
@@ -101,7 +108,9 @@ impl<'a> EventReader<'a> {
                 return Ok(());
             }
         }
-        let mut show = |handle: &ObjectHandle| {
+        let local = (listing == Listing::Own).then(|| Query { origins: vec![self.events.hub.id()], ..query.clone() });
+        for handle in self.scan(local.as_ref().unwrap_or(query)) {
+            let handle = &handle?;
             let own = match listing {
                 Listing::AsAuthor | Listing::Own if handle.origin == self.events.hub.id() => {
                     self.contributions().queue.find(&handle.object.uuid, &self.account.organisation.uuid)?
@@ -111,26 +120,19 @@ impl<'a> EventReader<'a> {
             let own = own.filter(|entry| entry.contribution.published.is_some());
             let author = own.map(|entry| self.for_version(&entry, handle));
             if drafted.contains(&handle.object.uuid) || (listing == Listing::Own && author.is_none()) {
-                return Ok(ControlFlow::Continue(()));
+                continue;
             }
-            let reader = author.as_ref().unwrap_or(self);
-            let Some(line) = reader.index_line(handle)? else { return Ok(ControlFlow::Continue(())) };
-            visit(&Listed { line, reader, handle, draft: None })
-        };
-        let mut failure = None;
-        self.scan(range.clone(), &mut |handle| {
-            Ok(show(&handle).unwrap_or_else(|error| {
-                failure = Some(error);
-                ControlFlow::Break(())
-            }))
-        })?;
-        failure.map_or(Ok(()), Err)
+            if visit(&Listed { reader: author.as_ref().unwrap_or(self), handle, draft: None })?.is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// One event as a list has it.
     pub(crate) fn listed(&self, listing: Listing, event: ObjectUuid) -> Result<Option<EventView>, ContributionError> {
         let mut found = None;
-        self.each_listed(listing, &(event..=event), &mut |listed| {
+        self.each_listed(listing, &Query { uuids: event..=event, ..Query::default() }, &mut |listed| {
             found = listed.open()?;
             Ok(ControlFlow::Break(()))
         })?;
@@ -145,8 +147,7 @@ impl<'a> EventReader<'a> {
     ) -> Result<(), ContributionError> {
         for entry in self.open_contributions(range)? {
             let Some(line) = self.draft_line(&entry)? else { continue };
-            let listed =
-                Listed { line: Arc::new(line), reader: self, handle: &self.draft_handle(&entry), draft: Some(&entry) };
+            let listed = Listed { reader: self, handle: &self.draft_handle(&entry), draft: Some((&entry, &line)) };
             if !self.is_overtaken(&entry)? && visit(&listed)?.is_break() {
                 break;
             }
@@ -168,9 +169,18 @@ impl<'a> EventReader<'a> {
             let event = if is_own || listing != Listing::Own { self.current(name)? } else { None };
             return Ok(event.and_then(|event| Located::of(&event, kind, EventName::Uuid(*event.uuid()))));
         }
-        let mut found = None;
-        self.each_listed(listing, &ALL_OBJECTS, &mut |listed| {
-            if listed.may_have(kind, name) {
+        let selection = match kind {
+            // Attributes without a UUID cannot be addressed.
+            ElementKind::Attribute => Selection::any_of([Feature::Element(name)]),
+            _ => Selection::with_element(name),
+        };
+        let (is_it, mut found) = (|other, uuid: &ObjectUuid| other == kind && name.is_of(uuid), None);
+        self.each_listed(listing, &self.query(&selection)?, &mut |listed| {
+            let is_selected = listed.published().is_some() && !selection.is_everything();
+            if is_selected
+                || kind == ElementKind::Attribute
+                || listed.line()?.is_some_and(|line| line.has_element(&is_it))
+            {
                 found = listed.open()?.and_then(|event| Located::of(&event, kind, name));
             }
             Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })

@@ -5,15 +5,18 @@
 
 mod annotations;
 mod drafts;
+mod etags;
 mod events;
 mod history;
 mod listing;
 mod published;
+mod query;
 mod sightings;
 mod sync;
 mod view;
 
 pub(crate) use drafts::{Drafts, OVERTAKEN};
+pub(crate) use etags::Tagged;
 pub use events::{EventReader, Events};
 pub(crate) use listing::Listing;
 pub(crate) use sync::{Fingerprint, KnownElements};

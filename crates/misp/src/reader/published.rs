@@ -1,48 +1,72 @@
 //! Published events.
 
-use std::ops::{ControlFlow, RangeInclusive};
-use std::sync::Arc;
-
-use cresset_hub::access::{ALL_OBJECTS, AnchoringSummary, AuthorisedView, ObjectHandle, Step};
-use cresset_interop::misp::server::{EventName, IndexEntry, Portions, ServedEvent, Shelf, annotation_events};
+use cresset_hub::access::{AnchoringSummary, AuthorisedView, Memo, ObjectHandle, Query, Step, Term, Visibility};
+use cresset_interop::misp::server::{
+    EventName, IndexEntry, PackedEntry, Portions, Selection, ServedEvent, Shelf, annotation_events, first_uuid,
+    portable_uuid,
+};
 use cresset_interop::observable::Sought;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::view::log_rebuild_error;
 use super::{EventReader, EventView, Events};
-use crate::ids::lowest_uuid;
 use crate::organisations::{host, member};
 
-impl EventReader<'_> {
-    /// The index line of each visible event, in the order of their UUIDs.
+/// The cached index line of an event, without local tags: other organisations share it.
+pub(super) struct Line(pub(super) PackedEntry);
+
+impl Memo for Line {
+    fn bytes(&self) -> usize {
+        self.0.bytes()
+    }
+}
+
+impl<'a> EventReader<'a> {
+    /// Visits the index line of each visible event that may meet a selection, in the order of their UUIDs.
     pub(crate) fn index(
         &self,
-        visit: &mut dyn FnMut(&ObjectHandle, Arc<IndexEntry>) -> Step,
+        selection: &Selection,
+        visit: &mut dyn FnMut(&ObjectHandle, IndexEntry) -> Step,
     ) -> Result<(), StoreError> {
-        self.scan(ALL_OBJECTS, &mut |handle| match self.index_line(&handle)? {
-            Some(line) => visit(&handle, line),
-            None => Ok(ControlFlow::Continue(())),
-        })
+        for handle in self.scan(&self.query(selection)?) {
+            let handle = handle?;
+            if let Some(line) = self.index_line(&handle)?
+                && visit(&handle, line)?.is_break()
+            {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// One event; `None` if it is absent or hidden.
     pub(crate) fn event(&self, name: EventName) -> Result<Option<EventView>, StoreError> {
-        let name = match self.events.ids.resolve(name)? {
-            EventName::Uuid(uuid) => EventName::Uuid(self.events.stored_uuid(&uuid)?),
-            number => number,
-        };
-        let Some(from) = lowest_uuid(name) else { return Ok(None) };
-        let mut found = None;
-        self.scan(from..=*ALL_OBJECTS.end(), &mut |handle| {
-            if !name.is_of(&handle.object.uuid) {
-                return Ok(ControlFlow::Break(()));
+        let number = match self.events.ids.resolve(name)? {
+            EventName::Uuid(uuid) => {
+                return self.handle(&self.events.stored_uuid(&uuid)?)?.map_or(Ok(None), |handle| self.content(&handle));
             }
-            found = self.content(&handle)?;
-            // Several events may have the same legacy id, some of them hidden.
-            Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        })?;
-        Ok(found)
+            EventName::Number(number) => number,
+        };
+        let Some((first, next)) = first_uuid(number).map(|first| (first, first_uuid(number + 1))) else {
+            return Ok(None);
+        };
+        // Several events may have the same legacy id, some of them hidden.
+        for handle in self.scan(&Query { uuids: first..=next.unwrap_or(ObjectUuid([u8::MAX; 16])), ..Query::default() })
+        {
+            let handle = handle?;
+            if name.is_of(&handle.object.uuid)
+                && let Some(event) = self.content(&handle)?
+            {
+                return Ok(Some(event));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether policy shows the current version of an event.
+    pub(crate) fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
+        self.objects.visibility(handle)
     }
 
     /// Whether an event is published and visible.
@@ -68,59 +92,67 @@ impl EventReader<'_> {
         sought: &[Sought],
         visit: &mut dyn FnMut(&ObjectHandle, &ServedEvent) -> Step,
     ) -> Result<(), StoreError> {
-        let mut show = |handle: ObjectHandle| {
+        let terms = vec![sought.iter().cloned().map(Term::Value).collect()];
+        for handle in self.scan(&Query { terms, ..Query::default() }) {
+            let handle = handle?;
             for portion in self.content(&handle)?.iter().flat_map(EventView::readable) {
                 if visit(&handle, &portion)?.is_break() {
-                    return Ok(ControlFlow::Break(()));
+                    return Ok(());
                 }
-            }
-            Ok(ControlFlow::Continue(()))
-        };
-        let (candidates, is_complete) = self.objects.candidates(sought)?;
-        if !is_complete {
-            // However many hidden events hold a value, the visible ones have to be found.
-            return self.scan(ALL_OBJECTS, &mut show);
-        }
-        for uuid in candidates {
-            if let Some(handle) = self.handle(&uuid)?
-                && show(handle)?.is_break()
-            {
-                break;
             }
         }
         Ok(())
     }
 
     /// The current version of an event, visible or not.
-    pub(super) fn handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
+    pub(crate) fn handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
         if self.covers(event) { self.objects.current(event) } else { Ok(None) }
     }
 
-    /// Visits the current version of each event in a range, visible or not.
-    pub(super) fn scan(
-        &self,
-        range: RangeInclusive<ObjectUuid>,
-        visit: &mut dyn FnMut(ObjectHandle) -> Step,
-    ) -> Result<(), StoreError> {
-        let (start, end) = range.into_inner();
-        let end = if self.of_annotations { end.min(*annotation_events(None).end()) } else { end };
-        self.objects.scan(start..=end, &mut |handle| {
-            if self.covers(&handle.object.uuid) { visit(handle) } else { Ok(ControlFlow::Continue(())) }
-        })
+    /// The current version of each event that may match a query, visible or not, in the order of their UUIDs.
+    pub(crate) fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
+        let mut query = query.clone();
+        if self.of_annotations {
+            let (asked, all) = (query.uuids, annotation_events(None));
+            query.uuids = *asked.start().max(all.start())..=*asked.end().min(all.end());
+        }
+        self.objects
+            .scan(&query)
+            .filter(|handle| handle.as_ref().map_or(true, |handle| self.covers(&handle.object.uuid)))
     }
 
-    pub(super) fn index_line(&self, handle: &ObjectHandle) -> Result<Option<Arc<IndexEntry>>, StoreError> {
-        let line = self.objects.summary(handle, |authorised| self.render(authorised)?.index_line())?;
-        // Local tags are added after the cache, which other organisations share.
+    /// `None` if the event is hidden or unreadable.
+    pub(crate) fn index_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
+        let line = self.objects.derive(handle, |authorised| self.line(authorised))?.and_then(|line| line.0.unpack());
         Ok(line.map(|line| match self.local_tags.contains_key(&handle.object.uuid) {
-            true => Arc::new(line.with_local_tags(self.local_tags_of(&handle.object.uuid))),
+            true => line.with_local_tags(self.local_tags_of(&handle.object.uuid)),
             false => line,
         }))
     }
 
+    /// At least what [`IndexEntry::minimal`] needs. The event is opened only if its summary leaves open which creator is served.
+    pub(crate) fn minimal_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
+        let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
+        let creator = match self.objects.describe(handle, &grant)?.creator {
+            Some(("", None)) => member(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
+            // A name that is not a JSON string counts as none, and a summary has the digits of a number.
+            Some((name, Some(uuid))) if !name.is_empty() && name.parse::<f64>().is_err() => {
+                ObjectUuid::parse_hyphenated(uuid).ok().map(|uuid| portable_uuid(&uuid))
+            }
+            _ => None,
+        };
+        let Some(creator) = creator else { return self.index_line(handle) };
+        let event = &handle.object.uuid;
+        Ok(Some(IndexEntry::outline(event, self.events.ids.number_of(event), handle.object.version, &creator)))
+    }
+
+    pub(super) fn line(&self, authorised: AuthorisedView) -> Option<Line> {
+        Some(Line(self.render(authorised)?.index_line()?.pack()))
+    }
+
     /// Makes a MISP event of what policy shows.
     pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
-        self.events.ids.register_event(&authorised);
+        self.events.ids.register_event(&self.objects, &authorised);
         self.render_unregistered(authorised)
     }
 

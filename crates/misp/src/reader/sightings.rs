@@ -3,12 +3,12 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use cresset_hub::access::{ALL_OBJECTS, ObjectHandle};
+use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, Term};
 use cresset_hub::sightings::{Reporter, VisibleSighting};
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, portable_uuid,
 };
-use cresset_interop::observable::{Sought, spellings};
+use cresset_interop::observable::spellings;
 use cresset_interop::sightings::Sighting;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -54,9 +54,12 @@ impl EventReader<'_> {
         Ok(served)
     }
 
-    /// Whether an event is worth opening in search of sightings.
-    pub(crate) fn may_have_sightings(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
-        self.events.sightings.exist_for(event)
+    /// The events that are worth opening in search of sightings, visible or not: those with a draft first, as in every list.
+    pub(crate) fn sighted_events(&self) -> Result<Vec<ObjectUuid>, ContributionError> {
+        let mut sighted = BTreeSet::from_iter(self.events.sightings.sighted_objects()?);
+        let drafts = self.open_contributions(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
+        let drafts: Vec<_> = drafts.filter(|event| sighted.remove(event)).collect();
+        Ok(drafts.into_iter().chain(sighted).collect())
     }
 
     /// When the last visible sighting of an event arrived.
@@ -97,6 +100,7 @@ impl EventReader<'_> {
         let spelled = values.iter().flat_map(|value| spellings("", value));
         let mut found: HashMap<String, BTreeSet<AttributeRef>> =
             spelled.map(|value| (value.to_lowercase(), BTreeSet::new())).collect();
+        let terms = vec![found.keys().cloned().map(Term::Exact).collect()];
         let mut add = |event: Option<EventView>| {
             for portion in event.iter().flat_map(EventView::readable) {
                 for (_, fields) in portion.attributes() {
@@ -117,13 +121,8 @@ impl EventReader<'_> {
             add(draft.open()?);
             Ok(ControlFlow::Continue(()))
         })?;
-        let mut opened = HashSet::new();
-        for value in values.iter().take_while(|_| !self.is_cancelled()) {
-            for uuid in self.objects.candidates(&[Sought::read(value)])?.0 {
-                if opened.insert(uuid) {
-                    add(self.event(EventName::Uuid(uuid))?);
-                }
-            }
+        for handle in self.scan(&Query { terms, ..Query::default() }) {
+            add(self.content(&handle?)?);
         }
         let all: BTreeSet<AttributeRef> = found.into_values().flatten().collect();
         // A cancelled search is incomplete, and must not be acted on.

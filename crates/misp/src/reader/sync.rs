@@ -1,9 +1,8 @@
 //! What a connector needs to know to keep a server's copies of events up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
-use cresset_hub::access::{ALL_OBJECTS, Unavailable, UnitHistory};
+use cresset_hub::access::{Checkpoint, Grant, ObjectHandle, Query, Unavailable, UnitHistory};
 use cresset_interop::misp::server::portable_uuid;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -39,17 +38,42 @@ impl KnownElements {
 }
 
 impl EventReader<'_> {
-    /// The fingerprint of every visible event.
-    pub(crate) fn fingerprints(&self) -> Result<BTreeMap<ObjectUuid, Fingerprint>, StoreError> {
+    /// The fingerprint of each visible event among `events`, or among all.
+    pub(crate) fn fingerprints(
+        &self,
+        events: Option<&BTreeSet<ObjectUuid>>,
+    ) -> Result<BTreeMap<ObjectUuid, Fingerprint>, StoreError> {
         let mut all = BTreeMap::new();
-        self.scan(ALL_OBJECTS, &mut |handle| {
-            if let Some(grant) = self.objects.visibility(&handle)?.grant() {
-                let (version, sightings) = (handle.object.version.0, self.sightings_digest(&handle)?);
-                all.insert(handle.object.uuid, Fingerprint { version, view: grant.digest(), sightings });
+        let mut add = |handle: ObjectHandle, grant: Grant| {
+            let (version, sightings) = (handle.object.version.0, self.sightings_digest(&handle)?);
+            all.insert(handle.object.uuid, Fingerprint { version, view: grant.digest(), sightings });
+            Ok::<_, StoreError>(())
+        };
+        match events {
+            Some(events) => {
+                for handle in events.iter().filter_map(|event| self.handle(event).transpose()) {
+                    let handle = handle?;
+                    self.objects.visibility(&handle)?.grant().map_or(Ok(()), |grant| add(handle, grant))?;
+                }
             }
-            Ok(ControlFlow::Continue(()))
-        })?;
+            None => {
+                for listed in self.objects.list(&Query::default()) {
+                    let listed = listed?;
+                    if self.covers(&listed.handle.object.uuid) {
+                        add(listed.handle, listed.grant)?;
+                    }
+                }
+            }
+        }
         Ok(all)
+    }
+
+    /// See [`Reader::changed_since`](cresset_hub::access::Reader::changed_since).
+    pub(crate) fn changed_since(
+        &self,
+        earlier: Option<&Checkpoint>,
+    ) -> Result<(Checkpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
+        self.objects.changed_since(earlier)
     }
 
     /// See [`Reader::unavailable`](cresset_hub::access::Reader::unavailable).

@@ -93,7 +93,7 @@ impl EventView {
     }
 
     /// Its line in the index.
-    pub(super) fn index_line(&self) -> Option<IndexEntry> {
+    pub(crate) fn index_line(&self) -> Option<IndexEntry> {
         IndexEntry::of(self.portions()).ok()
     }
 }

@@ -144,7 +144,7 @@ impl Reviews {
         let statement = codec::encode(&Statement::Receive { target, outcome, at: self.log.now(), reason });
         self.store.rule_on(number, &case.object, ruling, &statement)?;
         if ruling == Ruling::Admit {
-            self.ingest.arrivals.send_modify(|count| *count += 1);
+            self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ impl Status {
             outbox: self.store.deliveries(COUNTED_MAX).map_or(0, |rows| rows.len() as u64),
             envelopes_missing: replication.envelopes_missing,
             deferred: self.deferred(),
-            received: *self.ingest.arrivals.borrow(),
+            received: self.ingest.received.load(Ordering::Relaxed),
             not_taken: self.ingest.not_taken.by_code(),
             review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
             holds: self.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),

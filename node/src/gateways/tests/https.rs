@@ -10,6 +10,7 @@ mod feed;
 mod find;
 mod formats;
 mod hostile;
+mod index;
 mod intake;
 mod large;
 mod listener;

@@ -1,13 +1,13 @@
-//! What keeps reads from starving others or leaking by their timing.
+//! What keeps reads from starving others, and erased content from staying in memory.
 
 use std::sync::mpsc;
 use std::time::Duration;
 
 use cresset_gateway::Caller;
-use cresset_hub::access::prefetch;
+use cresset_hub::access::Memo;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 use super::*;
@@ -39,25 +39,28 @@ async fn a_client_that_disconnects_keeps_its_permit_while_the_read_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_are_classified_before_anybody_asks() {
+async fn what_is_cached_of_an_erased_object_is_dropped() {
+    struct Derived;
+    impl Memo for Derived {
+        fn bytes(&self) -> usize {
+            0
+        }
+    }
     let bench = Bench::open().await;
     bench.publish(layered()).await;
-    let access = bench.gateways(&GatewayConfig::default()).context.access;
-    let (arrivals, request) = (watch::Sender::new(0), Arc::new(()));
+    let (access, request) = (bench.gateways(&GatewayConfig::default()).context.access, Arc::new(()));
     let reader = access.reader(account(&bench).principal(), Surface::Misp, Arc::downgrade(&request));
-    let is_cached = |uuid: &str| {
-        let handle = reader.current(&ObjectUuid::parse_hyphenated(uuid).unwrap()).unwrap().unwrap();
-        reader.cached_visibility(&handle).is_some()
-    };
-    let until_cached = async |uuid: &str| {
-        while !is_cached(uuid) {
+    let handle = reader.current(&ObjectUuid::parse_hyphenated(LAYERED).unwrap()).unwrap().unwrap();
+    reader.derive(&handle, |_| Some(Derived)).unwrap().unwrap();
+    let is_cached = || reader.derive::<Derived>(&handle, |_| None).unwrap().is_some();
+    assert!(is_cached());
+    let task = tokio::spawn(access.clone().evict_removed());
+    bench.alone.node.services.log.store.erase_object(&handle.object).unwrap();
+    let evicted = async {
+        while is_cached() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    assert!(!is_cached(LAYERED));
-    let task = tokio::spawn(prefetch(access.clone(), arrivals.subscribe()));
-    assert!(timeout(DEADLINE, until_cached(LAYERED)).await.is_ok(), "stored before the start");
-    bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
-    assert!(timeout(DEADLINE, until_cached(SECRET)).await.is_ok(), "stored since");
+    assert!(timeout(DEADLINE, evicted).await.is_ok());
     task.abort();
 }

@@ -1,0 +1,194 @@
+//! Builds the event index.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::http::header::{ETAG, IF_NONE_MATCH};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use cresset_hub::access::{ObjectHandle, Visibility};
+use cresset_interop::misp::server::{Criteria, IndexEntry, SortKey};
+use cresset_protocol::ids::ObjectUuid;
+
+use super::error::ApiError;
+use super::events::is_found;
+use super::read::RESPONSE_BYTES_MAX;
+use crate::reader::{Drafts, EventReader, Tagged};
+
+/// Lines that are sorted, up to the end of the page. No more of the shortest lines fit into a response.
+const SORTED_MAX: usize = RESPONSE_BYTES_MAX / 128;
+
+/// What a request asks of the index.
+pub(super) struct IndexRequest {
+    pub(super) criteria: Criteria,
+    /// Only the fields that a server that pulls compares.
+    pub(super) is_minimal: bool,
+    /// With tombstones, for such a server.
+    pub(super) is_pull: bool,
+}
+
+/// A page of the index.
+pub(super) struct Index {
+    pub(super) body: String,
+    /// Lines on all pages.
+    pub(super) count: usize,
+}
+
+/// An event that belongs in the index. Its line is made only if it is on the page.
+#[derive(Clone, Copy)]
+enum Row<'a> {
+    Published(&'a ObjectHandle),
+    Line(&'a IndexEntry),
+}
+
+/// A row that waits for its place in the order, in little memory.
+enum Waiting {
+    Published(ObjectUuid),
+    Line(Box<IndexEntry>),
+}
+
+struct Builder<'a> {
+    reader: &'a EventReader<'a>,
+    request: &'a IndexRequest,
+    drafts: &'a Drafts,
+    index: Index,
+    /// The first rows of a requested order so far, by key and arrival.
+    sorted: BTreeMap<(SortKey, usize), Waiting>,
+}
+
+impl AsRef<str> for Index {
+    fn as_ref(&self) -> &str {
+        &self.body
+    }
+}
+
+impl IndexRequest {
+    /// Drafts first, then published events by UUID, then tombstones, unless another order is requested.
+    pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &Drafts) -> Result<Index, ApiError> {
+        let (criteria, index) = (&self.criteria, Index { body: "[".to_owned(), count: 0 });
+        let mut builder = Builder { reader, request: self, drafts, index, sorted: BTreeMap::new() };
+        // Drafts and tombstones are matched by their lines only.
+        let is_requested = |line: &IndexEntry| !criteria.asks_for_content() && criteria.may_hold(line);
+        for line in drafts.lines.values().filter(|line| is_requested(line)) {
+            builder.add(Row::Line(line))?;
+        }
+        let (selection, mut retired) = (criteria.selection(), BTreeSet::new());
+        for handle in reader.scan(&reader.query(&selection)?) {
+            let handle = handle?;
+            match reader.visibility(&handle)? {
+                Visibility::Visible(_) if builder.is_requested(&handle)? => builder.add(Row::Published(&handle))?,
+                Visibility::Hidden if self.is_pull && reader.was_visible(&handle)? => {
+                    retired.extend([handle.object.uuid])
+                }
+                _ => {}
+            }
+        }
+        if self.is_pull && !selection.is_everything() {
+            retired.extend(reader.retired_after_fetch()?);
+        }
+        for event in retired {
+            let Some(tombstone) = reader.tombstone(&event)? else { continue };
+            let line = IndexEntry::from(&tombstone);
+            // A server empties its copy only of an event that is listed, whatever its pull rules ask for.
+            if is_requested(&line) || reader.has_fetched(&event)? {
+                builder.add(Row::Line(&line))?;
+            }
+        }
+        builder.finish()
+    }
+}
+
+impl Builder<'_> {
+    /// For a visible event. Its line and content are read only if a filter needs them.
+    fn is_requested(&self, handle: &ObjectHandle) -> Result<bool, ApiError> {
+        let (reader, criteria) = (self.reader, &self.request.criteria);
+        Ok(!self.drafts.lines.contains_key(&handle.object.uuid)
+            && criteria.accept_published(handle.object.version, handle.stored)
+            && (!criteria.asks_for_event_fields()
+                || reader.index_line(handle)?.is_some_and(|line| criteria.may_hold(&line)))
+            && (!criteria.asks_for_content()
+                || reader.content(handle)?.is_some_and(|event| is_found(&event, criteria))))
+    }
+
+    fn add(&mut self, row: Row<'_>) -> Result<(), ApiError> {
+        let Criteria { order, page, .. } = &self.request.criteria;
+        let Some(order) = order else {
+            if !page.holds(self.index.count) || self.write(row)? {
+                self.index.count += 1;
+            }
+            return Ok(());
+        };
+        let by_line = |line: &IndexEntry| order.key(line.fields(), line.fields());
+        let (key, row) = match row {
+            Row::Published(handle) => {
+                let key = match order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored) {
+                    Some(key) => Some(key),
+                    None => self.reader.index_line(handle)?.as_ref().map(by_line),
+                };
+                (key, Waiting::Published(handle.object.uuid))
+            }
+            Row::Line(line) => (Some(by_line(line)), Waiting::Line(Box::new(line.clone()))),
+        };
+        let Some(key) = key else { return Ok(()) };
+        self.sorted.insert((key, self.index.count), row);
+        self.index.count += 1;
+        if self.sorted.len() > page.skipped().saturating_add(page.taken()) {
+            self.sorted.pop_last();
+        }
+        if self.sorted.len() > SORTED_MAX { Err(ApiError::too_long()) } else { Ok(()) }
+    }
+
+    fn finish(mut self) -> Result<Index, ApiError> {
+        for row in std::mem::take(&mut self.sorted).into_values().skip(self.request.criteria.page.skipped()) {
+            match row {
+                Waiting::Published(event) => {
+                    self.reader.handle(&event)?.map_or(Ok(false), |handle| self.write(Row::Published(&handle)))?
+                }
+                Waiting::Line(line) => self.write(Row::Line(&line))?,
+            };
+        }
+        self.index.body.push(']');
+        Ok(self.index)
+    }
+
+    /// `false` if the event has no line after all.
+    fn write(&mut self, row: Row<'_>) -> Result<bool, ApiError> {
+        let (line, sighted) = match row {
+            Row::Line(line) => (Cow::Borrowed(line), None),
+            Row::Published(handle) => {
+                let line = match self.request.is_minimal {
+                    true => self.reader.minimal_line(handle)?,
+                    false => self.reader.index_line(handle)?,
+                };
+                let Some(mut line) = line else { return Ok(false) };
+                if let Some(status) = self.drafts.overtaken.get(&handle.object.uuid) {
+                    line = line.in_place_of_own(status.clone());
+                }
+                (Cow::Owned(line), self.reader.last_sighting(handle)?)
+            }
+        };
+        let mut line = if self.request.is_minimal { line.minimal() } else { line.full() };
+        if let Some((fields, sighted)) = line.as_object_mut().zip(sighted) {
+            // A server that pulls asks for sightings when this advances.
+            fields.insert("sighting_timestamp".to_owned(), sighted.to_string().into());
+        }
+        let body = &mut self.index.body;
+        body.push_str(if body.len() > 1 { "," } else { "" });
+        body.push_str(&line.to_string());
+        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(true) }
+    }
+}
+
+/// Tells whether a request shows an entity tag in `If-None-Match`.
+pub(super) fn known_etags(headers: HeaderMap) -> impl Fn(&str) -> bool + Send {
+    move |etag| {
+        headers.get_all(IF_NONE_MATCH).iter().any(|value| value.to_str().is_ok_and(|known| known.contains(etag)))
+    }
+}
+
+/// A list with its entity tag, or 304 if the client has it.
+pub(super) fn conditional<T, R: IntoResponse>(tagged: Tagged<T>, respond: impl FnOnce(T) -> R) -> Response {
+    let response =
+        tagged.list.map_or_else(|| StatusCode::NOT_MODIFIED.into_response(), |list| respond(list).into_response());
+    ([(ETAG, tagged.etag)], response).into_response()
+}

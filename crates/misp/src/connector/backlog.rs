@@ -1,0 +1,64 @@
+//! Which events a push has to look at, so that a round costs as much as what changed and not as much as the store.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::access::Checkpoint;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::{Connector, ConnectorError, SyncState};
+use crate::reader::Fingerprint;
+
+/// Unfinished events that are carried into the next round; with more, that round looks at all events.
+const CARRIED_MAX: usize = 100_000;
+
+/// What the last round left for the next. In memory only: the first round after a start looks at all events.
+pub(super) struct Backlog {
+    checkpoint: Checkpoint,
+    /// Events that needed work in that round, whatever came of it.
+    unfinished: BTreeSet<ObjectUuid>,
+    /// Whether it covers events that were never pushed.
+    has_offers: bool,
+}
+
+/// The events that one round looks at.
+pub(super) struct Survey {
+    /// Those that policy shows.
+    pub(super) shown: BTreeMap<ObjectUuid, Fingerprint>,
+    /// Those that were pushed and not retracted, and that it does not show.
+    pub(super) hidden: Vec<ObjectUuid>,
+    checkpoint: Checkpoint,
+    has_offers: bool,
+}
+
+impl Survey {
+    /// Looks at what changed or was left unfinished. Without `has_offers`, only events that were pushed before matter.
+    pub(super) async fn take(
+        connector: &Connector,
+        state: &mut SyncState,
+        has_offers: bool,
+    ) -> Result<Self, ConnectorError> {
+        let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
+        let pushed = (!has_offers)
+            .then(|| state.entries().filter(|(_, entry)| entry.marks().was_pushed).map(|(event, _)| *event).collect());
+        let read = connector.read(move |reader| {
+            let (checkpoint, changed) = reader.changed_since(backlog.as_ref().map(|backlog| &backlog.checkpoint))?;
+            let events = changed.zip(backlog).map(|(changed, backlog)| &changed | &backlog.unfinished).or(pushed);
+            Ok((checkpoint, reader.fingerprints(events.as_ref())?, events))
+        });
+        let (checkpoint, shown, events) = read.await?;
+        let is_hidden = |event: &ObjectUuid| {
+            events.as_ref().is_none_or(|events| events.contains(event)) && !shown.contains_key(event)
+        };
+        let hidden = state.entries().filter(|(event, entry)| entry.is_retractable() && is_hidden(event));
+        Ok(Self { hidden: hidden.map(|(event, _)| *event).collect(), shown, checkpoint, has_offers })
+    }
+
+    /// What the next round has to look at again. `needs_work` judges an event that policy shows.
+    pub(super) fn backlog(&self, needs_work: impl Fn(&ObjectUuid, &Fingerprint) -> bool) -> Option<Backlog> {
+        let shown = self.shown.iter().filter(|(event, fingerprint)| needs_work(event, fingerprint));
+        let unfinished = shown.map(|(event, _)| event).chain(&self.hidden).copied();
+        let unfinished: BTreeSet<_> = unfinished.take(CARRIED_MAX + 1).collect();
+        let (checkpoint, has_offers) = (self.checkpoint.clone(), self.has_offers);
+        (unfinished.len() <= CARRIED_MAX).then_some(Backlog { checkpoint, unfinished, has_offers })
+    }
+}

@@ -1,0 +1,85 @@
+//! The entity tags of whole lists, so that a poll that finds nothing new does not build the list again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_hub::access::{AccountId, Checkpoint, Visibility};
+use cresset_protocol::domain;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use data_encoding::HEXLOWER;
+
+use super::EventReader;
+use crate::local_tags::OwnTags;
+
+/// Lists whose entity tag is remembered, of all accounts together.
+const LISTS_MAX: u64 = 4_096;
+/// Length of an entity tag: that of MISP's, a SHA-1.
+const ETAG_BYTES: usize = 20;
+
+/// By account and digest of the request.
+pub(super) struct EtagCache(moka::sync::Cache<(AccountId, [u8; 32]), KnownList>);
+
+#[derive(Clone)]
+struct KnownList {
+    etag: String,
+    checkpoint: Checkpoint,
+    local_tags: Arc<OwnTags>,
+}
+
+/// A list with its entity tag, which is computed from the body so that hidden events cannot change it.
+pub(crate) struct Tagged<T> {
+    pub(crate) etag: String,
+    /// `None` if the client has it already.
+    pub(crate) list: Option<T>,
+}
+
+impl Default for EtagCache {
+    fn default() -> Self {
+        Self(moka::sync::Cache::new(LISTS_MAX))
+    }
+}
+
+impl EventReader<'_> {
+    /// Builds a list, unless `is_known` accepts its entity tag.
+    ///
+    /// `request` names a list that depends only on published events, their sightings and local tags; it is `None` for any other.
+    pub(crate) fn tagged<T: AsRef<str>, E: From<StoreError>>(
+        &self,
+        request: Option<&str>,
+        is_known: impl Fn(&str) -> bool,
+        build: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Tagged<T>, E> {
+        let cache = &self.events.etags.0;
+        let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes()])));
+        let known = key.and_then(|key| cache.get(&key));
+        let known = known.filter(|known| is_known(&known.etag) && known.local_tags == self.local_tags);
+        let (checkpoint, changed) = self.objects.changed_since(known.as_ref().map(|known| &known.checkpoint))?;
+        let tagged = match known.zip(changed) {
+            Some((known, changed)) if !self.may_notice(&changed)? => Tagged { etag: known.etag, list: None },
+            _ => {
+                let list = build()?;
+                let digest = domain::NATIVE.digest(&[b"index", list.as_ref().as_bytes()]);
+                let etag = format!("\"{}\"", HEXLOWER.encode(digest.get(..ETAG_BYTES).unwrap_or_default()));
+                Tagged { list: (!is_known(&etag)).then_some(list), etag }
+            }
+        };
+        // A cancelled scan ends early, and its list is incomplete.
+        if let Some(key) = key.filter(|_| !self.is_cancelled()) {
+            cache.insert(key, KnownList { etag: tagged.etag.clone(), checkpoint, local_tags: self.local_tags.clone() });
+        }
+        Ok(tagged)
+    }
+
+    /// Whether a change to these events can show in a list. That of a hidden event without earlier versions cannot.
+    fn may_notice(&self, changed: &BTreeSet<ObjectUuid>) -> Result<bool, StoreError> {
+        for event in changed.iter().filter(|event| self.covers(event)) {
+            match self.objects.versions(event)?.as_slice() {
+                [] => {}
+                [only] if !only.is_withdrawn && matches!(self.objects.visibility(only)?, Visibility::Hidden) => {}
+                _ => return Ok(true),
+            }
+        }
+        Ok(false)
+    }
+}

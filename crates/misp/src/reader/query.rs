@@ -1,0 +1,54 @@
+//! Turns the conditions of a MISP request into a query for the hub's indexes.
+
+use cresset_hub::access::{Query, Term};
+use cresset_interop::misp::server::{EventName, Feature, Selection, first_uuid};
+use cresset_provenance::StoreError;
+
+use super::EventReader;
+
+impl EventReader<'_> {
+    /// A query whose results include every published event that meets a selection, as this account is served it.
+    pub(crate) fn query(&self, selection: &Selection) -> Result<Query, StoreError> {
+        let mut terms = Vec::new();
+        for features in &selection.required {
+            let mut group = Vec::new();
+            for feature in features {
+                self.add_terms(feature, &mut group)?;
+            }
+            // Local tags are in no index.
+            let is_wanted = |tag: &String| features.contains(&Feature::Tag(tag.to_lowercase()));
+            if features.iter().any(|feature| matches!(feature, Feature::Tag(_))) {
+                let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
+                group.extend(tagged.map(|(event, _)| Term::Element(*event)));
+            }
+            terms.push(group);
+        }
+        Ok(Query {
+            terms,
+            stored: selection.stored_from.map_or(0, |from| from.0)..=selection.stored_to.map_or(u64::MAX, |to| to.0),
+            modified_since: selection.modified_from.map_or(0, |from| from.0),
+            ..Query::default()
+        })
+    }
+
+    fn add_terms(&self, feature: &Feature, terms: &mut Vec<Term>) -> Result<(), StoreError> {
+        match feature {
+            Feature::Value(text) => terms.push(Term::Exact(text.clone())),
+            Feature::Tag(name) => terms.push(Term::Tag(name.clone())),
+            Feature::Tlp(tlp) => terms.push(Term::Tlp(*tlp)),
+            Feature::Type(name) => terms.push(Term::Type(name.clone())),
+            // A number is a registered id, a legacy id, or both.
+            Feature::Element(name) => {
+                terms.extend([*name, self.events.ids.resolve(*name)?].into_iter().filter_map(element))
+            }
+        }
+        Ok(())
+    }
+}
+
+fn element(name: EventName) -> Option<Term> {
+    match name {
+        EventName::Uuid(uuid) => Some(Term::Element(uuid)),
+        EventName::Number(number) => first_uuid(number)?.0.first_chunk().copied().map(Term::ElementPrefix),
+    }
+}
