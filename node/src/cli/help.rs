@@ -6,7 +6,7 @@ pub(super) const HELP: Help = Help {
     groups: &[
         ("Set up", &["init", "enrol", "config", "run"]),
         ("Share", &["publish", "plan", "marking", "policy"]),
-        ("Find", &["search", "show", "log"]),
+        ("Find", &["list", "search", "show", "log"]),
         ("Review", &["review", "held", "contribution"]),
         ("Connect your tools", &["account", "misp", "openapi"]),
         ("Monitor", &["status", "peers", "doctor"]),
@@ -39,6 +39,7 @@ pub(super) const HELP: Help = Help {
         "cresset policy explain event.json EE",
         "cresset policy why-not event.json EE",
         "cresset policy what-got EE --since 2026-12-01",
+        "cresset list --since 24h --from others --tlp amber,red",
         "cresset search 198.51.100.0/24 evil.example",
         "cresset show 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
         "cresset log EE --limit 20",

@@ -22,6 +22,7 @@ mod help;
 mod impact;
 mod init;
 mod leaving;
+mod list;
 mod marking;
 mod misp;
 mod orders;
@@ -63,6 +64,7 @@ use self::help::HELP;
 use self::impact::ImpactArguments;
 use self::init::InitArguments;
 use self::leaving::LeaveArguments;
+use self::list::ListArguments;
 use self::marking::MarkingArguments;
 use self::misp::MispCommand;
 use self::orders::{PeerCommand, ReleaseCommand};
@@ -156,6 +158,8 @@ pub(crate) enum Command {
     Marking(MarkingArguments),
     /// Find objects that contain an address, network, domain, URL or hash.
     Search(SearchArguments),
+    /// List the objects that arrived or were published, newest first.
+    List(ListArguments),
     /// Show an object with its content and its place in the log.
     Show(ShowArguments),
     /// Read, check or export the signed log of a hub.
@@ -240,6 +244,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Review(command) => review::run(&client(config)?, command, output),
         Command::Held => review::held(&client(config)?, output),
         Command::Marking(arguments) => marking::run(arguments, output),
+        Command::List(arguments) => list::run(&client(config)?, arguments, output),
         Command::Search(arguments) => search::run(&client(config)?, arguments, output),
         Command::Show(arguments) => query::show(&client(config)?, arguments, output),
         Command::Log(LogArguments { command: Some(command), .. }) => match command {

@@ -14,6 +14,7 @@ pub(crate) mod holds;
 pub(crate) mod http;
 pub(crate) mod impact;
 pub(crate) mod leaving;
+pub(crate) mod list;
 pub(crate) mod log;
 pub(crate) mod objects;
 pub(crate) mod orders;
@@ -49,6 +50,7 @@ use self::holds::Holds;
 use self::http::{Refusal, Uploads, refuse};
 use self::impact::ImpactReports;
 use self::leaving::Leave;
+use self::list::ObjectList;
 use self::log::Logs;
 use self::objects::Objects;
 use self::orders::Orders;
@@ -68,6 +70,7 @@ pub(crate) struct Control {
     pub(crate) orders: Orders,
     pub(crate) logs: Logs,
     pub(crate) objects: Objects,
+    pub(crate) list: ObjectList,
     pub(crate) export: Export,
     pub(crate) recovery: Recovery,
     pub(crate) policies: Policies,
@@ -109,6 +112,7 @@ impl Control {
             catalog: services.catalog.clone(),
             logs: logs.clone(),
         };
+        let list = ObjectList { catalog: services.catalog.clone(), membership: services.log.membership.clone() };
         let export = Export {
             me: services.log.me,
             store: services.log.store.clone(),
@@ -237,6 +241,7 @@ impl Control {
             orders,
             logs,
             objects,
+            list,
             export,
             recovery,
             policies,
@@ -266,6 +271,7 @@ impl Control {
             .merge(orders::routes(self.orders.clone()))
             .merge(log::routes(self.logs.clone()))
             .merge(objects::routes(self.objects.clone()))
+            .merge(list::routes(self.list.clone()))
             .merge(export::routes(self.export.clone()))
             .merge(recovery::routes(self.recovery.clone()))
             .merge(policy::routes(self.policies.clone()))
