@@ -41,7 +41,8 @@ pub struct TestConsortium {
     now: Arc<AtomicU64>,
     officer: FileKeyStore,
     founding: RosterBody,
-    _directory: tempfile::TempDir,
+    chain: RosterChain,
+    directory: tempfile::TempDir,
 }
 
 impl TestConsortium {
@@ -74,7 +75,7 @@ impl TestConsortium {
         let consortium = consortium_id(&codec::encode(&founding));
         let chain = RosterChain::verify_file(&consortium, &RosterFile { rosters }, NOW, &Verifier).unwrap();
         DataDir::new(&config).set_chain(&chain).unwrap();
-        Self { config, now: Arc::new(AtomicU64::new(NOW.0)), officer, founding, _directory: directory }
+        Self { config, now: Arc::new(AtomicU64::new(NOW.0)), officer, founding, chain, directory }
     }
 
     /// The clock that [`Self::pass`] moves.
@@ -125,13 +126,26 @@ pub struct TestHub {
 impl TestHub {
     /// Starts the hub and waits until its log is signed.
     pub async fn start(configure: impl FnOnce(&mut HubConfig)) -> Self {
-        Self::run(TestConsortium::found(configure)).await
+        Self::run(TestConsortium::found(configure), Formats::default()).await
+    }
+
+    /// The same with these formats.
+    pub async fn start_with(formats: Formats) -> Self {
+        Self::run(TestConsortium::found(|_| ()), formats).await
+    }
+
+    /// Starts EE or LU beside it, on the same clock. The hubs are not connected.
+    pub async fn start_peer(&self, country: &str, formats: Formats) -> Services {
+        let config = config(self.directory.path(), country);
+        DataDir::new(&config).set_chain(&self.chain).unwrap();
+        start_services(&config, self.clock(), formats).await
     }
 
     /// Stops the hub and starts it again on the same files.
     pub async fn restart(self) -> Self {
+        let formats = self.services.catalog.formats.clone();
         self.services.stop().await;
-        Self::run(self.consortium).await
+        Self::run(self.consortium, formats).await
     }
 
     /// Accepts a roster file, as if a peer had sent it.
@@ -140,19 +154,23 @@ impl TestHub {
         log.membership.accept(&RosterFile::from_bytes(file).unwrap().rosters, log.now())
     }
 
-    async fn run(consortium: TestConsortium) -> Self {
-        let setup = Setup {
-            keys: consortium.keys(),
-            clock: consortium.clock(),
-            formats: Formats::default(),
-            detectors: Detectors::default(),
-            checks: Checks::load(&consortium.config.publish).unwrap(),
-            drafts: Arc::new(NoDrafts),
-        };
-        let services = Services::start(&consortium.config, setup).await.unwrap();
-        until_signed(&services.log).await;
-        Self { services, consortium }
+    async fn run(consortium: TestConsortium, formats: Formats) -> Self {
+        Self { services: start_services(&consortium.config, consortium.clock(), formats).await, consortium }
     }
+}
+
+async fn start_services(config: &HubConfig, clock: Clock, formats: Formats) -> Services {
+    let setup = Setup {
+        keys: cresset_token::open(&config.keys).unwrap(),
+        clock,
+        formats,
+        detectors: Detectors::default(),
+        checks: Checks::load(&config.publish).unwrap(),
+        drafts: Arc::new(NoDrafts),
+    };
+    let services = Services::start(config, setup).await.unwrap();
+    until_signed(&services.log).await;
+    services
 }
 
 impl Deref for TestHub {

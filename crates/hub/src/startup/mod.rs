@@ -4,6 +4,8 @@ mod credentials;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
 pub mod fixture;
+#[cfg(test)]
+mod format_tests;
 mod writer;
 
 use std::sync::Arc;

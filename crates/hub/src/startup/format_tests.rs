@@ -1,0 +1,151 @@
+//! A format that the hub's code has never heard of goes all the way: from one hub's publisher to another hub's reader.
+
+mod bulletin;
+
+use std::sync::Arc;
+
+use cresset_interop::Formats;
+use cresset_interop::observable::Sought;
+use cresset_policy::detectors::NationalSources;
+use cresset_policy::{Client, Surface};
+use cresset_protocol::envelope::EnvelopeHeader;
+use cresset_protocol::ids::{HeaderDigest, LeafIndex, ObjectUuid};
+use cresset_protocol::log::leaf::LeafKind;
+use serde_json::{Value, json};
+
+use super::Services;
+use super::fixture::TestHub;
+use crate::access::{Access, AccountId, DefaultPap, Principal, Query, Reader, Term};
+use crate::ingest::{Arrival, Disposition, Received, take};
+use crate::publish::hold;
+use crate::publish::request::PublishQuery;
+use bulletin::{Bulletin, MEDIA_TYPE};
+
+const ID: &str = "7d0c1b52-3f0e-4b8b-9d5e-000000000000";
+const ADDRESS: &str = "203.0.114.7";
+const RESTRICTED_HOST: &str = "staging.evil-relay.example";
+
+fn finding_id(number: u8) -> String {
+    format!("7d0c1b52-3f0e-4b8b-9d5e-{number:012}")
+}
+
+fn document(revision: u64, handling: &str) -> Value {
+    json!({
+        "id": ID, "revision": revision, "headline": "Beacons in the energy sector", "handling": handling, "anonymous": true,
+        "issuer": "Alpine Grid CERT",
+        // The schema gives this field no role.
+        "desk": "ask Mallory on extension 4711",
+        "findings": [
+            { "id": finding_id(1), "sort": "address", "indicator": ADDRESS, "remark": "seen daily" },
+            { "id": finding_id(2), "sort": "host", "indicator": RESTRICTED_HOST, "handling": "TLP:AMBER" },
+            { "id": finding_id(3), "sort": "address", "indicator": "203.0.114.8", "remark": format!("behind {RESTRICTED_HOST}") },
+        ],
+    })
+}
+
+/// Publishes through the hold window, which stores the document and reads it again.
+async fn publish(hub: &TestHub, document: &Value) {
+    let publisher = &hub.services.publisher;
+    let query = PublishQuery { media_type: Some(MEDIA_TYPE.to_owned()), hold_s: Some(60), ..PublishQuery::default() };
+    publisher.publish(Some(1_001), document.to_string().into_bytes(), query).await.unwrap();
+    hub.pass(60);
+    tokio::task::block_in_place(|| hold::pass(publisher)).unwrap();
+    let held = hold::list(publisher).unwrap();
+    assert!(held.is_empty(), "{held:?}");
+}
+
+/// Hands a hub the grants and views of another one's log, as replication does. Gives what became of those with an object.
+fn replicate(from: &Services, to: &Services) -> Vec<Disposition> {
+    let (log, store) = (from.log.id, &from.log.store);
+    to.log.store.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
+    let mut dispositions = Vec::new();
+    for (index, entry) in (0..).map(LeafIndex).zip(store.entries(&log, 0..u64::MAX).unwrap()) {
+        let (Some(wire), LeafKind::Publish | LeafKind::KeyGrant) = (entry.header, entry.leaf.kind) else { continue };
+        let leaf = entry.leaf;
+        let header = EnvelopeHeader::from_wire(&wire, &from.log.consortium, &log).unwrap();
+        let Some(body) = store.envelope(&HeaderDigest(leaf.binding.0)).unwrap() else { continue };
+        let is_object = leaf.kind == LeafKind::Publish;
+        let received = Received { log, index, leaf, header, body: body.into(), arrival: Arrival::Fetched };
+        dispositions.extend(Some(take(&to.ingest, received).unwrap()).filter(|_| is_object));
+    }
+    dispositions
+}
+
+fn access(hub: &Services) -> Access {
+    Access::new(
+        hub.log.clone(),
+        hub.policy.clone(),
+        hub.catalog.clone(),
+        NationalSources::default(),
+        DefaultPap::default(),
+    )
+}
+
+fn reader<'a>(access: &'a Access, request: &Arc<()>) -> Reader<'a> {
+    let account = AccountId::generate().unwrap();
+    let principal = Principal { account, organisation: ObjectUuid([1; 16]), client: Client::ORGANISATION };
+    access.reader(principal, Surface::Taxii, Arc::downgrade(request))
+}
+
+fn read(reader: &Reader<'_>, formats: &Formats) -> Option<Value> {
+    let authorised = reader.get(&ObjectUuid::parse_hyphenated(ID).unwrap()).unwrap()?;
+    Some(serde_json::from_slice(&formats.rebuild(authorised.view()).unwrap()).unwrap())
+}
+
+/// How many objects a search finds.
+fn found(reader: &Reader<'_>, term: Term) -> usize {
+    let query = Query { format: Some(MEDIA_TYPE.to_owned()), terms: vec![vec![term]], ..Query::default() };
+    reader.list(&query).map(Result::unwrap).count()
+}
+
+fn value(text: &str) -> Term {
+    Term::Value(Sought::read(text))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_format_is_published_redacted_received_searched_and_read() {
+    let formats = Formats::default().with(Bulletin);
+    let origin = TestHub::start_with(formats.clone()).await;
+    let peer = origin.start_peer("EE", formats.clone()).await;
+    publish(&origin, &document(1, "TLP:GREEN")).await;
+    assert_eq!(replicate(&origin.services, &peer), [Disposition::Admitted]);
+
+    // Gone are the issuer, the field without a role, the TLP:AMBER finding and the remark that repeats it.
+    let expected = json!({
+        "id": ID, "revision": 1, "headline": "Beacons in the energy sector", "handling": "TLP:GREEN", "anonymous": true,
+        "findings": [
+            { "id": finding_id(1), "sort": "address", "indicator": ADDRESS, "remark": "seen daily" },
+            { "id": finding_id(3), "sort": "address", "indicator": "203.0.114.8" },
+        ],
+    });
+    let id = ObjectUuid::parse_hyphenated(ID).unwrap();
+    let record = peer.catalog.current(&id).unwrap().live().unwrap();
+    let received = formats.rebuild(&peer.catalog.open(&record.object).unwrap().unwrap()).unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&received).unwrap(), expected, "it must not even arrive");
+    assert_eq!(peer.catalog.summary(&record).unwrap().unwrap().title, "Beacons in the energy sector");
+
+    let (request, at_peer, at_origin) = (Arc::new(()), access(&peer), access(&origin.services));
+    let (at_peer, at_origin) = (reader(&at_peer, &request), reader(&at_origin, &request));
+    assert_eq!(read(&at_peer, &formats), Some(expected));
+    assert_eq!(found(&at_peer, value(ADDRESS)), 1);
+    assert_eq!(found(&at_peer, value("203.0.114.0/24")), 1);
+    assert_eq!(found(&at_peer, Term::Type("address".to_owned())), 1);
+    assert_eq!(found(&at_peer, value(RESTRICTED_HOST)), 0);
+    assert_eq!(found(&at_origin, value(RESTRICTED_HOST)), 1);
+
+    // A stricter version takes it away again.
+    publish(&origin, &document(3, "TLP:AMBER")).await;
+    assert_eq!(replicate(&origin.services, &peer), [Disposition::Known, Disposition::Admitted]);
+    assert_eq!(read(&at_peer, &formats), Some(json!({})));
+    assert_eq!(found(&at_peer, value(ADDRESS)), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_without_the_format_holds_the_object_and_serves_nothing() {
+    let formats = Formats::default().with(Bulletin);
+    let origin = TestHub::start_with(formats.clone()).await;
+    let peer = origin.start_peer("LU", Formats::default()).await;
+    publish(&origin, &document(1, "TLP:GREEN")).await;
+    assert_eq!(replicate(&origin.services, &peer), [Disposition::Held]);
+    assert_eq!(read(&reader(&access(&peer), &Arc::new(())), &formats), None);
+}
