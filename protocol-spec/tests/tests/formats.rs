@@ -1,0 +1,91 @@
+//! The crates that decide, store and serve ask for a field's role, and never name a key of MISP.
+
+#![allow(clippy::unwrap_used, reason = "a test fails where it cannot read what it checks")]
+
+use std::process::Command;
+
+use cresset_spec_tests::{text, workspace};
+
+const NEUTRAL_CRATES: [&str; 3] = ["crates/policy/src", "crates/hub/src", "crates/gateway/src"];
+
+/// Keeps the released entry points of the policy crate, which take no schema.
+const MISP_DEFAULTS: &str = "crates/policy/src/misp_defaults.rs";
+
+/// Items that mean MISP.
+#[rustfmt::skip] // A table.
+const MISP_ITEMS: [&str; 16] = [
+    "misp::", "MispFormat", "MispSchema", "MISP_MEDIA_TYPE", "vnd.misp", "Formats::default", "plan_release(", "stated_kind(",
+    "Victims::of(", "of_unit(", " of_value(", ".drops(", ".concerns(", ".discloses(", ".payload_filter(", ".examine_with_report(",
+];
+
+/// Words that MISP uses as keys, and these files for something else.
+const HOMONYMS: [(&str, &[&str]); 3] = [
+    ("crates/policy/src/cedar.rs", &["content", "sector"]),
+    ("crates/policy/src/detectors/look.rs", &["info", "email", "name"]),
+    ("crates/policy/src/detectors/values.rs", &["default", "deleted"]),
+];
+
+/// The keys of MISP's event format: the string literals in the parser's table of fields and in the table of roles.
+fn misp_keys() -> Vec<String> {
+    let parser = text("crates/interop/src/misp/schema.rs");
+    // `Model::name` holds words for messages.
+    let (lists, rest) = parser.split_once("/// The name in warnings.").unwrap();
+    let (_, fields) = rest.split_once("/// What a key holds in this model").unwrap();
+    let roles = text("crates/protocol/src/object/schema/misp.rs");
+    let (_, roles) = roles.split_once("fn of_subtree").unwrap();
+    let (roles, _) = roles.split_once("fn kind_named").unwrap();
+    [lists, fields, roles].into_iter().flat_map(code).flat_map(literals).map(str::to_owned).collect()
+}
+
+/// The lines of a file without comments, up to its inline test module.
+fn code(source: &str) -> impl Iterator<Item = &str> {
+    let (product, _) = source.split_once("#[cfg(test)]\nmod tests {").unwrap_or((source, ""));
+    product.lines().filter(|line| !line.trim_start().starts_with("//"))
+}
+
+fn literals(line: &str) -> impl Iterator<Item = &str> {
+    line.split('"').skip(1).step_by(2)
+}
+
+/// What a source file knows of MISP.
+fn mentions(path: &str, source: &str, keys: &[String]) -> Vec<String> {
+    let homonyms = HOMONYMS.iter().find(|(file, _)| *file == path).map_or(&[][..], |(_, words)| words);
+    // A word such as `name` counts only where fields are read; `Orgc` or `to_ids` counts everywhere.
+    let reads_fields =
+        code(source).any(|line| ["PathStep", "&Attribute", ".attributes"].iter().any(|it| line.contains(it)));
+    let is_ordinary = |word: &str| word.bytes().all(|c| c.is_ascii_lowercase()) || ["Server", "User"].contains(&word);
+    let is_key = |word: &&str| {
+        keys.iter().any(|key| key == word) && !homonyms.contains(word) && (reads_fields || !is_ordinary(word))
+    };
+    let found = code(source).flat_map(|line| {
+        let items = MISP_ITEMS.into_iter().filter(|item| line.contains(item));
+        items.chain(literals(line).filter(is_key)).collect::<Vec<_>>()
+    });
+    found.map(|what| format!("{path}: {what}")).collect()
+}
+
+#[test]
+fn no_misp_key_in_hub_gateway_or_policy() {
+    let keys = misp_keys();
+    let mut found = Vec::new();
+    for directory in NEUTRAL_CRATES {
+        let listed = Command::new("git").args(["ls-files", directory]).current_dir(workspace()).output().unwrap();
+        let listed = String::from_utf8(listed.stdout).unwrap();
+        let is_test = |path: &str| path.contains("tests") || path.ends_with("fixture.rs");
+        let files: Vec<&str> = listed.lines().filter(|path| path.ends_with(".rs") && !is_test(path)).collect();
+        assert!(files.len() > 10, "{directory} was not read");
+        found.extend(files.iter().flat_map(|path| mentions(path, &text(path), &keys)));
+    }
+    // The released entry points name MISP's schema and each other, but no key.
+    found.retain(|line| !MISP_ITEMS.iter().any(|item| *line == format!("{MISP_DEFAULTS}: {item}")));
+    assert!(found.is_empty(), "ask the format's `Schema` for a role instead:\n{}", found.join("\n"));
+}
+
+#[test]
+fn the_check_finds_keys_and_misp_items_outside_comments_and_tests() {
+    let found = |source: &str| mentions("a.rs", source, &misp_keys());
+    let source = "// \"Org\"\nuse cresset_interop::misp::correct;\nlet keys = [\"Orgc\", \"to_ids\", \"info\"];\n\
+                  #[cfg(test)]\nmod tests {\n\"Event\"";
+    assert_eq!(found(source), ["a.rs: misp::", "a.rs: Orgc", "a.rs: to_ids"]);
+    assert_eq!(found("unit.attributes.iter().find(|field| name(field) == \"info\")"), ["a.rs: info"]);
+}
