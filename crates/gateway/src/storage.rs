@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 #[derive(Clone)]
 pub struct Storage(Arc<Store>);
 
-/// Small values by name, under one prefix. They are not encrypted: keep no content of objects in them.
+/// Small values by name, under one prefix. They are not encrypted: keep content of objects in [`KeyValues::encrypted`].
 #[derive(Clone)]
 pub struct KeyValues {
     store: Arc<Store>,
@@ -51,6 +51,11 @@ impl Storage {
 }
 
 impl KeyValues {
+    /// A separate set of values that is encrypted on disk. They read as absent if the data keys are lost.
+    pub fn encrypted(&self) -> Self {
+        Self { store: self.store.clone(), prefix: format!("private/{}", self.prefix) }
+    }
+
     /// Reads a value.
     pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         self.store.cursor(&format!("{}{name}", self.prefix))

@@ -4,9 +4,10 @@ use crate::error::Result;
 use crate::schema::Cf;
 use crate::store::Store;
 
-/// Families, each with the prefix of the keys that are private: review cases, contributions, and the state of sync connectors,
-/// which keeps the error messages of servers.
-pub(crate) const PRIVATE_ROWS: [(Cf, &[u8]); 3] = [(Cf::Review, b""), (Cf::Contribution, b""), (Cf::Cursor, b"misp/")];
+/// Families, each with the prefix of the keys that are private: review cases, contributions, and cursors that ask for it by
+/// their name.
+pub(crate) const PRIVATE_ROWS: [(Cf, &[u8]); 3] =
+    [(Cf::Review, b""), (Cf::Contribution, b""), (Cf::Cursor, b"private/")];
 
 /// Starts an encrypted row. No CBOR value starts with 0xff.
 const SEALED: &[u8] = b"\xffsealed1";

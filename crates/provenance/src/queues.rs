@@ -211,7 +211,7 @@ impl Store {
         batch.commit()
     }
 
-    /// Sets a progress mark. Not synced: work after a mark is repeatable. Marks whose name starts with `misp/` are encrypted.
+    /// Sets a progress mark. Not synced: work after a mark is repeatable. Marks whose name starts with `private/` are encrypted.
     ///
     /// # Errors
     /// The database's.

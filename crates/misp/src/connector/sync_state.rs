@@ -147,23 +147,30 @@ impl SyncState {
     /// Loads the state. A damaged shard starts empty.
     pub fn open(stored: KeyValues, server: &str) -> Result<Self, StoreError> {
         let mark = stored.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
+        let mut in_the_clear = BTreeSet::new();
         let read = |shard: usize| {
             let Some(bytes) = stored.get(&shard_name(shard))? else { return Ok(Shard::new()) };
             let kept: Vec<(ObjectUuid, Entry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
                 tracing::error!(server, %error, "what became of some events cannot be read: they are compared anew");
                 Vec::new()
             });
-            Ok(kept.into_iter().collect())
+            if kept.iter().any(|(_, entry)| !entry.detail.is_empty()) {
+                in_the_clear.insert(shard);
+            }
+            let mut events: Shard = kept.into_iter().collect();
+            let details = stored.encrypted().get(&shard_name(shard))?;
+            let details: Option<Vec<(ObjectUuid, String)>> =
+                details.and_then(|bytes| codec::decode(&bytes, SHARD_BYTES_MAX).ok());
+            for (event, detail) in details.unwrap_or_default() {
+                events.entry(event).and_modify(|entry| entry.detail = detail);
+            }
+            Ok(events)
         };
         let shards = (0..SHARDS).map(read).collect::<Result<_, StoreError>>()?;
-        Ok(Self {
-            stored,
-            shards,
-            mark: mark.unwrap_or_default(),
-            changed: BTreeSet::new(),
-            sightings: 0,
-            backlog: None,
-        })
+        let state = Self { stored, shards, mark: mark.unwrap_or_default(), changed: BTreeSet::new(), sightings: 0, backlog: None };
+        // Earlier releases stored the details with the rest.
+        state.save(&in_the_clear)?;
+        Ok(state)
     }
 
     pub(super) fn mark(&self) -> &IndexMark {
@@ -217,10 +224,15 @@ impl SyncState {
         self.save(&touched)
     }
 
+    /// Details may quote a value, so they are encrypted. The rest is not: retractions depend on it even after the data keys are lost.
     fn save(&self, shards: &BTreeSet<usize>) -> Result<(), StoreError> {
         for number in shards {
             if let Some(shard) = self.shards.get(*number) {
-                let kept: Vec<(&ObjectUuid, &Entry)> = shard.iter().collect();
+                let details = shard.iter().map(|(event, entry)| (event, &entry.detail));
+                let details: Vec<_> = details.filter(|(_, detail)| !detail.is_empty()).collect();
+                self.stored.encrypted().set(&shard_name(*number), &codec::encode(&details))?;
+                let kept: Vec<_> =
+                    shard.iter().map(|(event, entry)| (event, Entry { detail: String::new(), ..*entry })).collect();
                 self.stored.set(&shard_name(*number), &codec::encode(&kept))?;
             }
         }
@@ -301,6 +313,21 @@ mod tests {
 
     fn entry(outcome: Outcome, detail: &str) -> Entry {
         Entry::new(7, outcome, detail)
+    }
+
+    #[test]
+    fn a_push_is_remembered_when_its_details_are_lost() {
+        let folder = tempfile::tempdir().unwrap();
+        let (storage, event) = (storage(&folder), ObjectUuid([1; 16]));
+        let (stored, shard) = (SyncState::location(&storage, "national"), shard_name(shard_of(&event)));
+        // As earlier releases stored it.
+        stored.set(&shard, &codec::encode(&vec![(event, entry(Outcome::Pushed, "canary"))])).unwrap();
+        drop(open(&storage, "national"));
+        assert!(!stored.get(&shard).unwrap().unwrap().windows(6).any(|bytes| bytes == b"canary"));
+        assert_eq!(open(&storage, "national").get(&event).unwrap().detail, "canary");
+
+        stored.encrypted().set(&shard, b"").unwrap();
+        assert!(open(&storage, "national").get(&event).unwrap().marks().was_pushed);
     }
 
     #[test]

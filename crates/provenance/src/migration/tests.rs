@@ -27,7 +27,7 @@ fn schema_5(dir: &Path) {
         batch.put_row(Cf::Object, key, &ObjectRecord { observables: vec!["canary-value".into()], ..stored });
         batch.put(Cf::Review, Key::number(n), "canary-case");
         batch.put(Cf::Contribution, Key::number(n), "canary-draft");
-        batch.put(Cf::Cursor, format!("misp/server/{n}"), "canary-error");
+        batch.put(Cf::Cursor, format!("private/server/{n}"), "canary-error");
         batch.commit().unwrap();
         if n == 1 {
             store.db.flush().unwrap();
@@ -62,7 +62,7 @@ fn schema_5_is_migrated_whole_and_leaves_no_plaintext() {
     assert_eq!((migrated.title.as_str(), migrated.observables), ("canary-title-1", vec!["canary-value".to_owned()]));
     assert_eq!(store.on_desk(Desk::Review, 1).unwrap()[0].1, b"canary-case");
     assert_eq!(store.on_desk(Desk::Contribution, 9).unwrap().len(), 3);
-    assert_eq!(store.cursor("misp/server/1").unwrap().unwrap(), b"canary-error");
+    assert_eq!(store.cursor("private/server/1").unwrap().unwrap(), b"canary-error");
     assert_eq!(feed(&store), [(ChangeKind::Stored, first), (ChangeKind::Stored, third)]);
 
     // Until an object is indexed, every query has it.
