@@ -82,6 +82,10 @@ impl Store {
         if !self.db.contains(Cf::Meta, PLAINTEXT_KEY)? {
             return Ok(());
         }
+        if self.has_lost_every_data_key()? {
+            tracing::warn!("database: no data key opens, so titles and values stay unencrypted until erase/ is back");
+            return Ok(());
+        }
         let _commit = self.lock_commit();
         self.rewrite(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
         self.rewrite(Cf::Intake, &[], |batch, key, value| self.encrypt_intake(batch, key, value))?;
@@ -106,6 +110,21 @@ impl Store {
             "database: titles and values are encrypted; backups made before now still hold them in the clear"
         );
         Ok(())
+    }
+
+    /// Then the key-encryption key is probably a new one, and what is encrypted under it is lost when the real one is put back.
+    fn has_lost_every_data_key(&self) -> Result<bool> {
+        let mut is_lost = false;
+        for row in self.db.scan(Cf::Object, &[], None) {
+            let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
+            match record.data_key.map(|id| self.data_keys()?.stored(id)) {
+                Some(Ok(_)) => return Ok(false),
+                Some(Err(error)) if error.is_of_one_payload() => is_lost = true,
+                Some(Err(error)) => return Err(error),
+                None => {}
+            }
+        }
+        Ok(is_lost)
     }
 
     fn rewrite(

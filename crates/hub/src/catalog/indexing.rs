@@ -93,6 +93,7 @@ impl Catalog {
             return Ok(());
         }
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(()) };
-        self.store.set_catalog_entry(&record.object, self.entry(record, view.units())?.1)
+        let (title, entry) = self.entry(record, view.units())?;
+        self.store.set_catalog_entry(&record.object, title, entry)
     }
 }

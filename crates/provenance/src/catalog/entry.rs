@@ -191,16 +191,18 @@ impl Store {
         }
     }
 
-    /// Gives a stored version its entry, or replaces it. Does nothing if the version was erased. Not synced.
+    /// Gives a stored version its title and entry, or replaces them. Does nothing if the version was erased. Not synced.
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] if its data key is lost, the database's.
-    pub fn set_catalog_entry(&self, object: &ObjectRef, entry: CatalogEntry) -> Result<()> {
+    pub fn set_catalog_entry(&self, object: &ObjectRef, title: String, entry: CatalogEntry) -> Result<()> {
         let (terms, summary) = entry.into_parts(object);
         let _commit = self.lock_commit();
         let key = self.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
-        let Some(title) = self.details(&record)?.map(|details| details.title) else { return Ok(()) };
+        if self.details(&record)?.is_none() {
+            return Ok(());
+        }
         let details =
             self.seal_details(&record, &Details { title, observables: Vec::new(), summary: Some(summary) })?;
         let mut batch = self.db.batch();

@@ -303,6 +303,7 @@ fn an_object_whose_entry_was_lost_matches_everything_after_a_repair() {
     assert_eq!((repair.found.findings[0].part, repair.left.findings), (Part::Indexes, vec![]));
     attach_keys(&store, dir.path());
     assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![1], vec![1]));
-    store.set_catalog_entry(&object, entry(&store, &["a"])).unwrap();
+    store.set_catalog_entry(&object, "from the content".into(), entry(&store, &["a"])).unwrap();
+    assert_eq!(store.object(&object).unwrap().unwrap().title, "from the content");
     assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![1], vec![]));
 }

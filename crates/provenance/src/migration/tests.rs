@@ -67,12 +67,23 @@ fn schema_5_is_migrated_whole_and_leaves_no_plaintext() {
 
     // Until an object is indexed, every query has it.
     assert_eq!(find(&store, &[&["a"]]), [1, 3]);
-    store.set_catalog_entry(&first, entry(&store, &["b"])).unwrap();
+    store.set_catalog_entry(&first, migrated.title, entry(&store, &["b"])).unwrap();
     drop(store);
     let store = open(dir.path());
     assert_eq!((find(&store, &[&["a"]]), find(&store, &[&["b"]])), (vec![3], vec![1, 3]));
     assert_eq!(store.unindexed(&uuid(0), 9).unwrap(), [uuid(2), uuid(3)]);
     assert_eq!(store.objects_since(UnixSeconds(0), 1).unwrap()[0].title, "canary-title-1");
+}
+
+#[test]
+fn a_start_without_the_data_keys_encrypts_nothing_under_a_new_key() {
+    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    schema_5(dir.path());
+    attach_keys(&Store::open(&dir.path().join("db"), &StoreOptions::default()).unwrap(), elsewhere.path());
+    let store = open(dir.path());
+    assert_eq!(store.on_desk(Desk::Review, 1).unwrap()[0].1, b"canary-case");
+    assert_eq!(store.object(&record(1, 1).object).unwrap().unwrap().title, "canary-title-1");
+    assert_eq!(leaks(&store, dir.path()), [""; 0]);
 }
 
 #[test]
