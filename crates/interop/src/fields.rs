@@ -64,12 +64,26 @@ pub fn last_modified(schema: &dyn Schema, version: ObjectVersion, units: &Units)
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use cresset_protocol::object::schema::MispSchema;
     use serde_json::json;
 
     use super::*;
     use crate::Format;
     use crate::misp::MispFormat;
+
+    #[test]
+    fn a_tag_that_is_a_plain_string_is_a_label() {
+        let event = json!({ "Event": {
+            "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "x", "Tag": ["apt:bear"],
+            "Attribute": [{ "type": "filename", "value": "a", "Tag": ["kill-chain:delivery"] }],
+        }});
+        let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
+        let named = |role| BTreeSet::from_iter(labels(&MispSchema, &object.units, role).into_iter().map(|label| label.to_string()));
+        assert_eq!(named(FieldRoles::OBJECT_LABEL), BTreeSet::from(["apt:bear".to_owned()]));
+        assert_eq!(named(FieldRoles::LABEL), BTreeSet::from(["apt:bear", "kill-chain:delivery"].map(str::to_owned)));
+    }
 
     #[test]
     fn the_latest_timestamp_counts_in_every_form() {

@@ -23,6 +23,11 @@ impl Schema for MispSchema {
             (roles, last, is_meta) = (roles | of_subtree(key), key, is_meta || key == "meta");
         }
         let is_leaf = matches!(path.last(), Some(PathStep::Key(_)));
+        // A tag may be a plain string in its list.
+        if let (UnitKind::Tag, [holder @ .., _, PathStep::Tag(_)]) = (unit.kind, path) {
+            let is_of_event = holder.iter().all(|step| matches!(step, PathStep::Key(key) if key == WRAPPER));
+            roles = roles | FieldRoles::LABEL | FieldRoles::OBJECT_LABEL.when(is_of_event);
+        }
         roles
             | of_last_key(unit, last)
             | of_place(path, last)
