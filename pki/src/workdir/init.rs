@@ -56,6 +56,10 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<Report, PkiError> {
         return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
     }
     let id = arguments.consortium.as_deref().map(|text| workdir.told_id(text)).transpose()?;
+    // A misheard id is refused before it is remembered.
+    if let Some(id) = id.filter(|_| workdir.shared_roster().exists()) {
+        crate::membership::verify(&workdir.shared_roster(), &id)?;
+    }
     let config = holder_config(arguments, &workdir)?;
     create_exchange(&workdir.exchange)?;
     // A wrong plan is reported before the token is touched.

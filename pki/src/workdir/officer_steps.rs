@@ -64,11 +64,20 @@ impl OfficerSteps<'_> {
             pending.proposals.extend(own);
         }
         let count = pending.proposals.len();
+        if count > 0 {
+            // One of them may be a rejection, so the officer has to know before signing.
+            pending.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        }
         for proposal in &mut pending.proposals {
             roster::present(self.chain, self.holder, &proposal.bytes, false)?;
             for name in unapproved(&proposal.body, &roster, &pending.requests) {
                 eprintln!(
                     "  warning: {name} is added, but this folder has no request with a quorum of approvals for it"
+                );
+            }
+            if is_own {
+                eprintln!(
+                    "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
                 );
             }
             if count > 1 {

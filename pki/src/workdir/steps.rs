@@ -47,6 +47,10 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<Report, PkiError> {
     found(&workdir, &holder, &mut done)?;
     let Some(mut chain) = workdir.chain()? else { return report(&workdir, done) };
 
+    if workdir.role == ISSUING {
+        // The desk reads the shared file, which a stale copy could replace.
+        crate::newest::check(&holder, &chain)?;
+    }
     let mut pending = Pending::read(&workdir.exchange, &chain)?;
     let packet = workdir.exchange.join(format!("{}.packet", workdir.role));
     let before = files::read(&packet, PACKET_BYTES_MAX).ok();
