@@ -13,11 +13,11 @@ use crate::duration;
 /// Everything that the services of a hub are configured with.
 #[derive(Clone, Debug)]
 pub struct HubConfig {
-    /// Everything that this hub keeps: see `docs/guides/data-directory.md`.
+    /// The data directory: see `docs/guides/data-directory.md`.
     pub data_dir: PathBuf,
     /// Where the private signing keys are.
     pub keys: KeyStoreConfig,
-    /// Where they were before, while the hub moves to another token.
+    /// The previous key store, while the hub moves to another token.
     pub former_keys: Option<KeyStoreConfig>,
     /// Hub to hub.
     pub network: Network,
@@ -29,9 +29,9 @@ pub struct HubConfig {
     pub certificate: Certificate,
     /// Publishing.
     pub publish: Publish,
-    /// What waits for a person.
+    /// The review queue.
     pub review: Review,
-    /// What is recognised before a release.
+    /// Settings of the detectors.
     pub policy: Policy,
 }
 
@@ -98,7 +98,7 @@ impl Default for Network {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
-    /// How long a publish waits for its signature before it answers pending, in seconds.
+    /// Seconds that a publish waits for its signature before it reports `pending`.
     pub sign_wait_s: u64,
     /// How long a restarted node waits for a peer before it signs, in seconds.
     pub gate_wait_s: u64,
@@ -118,7 +118,7 @@ impl Default for Log {
 pub struct Storage {
     /// Days to keep envelopes of others.
     pub relay_retention_days: u32,
-    /// Bytes that they may take; beyond it the oldest go first.
+    /// The most bytes that they may take; beyond it the oldest are deleted first.
     pub relay_bytes: u64,
 }
 
@@ -132,7 +132,7 @@ impl Default for Storage {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Certificate {
-    /// Issuing desk, HOST:PORT, that renews the certificate; without one an operator exchanges files.
+    /// HOST:PORT of the issuing service that renews the certificate. Without it an operator exchanges files.
     pub desk: Option<String>,
 }
 
@@ -140,15 +140,15 @@ pub struct Certificate {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Publish {
-    /// How long a publish can be taken back before it goes out, in seconds. The URGENT lane does not wait.
+    /// Seconds in which a publish can be cancelled. The URGENT lane does not wait.
     #[serde(deserialize_with = "duration::deserialize")]
     pub hold: u64,
     /// Folder of MISP warning lists: values on them are likely false positives.
     pub warninglists: Option<PathBuf>,
-    /// How long a publish with such values can be taken back, in seconds.
+    /// Seconds in which a publish with such values can be cancelled.
     #[serde(deserialize_with = "duration::deserialize")]
     pub hold_listed: u64,
-    /// What an object should say of itself.
+    /// The quality requirements for published objects.
     pub quality: Demands,
 }
 
@@ -156,10 +156,10 @@ pub struct Publish {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Review {
-    /// In which time somebody should look at what waits, in seconds.
+    /// Seconds after which a case is overdue.
     #[serde(deserialize_with = "duration::deserialize")]
     pub due: u64,
-    /// Another hub's object with more units waits for a person.
+    /// Objects of other hubs with more units are held for review.
     pub units_max: u64,
 }
 
@@ -173,11 +173,11 @@ impl Default for Review {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Policy {
-    /// Networks of the hub's own side: addresses in them are a victim's.
+    /// The hub's own networks: addresses in them count as a victim's.
     pub internal_networks: Vec<String>,
-    /// Domains of the hub's own side, subdomains included.
+    /// The hub's own domains, subdomains included.
     pub internal_domains: Vec<String>,
-    /// File that says whose networks are whose, so that an address can leave as its autonomous system or country.
+    /// File that maps networks to owners, so that an address can be generalised to its autonomous system or country.
     pub networks_file: Option<PathBuf>,
     /// Sources of raw telemetry: their objects stay national by default.
     pub telemetry_sources: BTreeSet<String>,
@@ -189,9 +189,9 @@ pub struct Policy {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Demands {
-    /// What becomes of an object that lacks something.
+    /// What happens to an object that lacks something.
     pub(crate) gate: Gate,
-    /// What it must say, beside its labels.
+    /// Required fields, besides labels.
     pub(crate) needs: BTreeSet<Need>,
     /// Taxonomies of which it must have a label; with `|` between them, of one of several.
     pub(crate) labels: Vec<String>,
@@ -204,26 +204,26 @@ impl Default for Demands {
     }
 }
 
-/// What becomes of an object that lacks something.
+/// What happens to an object that lacks something.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Gate {
     /// Nobody looks.
     #[default]
     Off,
-    /// It goes out, and the publisher is told.
+    /// It is released, with a warning.
     Warn,
     /// It stays here.
     Require,
 }
 
-/// Something that readers want to know.
+/// A field that can be required.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Need {
-    /// What it is about.
+    /// A title.
     Title,
-    /// How sure its author is.
+    /// A statement of confidence.
     Confidence,
     /// When its indicators were seen.
     Seen,

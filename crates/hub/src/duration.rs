@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 use serde::{Deserialize, Deserializer};
 
-/// Reads one, in seconds.
+/// Parses a duration into seconds.
 pub fn seconds(text: &str) -> Result<u64, String> {
     if text == "0" {
         return Ok(0);
@@ -13,7 +13,7 @@ pub fn seconds(text: &str) -> Result<u64, String> {
     seconds.ok_or_else(|| format!("`{text}` is not a valid duration; use a form like 90s, 5m or 24h"))
 }
 
-/// The same in a configuration file.
+/// [`seconds`] for a configuration value.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     seconds(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }

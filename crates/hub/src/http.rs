@@ -7,7 +7,7 @@ use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// One request over a connection of its own. `None` if the answer breaks off or is too long.
+/// Sends one request. `None` if the response is cut off or too long.
 pub async fn exchange<S>(
     stream: S,
     request: Request<Full<Bytes>>,
@@ -17,14 +17,14 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // The sender moves in and is dropped with the answer: while it lives, the connection waits for more requests.
+    // The sender is dropped with the response: while it lives, the connection waits for more requests.
     let answer = async move {
         let answer = sender.send_request(request).await?;
         let status = answer.status();
         let body = Limited::new(answer.into_body(), answer_bytes_max).collect().await;
         Ok(body.ok().map(|body| (status, body.to_bytes())))
     };
-    // The connection has to be driven while the answer is read.
+    // The connection must be polled while the response is read.
     let (answer, _) = tokio::join!(answer, connection);
     answer
 }

@@ -27,7 +27,7 @@ pub struct PublishOrder {
 }
 
 impl PublishOrder {
-    /// What was asked for when a decision table was made.
+    /// The order that a decision table was made for.
     pub fn of(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
         let asked = &table.situation;
         let addressing =

@@ -24,7 +24,7 @@ pub fn time(seconds: u64) -> String {
     timestamp.map_or_else(|| format!("{seconds} s"), |timestamp| timestamp.to_string())
 }
 
-/// A span for people, in its two largest units.
+/// A duration in its two largest units.
 pub fn span(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {

@@ -6,7 +6,7 @@ use cresset_crypto::{RandomnessError, random_bytes};
 use cresset_protocol::domain;
 use minicbor::{Decode, Encode};
 
-/// Pseudonym of an account: all that logs and the access log say of a caller.
+/// The pseudonym of an account. Logs and the access log never name a caller in any other way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct AccountId(#[cbor(n(0), with = "minicbor::bytes")] [u8; 8]);
@@ -17,7 +17,7 @@ impl AccountId {
         Ok(Self(random_bytes()?))
     }
 
-    /// The pseudonym of a configured server: always the same, so that the access log can be read over restarts.
+    /// The pseudonym of a connector. It is derived from the name, so the access log stays readable across restarts.
     pub fn of_connector(name: &str) -> Self {
         let mut id = [0; 8];
         id.iter_mut().zip(domain::NATIVE.digest(&[b"link", name.as_bytes()])).for_each(|(to, from)| *to = from);

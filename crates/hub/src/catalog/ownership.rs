@@ -1,4 +1,4 @@
-//! Whose an object is, and what this hub published of it.
+//! Who owns an object, and what this hub published of it.
 
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::ObjectUuid;
@@ -7,8 +7,8 @@ use cresset_provenance::{Store, StoreError};
 
 use super::Catalog;
 
-/// The versions of an object that say whose it is. What is itself held for review, or was dropped after it, proves no ownership: a
-/// stranger's copy must not lock the owner out.
+/// The versions that establish who owns an object. Held and dropped versions do not count, or a stranger's copy could
+/// lock the owner out.
 pub fn versions_taken(store: &Store, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut versions = store.object_records(uuid)?;
     versions.retain(|record| !matches!(record.standing, ObjectStanding::Held | ObjectStanding::Dropped));
@@ -22,7 +22,7 @@ pub fn own_versions(catalog: &Catalog, uuid: &ObjectUuid) -> Result<Vec<ObjectRe
     Ok(versions)
 }
 
-/// The decision table of an own copy, which stands at the leaf of its RELEASE. `None` if that record is lost or erased.
+/// The decision table of an own copy, stored at its RELEASE leaf. `None` if that record is lost or erased.
 pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
     let audit = catalog.store.audit_part(&record.object.log, record.object.index)?;
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))

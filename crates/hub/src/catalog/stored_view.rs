@@ -1,5 +1,4 @@
-//! Views as the store keeps them: the share that each verifies against, and behind it the payload. A large one is read and written without
-//! being in memory.
+//! The stored form of a view: the share that it verifies against, then the payload. Large views are streamed.
 
 use std::io::{self, BufRead, Cursor, Read, Write};
 use std::sync::atomic::Ordering;
@@ -16,13 +15,13 @@ use thiserror::Error;
 use super::Catalog;
 use crate::error::ServiceError;
 
-/// Keys of the map that a stored view is.
+/// Map keys of a stored view.
 const SHARE: u8 = 0;
 const PAYLOAD: u8 = 1;
-/// What stands in front of the payload: the share, and three heads.
+/// The share and three CBOR heads, which precede the payload.
 const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
 
-/// Writes what stands in front of a payload.
+/// Writes the part that precedes the payload.
 pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write) -> io::Result<()> {
     let mut front = Vec::with_capacity(share.len() + 32);
     let mut encoder = Encoder::new(&mut front);
@@ -55,7 +54,7 @@ pub fn read(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredView
     Ok(catalog.proven.read(|| split(stored).map(|(_, payload)| payload).map_err(io::Error::other), &share)?)
 }
 
-/// The share, and the payload to be read.
+/// Splits a stored view into its share and a reader for its payload.
 fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
     let mut front = Vec::new();
     stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
@@ -76,19 +75,19 @@ fn parse_front(front: &[u8]) -> Option<(&[u8], usize, u64)> {
     Some((share, decoder.position() + head, length))
 }
 
-/// Why a view does not hold.
+/// Why a stored view cannot be opened.
 #[derive(Debug, Error)]
 pub enum StoredViewError {
-    /// Not what the store was given.
+    /// The bytes are not a share followed by a payload.
     #[error("a stored object is not share and payload")]
     Shape,
-    /// The share is no PUBLISH share.
+    /// The share is not a PUBLISH share.
     #[error(transparent)]
     Share(#[from] PublishShareError),
     /// The payload does not belong to the published object, or cannot be read.
     #[error(transparent)]
     View(ReadError),
-    /// The store cannot give it.
+    /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }

@@ -1,4 +1,4 @@
-//! Keeps the count of what this hub stores but cannot decrypt up to date, and says what to do about it.
+//! Counts what this hub stores but cannot decrypt, and says what to do about it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset r
                                  one, `cresset log fsck --repair` gets back what other hubs keep (docs/guides/recovery.md)";
 /// How often the files of `erase/` are listed.
 const PERIOD: Duration = Duration::from_secs(2);
-/// What is unreadable is tried again every so many periods: it may have been deleted. A new copy is noticed at once.
+/// Unreadable objects are checked again after this many periods, since they may have been deleted.
 const RECHECK_PERIODS: u32 = 30;
 
-/// The loss in words; `None` if there is none.
+/// Describes the loss; `None` if there is none.
 pub fn summary(unreadable: Unreadable) -> Option<String> {
     let count = |count: u64, one: &str, many: &str| match count {
         0 => None,

@@ -1,4 +1,4 @@
-//! Admission: a verified view is judged by the ingress policy and against the objects held.
+//! Admission: checks a verified view against the ingress policy and the stored objects.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use crate::review::not_taken::NotTaken;
 use crate::review::{Case, ReceivedCase};
 use crate::sightings;
 
-/// Different markings in one object: each costs a decision, and nothing else comes in meanwhile.
+/// Distinct markings in one object. Each costs a decision, and blocks other envelopes meanwhile.
 const CLASSES_MAX: usize = 1 << 12;
 
 enum Decision {
@@ -52,7 +52,7 @@ impl Intake<'_> {
             return Ok(Disposition::Admitted);
         }
         if let Some(words) = classified {
-            // No trace of it stays but the refusal: neither the envelope, for others to fetch, nor what its leaf commits to.
+            // Keep only the refusal: no envelope for others to fetch, and no opening.
             reception.destroyed = Some(received.digest());
             let reason = (NotTaken::Classified, words);
             return Ok(refuse(self.ingest, received, Outcome::RefusedByPolicy, reason, reception));
@@ -66,7 +66,7 @@ impl Intake<'_> {
             Decision::Admit => check(self.ingest, &share, view.units().len() as u64, format_fault),
             decision => decision,
         };
-        // It may come again after damage took it: what a person decided still counts.
+        // The object may arrive again after a repair; a person's earlier decision still applies.
         let decision = match (decision, standing_before(self.ingest, received, &share)?) {
             (_, Some(ObjectStanding::Dropped)) => Decision::Refuse(NotTaken::Policy, "a person dropped it".to_owned()),
             (Decision::Hold(reason, _), Some(ObjectStanding::Admitted)) if reason.remedy().is_none() => Decision::Admit,
@@ -75,7 +75,7 @@ impl Intake<'_> {
         if matches!(decision, Decision::Hold(..)) && !self.has_room(&received.log)? {
             return Err(ReceiveError::ReviewFull);
         }
-        // From here on the envelope is dealt with, whatever the outcome.
+        // From here on the envelope counts as handled, whatever the outcome.
         reception.opening = Some(opening);
         let (standing, held) = match decision {
             Decision::Admit => (ObjectStanding::Admitted, None),
@@ -103,7 +103,8 @@ impl Intake<'_> {
     }
 }
 
-/// What an object contradicts among those that were taken: its log, its owner, or the same version of it.
+/// The conflict, if any, between an object and what is stored: a forked log, another owner, or other content for its
+/// version.
 pub fn contradiction(
     ingest: &Ingest,
     origin: HubId,
@@ -131,7 +132,7 @@ fn decide(ingest: &Ingest, origin: HubId, received: &Received, view: &VerifiedVi
     Ok(by_policy(ingest, origin, &received.leaf, view))
 }
 
-/// Why the policy in force refuses for good what waits for a person, if it does.
+/// The reason, if the policy in force now refuses an object that is held for review.
 pub fn refusal(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
     match by_policy(ingest, origin, leaf, view) {
         Decision::Refuse(_, words) => Some(words),
@@ -158,7 +159,7 @@ fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
     let situation = Situation {
         own_groups: snapshot.groups_of(own),
-        // Only what came by delivery is direct: an announced envelope is relayed, whatever its header says.
+        // Only a delivery is direct: an announced envelope is relayed, whatever its header says.
         direct: leaf.kind == LeafKind::Private,
         owner: true,
         own_hub: Some(ingest.me),
@@ -174,8 +175,8 @@ fn by_policy(ingest: &Ingest, origin: HubId, leaf: &Leaf, view: &VerifiedView) -
     ask(schema, &ingest.policy.current(), view.units(), &principal, &situation)
 }
 
-/// Asks about each class of units, as its owner's hub did: a merged marking is none that anybody stated, and rules may miss it. One unit
-/// that may not come in keeps the object out, for nothing can be taken out of it.
+/// Evaluates each class of units, as the owner's hub did, because rules may not match a merged marking. One refused
+/// unit refuses the object, since units cannot be removed from it.
 fn ask(
     schema: &dyn Schema,
     engine: &Engine,
@@ -198,7 +199,7 @@ fn ask(
             continue;
         }
         let waits = decision.waits_for_review();
-        // Where one rule says no for good, its words count and not those of a rule that asks for a look.
+        // Report the rule that refuses, in preference to one that asks for review.
         let rule = decision.rules.iter().find(|rule| waits || !rule.review);
         let words = rule.map_or_else(String::new, |rule| format!("{}: {}", rule.id, rule.words));
         if !waits {
@@ -220,7 +221,7 @@ fn standing_before(
     Ok(ingest.store.object(&name)?.map(|record| record.standing))
 }
 
-/// What policy does not ask.
+/// The checks that are not part of policy.
 fn check(ingest: &Ingest, share: &PublishShare, units: u64, format_fault: Option<String>) -> Decision {
     if let Some(fault) = checks::marking_fault(&share.marking, ingest.log.now()) {
         return hold(NotTaken::Marking, fault);
@@ -279,7 +280,7 @@ pub(super) fn refuse(
 /// A statement for the next slot leaf.
 fn statement(ingest: &Ingest, received: &Received, outcome: Outcome, reason: Option<&(NotTaken, String)>) -> Vec<u8> {
     let target = LeafRef { log: received.log, index: received.index, leaf: received.leaf.hash() };
-    // The code alone: the words of a national rule are nobody else's business.
+    // Only the code: the text of a national rule is not shared.
     let reason = reason.map(|(reason, _)| reason.code().to_owned());
     codec::encode(&Statement::Receive { target, outcome, at: ingest.log.now(), reason })
 }

@@ -1,4 +1,4 @@
-//! What policy cannot see of another hub's object: whether its marking makes sense, and whether this program can use it.
+//! Checks of another hub's object that policy cannot make: a consistent marking, and a usable format.
 
 use cresset_interop::{Formats, RebuildError};
 use cresset_policy::detectors::{DetectorError, refuse_classified};
@@ -9,7 +9,7 @@ use cresset_protocol::object::view::VerifiedView;
 /// How far clocks of two hubs may differ, in seconds.
 const CLOCK_SECONDS_MAX: u64 = 300;
 
-/// Why its own hub should not have released something with this marking.
+/// Why the owner should not have released an object with this marking.
 pub(super) fn marking_fault(marking: &Handling, now: UnixSeconds) -> Option<&'static str> {
     let is_held = marking.held.is_some_and(|held| held != HeldReason::Classified);
     match (marking.not_before, marking.destroy_by) {
@@ -20,7 +20,7 @@ pub(super) fn marking_fault(marking: &Handling, now: UnixSeconds) -> Option<&'st
     }
 }
 
-/// What may be said of an object with a classification mark: whose mark it is. Nothing that its sender wrote may be repeated.
+/// Names only the authority of a classification mark: no text of the sender may be repeated.
 pub(super) fn classification(view: &VerifiedView) -> Option<String> {
     if let Err(DetectorError::Classified { authority, .. }) = refuse_classified(view.units()) {
         return Some(format!("{authority} classification mark"));

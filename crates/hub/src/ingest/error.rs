@@ -1,4 +1,4 @@
-//! Why an envelope cannot be dealt with.
+//! Why an envelope cannot be handled.
 
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::ids::{KeyPeriod, LogId};
@@ -6,13 +6,13 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-/// Why an envelope cannot be dealt with.
+/// Why an envelope cannot be handled.
 #[derive(Debug, Error)]
 pub enum ReceiveError {
     /// The log is in no roster that this hub knows.
     #[error("log `{0}` is in no roster that this hub knows")]
     UnknownLog(LogId),
-    /// Not the bytes that the header names.
+    /// The body does not match its header.
     #[error("the envelope is not the one that its header names")]
     Body,
     /// The leaf has no envelope.
@@ -27,13 +27,13 @@ pub enum ReceiveError {
     /// An envelope in a leaf of a kind that cannot carry it.
     #[error("an audience envelope in a {0} leaf")]
     LeafKind(LeafKind),
-    /// The roster gives this hub a key that is not in its files.
+    /// The roster lists a key for this hub that is not in its files.
     #[error("the encryption key of period {0} is not in this hub's files")]
     KeyNotHeld(KeyPeriod),
-    /// Too many objects of its hub wait for a person already: it comes again later, when there may be room.
+    /// Too many objects of that hub are held for review. The envelope is retried later.
     #[error("too many objects of this hub wait for review")]
     ReviewFull,
-    /// It does not open.
+    /// Decryption failed.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The database.
@@ -42,12 +42,12 @@ pub enum ReceiveError {
 }
 
 impl ReceiveError {
-    /// Whether another try can never succeed. A roster, a key file or the disk may still come right.
+    /// Whether a retry can never succeed. A missing roster, key file or disk may still come back.
     pub(crate) const fn is_final(&self) -> bool {
         matches!(self, Self::NoHeader | Self::LeafKind(_) | Self::Open(_)) && !self.is_of_bytes()
     }
 
-    /// Whether the bytes could not be read as they are named: that says nothing about the envelope, which other hubs may give whole.
+    /// Whether this copy is damaged. Another hub may still have an intact one.
     pub(crate) const fn is_of_bytes(&self) -> bool {
         matches!(self, Self::Store(_) | Self::Open(OpenError::Read(_) | OpenError::Layout(_)))
     }

@@ -1,4 +1,4 @@
-//! The inbox: leaves whose envelopes, keys or openings are still to come. It is durable; everything else starts from it.
+//! The inbox: a durable list of leaves whose envelopes, keys or openings are still missing.
 
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
@@ -13,12 +13,13 @@ use super::open::is_excluded;
 use super::{Arrival, Body, Ingest, Intake, PENDING_BYTES_MAX, ReceiveError, Received, defer};
 use crate::log::relay::may_fetch;
 
-/// Rows of one log looked at in one round.
+/// Rows of one log per round.
 const ROUND: usize = 1_024;
 
-/// Looks again at what is due: envelopes whose key has come, or that a restart interrupted. `fetch` takes a leaf whose
-/// envelope is missing, or says that it has no room; then the leaf stays due. So does one with a large envelope, which `open_apart`
-/// is offered. Gives whether more may be due.
+/// Retries the rows that are due, and returns whether more may be due.
+///
+/// `fetch` queues a missing envelope, or returns false if it has no room. `open_apart` is offered each large envelope.
+/// In both cases the leaf stays due.
 pub(crate) fn work_off(
     ingest: &Ingest,
     mut fetch: impl FnMut(LogId, LeafIndex, &EnvelopeHeader) -> bool,
@@ -43,7 +44,7 @@ pub(crate) fn work_off(
                 Ok(Look::Missing(header)) if fetch(*log, *index, &header) => Awaits::Envelope,
                 Ok(Look::Missing(_)) => break,
                 Ok(Look::Damaged) => Awaits::Opening,
-                // One row that cannot be read holds up no other.
+                // An unreadable row must not block the others.
                 Err(error) => {
                     tracing::error!(%log, %index, %error, "a leaf of the inbox cannot be dealt with");
                     Awaits::Opening
@@ -52,18 +53,18 @@ pub(crate) fn work_off(
             postpone.push((*log, *index, after(ingest, row.attempts, awaits)));
         }
     }
-    // First: a grant among the stored envelopes wakes what waits for its key.
+    // Stored first, because a grant among the stored envelopes wakes the rows that wait for its key.
     ingest.store.put_inbox(&postpone)?;
     take_stored(ingest, &stored, open_apart)?;
     Ok(more)
 }
 
-/// Makes everything that awaits an envelope due: a peer has come that may have it.
+/// Makes every row that waits for an envelope due, because a new peer may have it.
 pub(crate) fn wake_missing(ingest: &Ingest) -> Result<(), StoreError> {
     ingest.store.logs()?.iter().try_for_each(|log| ingest.store.wake_inbox(&log.id, Awaits::Envelope, ROUND))
 }
 
-/// Entries of some leaves of a log, in their order. One that cannot be read is `None` and hides no other.
+/// The entries of some leaves, in order. An unreadable entry is `None`.
 pub fn entries(ingest: &Ingest, log: &LogId, indexes: &[LeafIndex]) -> Vec<Option<Entry>> {
     if let Ok(entries) = ingest.store.entries_at(log, indexes) {
         return entries.into_iter().map(Some).collect();
@@ -75,7 +76,7 @@ pub fn entries(ingest: &Ingest, log: &LogId, indexes: &[LeafIndex]) -> Vec<Optio
     indexes.iter().map(read).collect()
 }
 
-/// Deals with envelopes that the store holds, a bounded number of bytes at a time.
+/// Handles stored envelopes, in batches of bounded size.
 fn take_stored(
     ingest: &Ingest,
     leaves: &[(LogId, LeafIndex)],
@@ -121,7 +122,7 @@ fn take(intake: &mut Intake<'_>, batch: Vec<Received>) {
 
 enum Look {
     DealtWith,
-    /// Its envelope is here, and so may be its key.
+    /// The envelope is stored, and its key may be too.
     Stored,
     AwaitsKey,
     Missing(Box<EnvelopeHeader>),
@@ -160,11 +161,11 @@ fn look(ingest: &Ingest, log: &LogId, index: LeafIndex, entry: Entry) -> Result<
     if awaits_key {
         return Ok(Look::AwaitsKey);
     }
-    // Damage can take the envelope and leave its standing.
+    // After disk damage the status may remain without the envelope.
     Ok(if ingest.store.holds_envelope(&digest)? { Look::Stored } else { Look::Missing(Box::new(header)) })
 }
 
-/// The row of a leaf that failed or waits, one attempt later.
+/// The inbox row after one more failed attempt.
 pub(super) fn postponed(
     ingest: &Ingest,
     log: &LogId,
@@ -175,7 +176,7 @@ pub(super) fn postponed(
     Ok(after(ingest, attempts, awaits))
 }
 
-/// A new key: everything of this log that waits for one is due now.
+/// After a new key: makes every row of this log due that waits for one.
 pub(super) fn wake(ingest: &Ingest, log: &LogId) -> Result<(), StoreError> {
     ingest.store.wake_inbox(log, Awaits::Key, ROUND)
 }

@@ -1,7 +1,7 @@
-//! Receiving: an envelope whose leaf stands under a verified checkpoint is opened, checked, decided on, stored.
+//! Ingest: opens, checks, admits and stores envelopes whose leaves are under a verified checkpoint.
 //!
-//! `Envelope` -> `OpenedEnvelope` -> admitted object: each step accepts only what the one before it produced. What opens and is
-//! not taken leaves a statement with a reason. What one batch of envelopes leaves behind is stored in one synced write.
+//! Each step accepts only the type that the previous one produced. A refusal leaves a statement with its reason. The
+//! results of one batch are stored in one synced write.
 
 mod admit;
 mod checks;
@@ -45,13 +45,14 @@ pub(crate) use inbox::{wake_missing, work_off};
 pub(crate) use open::is_held;
 pub(crate) use upgrade::{defer, resume_deferred, revisit_refusals};
 
-/// Leaves whose outcome waits for one write.
+/// Leaves per write.
 const PENDING_MAX: usize = 1_024;
-/// Bytes of their envelopes; a larger one is written by itself.
+/// Envelope bytes per write; a larger envelope is written alone.
 const PENDING_BYTES_MAX: u64 = 16 << 20;
-/// Memory for views that are opened side by side; the rest of a batch is opened one by one. A short envelope can hold a large view.
+/// Memory for views that are opened in parallel; the rest of a batch is opened one by one. A short envelope can hold a
+/// large view.
 const OPENED_BYTES_MAX: u64 = 48 << 20;
-/// Largest envelope that is opened while everything else waits.
+/// The largest envelope that is opened while holding the ingest lock.
 const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
 
 /// Opens, admits and stores the objects of other hubs.
@@ -133,12 +134,12 @@ impl Received {
     }
 }
 
-/// The bytes of an envelope: brought, or in the store already.
+/// The body of an envelope.
 #[derive(Debug)]
 pub enum Body {
-    /// In memory, or on their way into the store.
+    /// Just received: in memory, or spooled to the store.
     Brought(Bulk),
-    /// Kept under this digest.
+    /// Already stored under this digest.
     Kept(HeaderDigest, u64),
 }
 
@@ -167,24 +168,24 @@ impl From<Vec<u8>> for Body {
 /// How an envelope got here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// Fetched: its bytes are still to be compared with the header. Then it is kept for others, openable or not.
+    /// Fetched, and not yet checked against the header. It is kept for other hubs, whether or not it opens here.
     Fetched,
-    /// Inline in an announcement that was verified; kept for others likewise.
+    /// Inline in a verified announcement; also kept for other hubs.
     Inline,
-    /// Handed over by its origin, for this hub only: not kept.
+    /// Delivered directly by its origin; not kept for others.
     Delivered,
-    /// Out of this hub's store, where it waited for its key.
+    /// Read from this hub's store, where it waited for its key.
     Stored,
 }
 
-/// What became of an envelope.
+/// The result of handling an envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disposition {
     /// Stored and served.
     Admitted,
-    /// Stored, waiting for a person.
+    /// Stored and held for review.
     Held,
-    /// Not taken, with a logged reason.
+    /// Refused, with a logged reason.
     Refused,
     /// Not for this hub.
     NotForUs,
@@ -192,26 +193,26 @@ pub enum Disposition {
     KeyLearnt,
     /// The audience's grant is not here yet.
     AwaitsKey,
-    /// Stored for others; the inbox has it opened next.
+    /// Stored for other hubs; it is opened next from the inbox.
     KeptFirst,
     /// This version cannot read it; it is tried again after the next start.
     Deferred,
-    /// It was dealt with before.
+    /// Handled before.
     Known,
 }
 
-/// A batch of envelopes being dealt with. Nothing that it says is durable before [`Intake::settle`].
+/// One batch of envelopes. Its results are not durable before [`Intake::settle`].
 pub struct Intake<'a> {
     ingest: &'a Ingest,
-    /// One batch at a time decides: two hubs' objects with one uuid must see each other.
+    /// One batch decides at a time, so that two hubs' objects with the same UUID see each other.
     _turn: MutexGuard<'a, ()>,
     pending: Vec<Reception>,
     pending_bytes: u64,
     /// Objects in `pending`: a second version of one is decided on only when the first is stored.
     uuids: BTreeSet<ObjectUuid>,
-    /// Whether a grant came in this batch: then what had no key may have one now.
+    /// Whether this batch contained a grant, so that envelopes without a key are worth retrying.
     learnt: bool,
-    /// Sightings out of objects in `pending`.
+    /// Sightings from the objects in `pending`.
     sightings: Vec<Reported>,
     /// Objects of each log in the review queue; counted when the first one of this batch is held.
     in_review: Option<BTreeMap<LogId, usize>>,
@@ -233,10 +234,9 @@ impl<'a> Intake<'a> {
         }
     }
 
-    /// Deals with envelopes in order. Idempotent: the same envelope again changes nothing. An envelope that fails now is
-    /// tried again later, unless it can never succeed.
+    /// Handles envelopes in order. Idempotent. A failed envelope is retried later unless it can never succeed.
     pub fn take(&mut self, batch: Vec<Received>) -> Vec<Result<Disposition, ReceiveError>> {
-        // A hub that leaves has declared, or is about to, that it holds nothing of others.
+        // A leaving hub declares that it holds nothing of others.
         if self.ingest.log.leaving.is_ordered() {
             return batch.iter().map(|_| Ok(Disposition::NotForUs)).collect();
         }
@@ -292,11 +292,11 @@ impl<'a> Intake<'a> {
             reception.awaits = Some(inbox::postponed(self.ingest, &received.log, received.index, awaits)?);
         }
         if reception.statement.is_some() && self.ingest.store.opening(&received.log, received.index)?.is_some() {
-            // It was stated, and shown to a person, when it came first: a repair has it opened again.
+            // Reopened after a repair: its statement and review case exist already.
             (reception.statement, reception.review) = (None, None);
         }
         self.pending_bytes += received.body.len();
-        // What was erased or must not be here stays away, here and for others.
+        // Erased or classified content is not kept for others either.
         let is_unwanted = is_erased || reception.destroyed.is_some() || is_doubtful;
         let is_relayed = matches!(received.arrival, Arrival::Fetched | Arrival::Inline) && !is_unwanted;
         let digest = received.digest();
@@ -321,7 +321,7 @@ impl<'a> Intake<'a> {
         Ok(match opened {
             Opened::View(opened) => self.admit(received, *opened, reception)?,
             Opened::Invalid(reason, opening) => {
-                // It says that the envelope is dealt with: the same delivery again makes no second statement.
+                // The opening marks the envelope as handled, so a repeated delivery makes no second statement.
                 reception.opening = Some(opening);
                 admit::refuse(
                     self.ingest,
@@ -340,7 +340,7 @@ impl<'a> Intake<'a> {
             Opened::Contacts(ReceivedContacts { issued, card, opening }) => {
                 let origin = self.ingest.membership.snapshot().roster.hub_by_log(&received.log).map(|hub| hub.id);
                 let origin = origin.ok_or(ReceiveError::UnknownLog(received.log))?;
-                // Dated by a clock that is ahead, it would hold back every later card, and never grow old.
+                // A card dated in the future would block later cards and never expire.
                 let now = self.ingest.log.now();
                 self.ingest.store.put_contacts(&origin, issued.min(now), now, &card)?;
                 reception.opening = Some(opening);
@@ -366,7 +366,7 @@ impl<'a> Intake<'a> {
         })
     }
 
-    /// Whether another object of this log fits into the review queue, and takes the place.
+    /// Reserves a place in the review queue for an object of this log, if there is one.
     pub fn has_room(&mut self, log: &LogId) -> Result<bool, StoreError> {
         let in_review = match &mut self.in_review {
             Some(counted) => counted,
@@ -378,7 +378,7 @@ impl<'a> Intake<'a> {
         Ok(fits)
     }
 
-    /// Makes everything taken so far durable, and tells whoever waits for objects.
+    /// Makes the results so far durable, and notifies waiters.
     pub fn settle(&mut self) -> Result<(), StoreError> {
         self.uuids.clear();
         self.pending_bytes = 0;
@@ -392,7 +392,7 @@ impl<'a> Intake<'a> {
             .filter(|reception| reception.audience_key.is_some())
             .map(|reception| reception.log)
             .collect();
-        // Before their objects: what comes again is known, and what got lost in between would not come again.
+        // Before their objects: after a crash in between, the objects would count as known and the sightings be lost.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
         self.ingest.store.receive(pending)?;
         granting.iter().try_for_each(|log| inbox::wake(self.ingest, log))?;
@@ -401,7 +401,7 @@ impl<'a> Intake<'a> {
     }
 }
 
-/// Deals with one envelope and makes the outcome durable.
+/// Handles one envelope and makes the result durable.
 pub fn take(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
     let mut intake = Intake::new(ingest);
     let disposition = intake.take(vec![received]).pop().unwrap_or(Ok(Disposition::Known));
@@ -409,12 +409,12 @@ pub fn take(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveE
     disposition
 }
 
-/// The same for a large one. Others are dealt with while it is opened: no alert waits for it.
+/// [`take`] for a large envelope. It is opened outside the lock, so that alerts do not wait for it.
 pub(crate) fn take_large(ingest: &Ingest, received: Received) -> Result<Disposition, ReceiveError> {
     if ingest.log.leaving.is_ordered() {
         return Ok(Disposition::NotForUs);
     }
-    // First: whatever goes wrong below, it is not tried again at once.
+    // Postpone first, so that a failure below is not retried at once.
     let later = inbox::postponed(ingest, &received.log, received.index, Awaits::Opening)?;
     ingest.store.put_inbox(&[(received.log, received.index, later)])?;
     let opened = open::open(ingest, &open::AudienceKeys::of(ingest, std::slice::from_ref(&received)), &received);

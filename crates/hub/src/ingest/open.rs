@@ -1,4 +1,4 @@
-//! Opening: which key an envelope needs, whether this hub has it, and what comes out. Reads the store, writes nothing.
+//! Finds the key for an envelope and decrypts it. Reads the store, writes nothing.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -30,11 +30,11 @@ use zeroize::Zeroizing;
 use super::{Arrival, Ingest, ReceiveError, Received, checks};
 use crate::catalog::stored_view;
 
-/// What opening an envelope gives.
+/// The result of opening an envelope.
 pub(super) enum Opened {
     /// A view of an object, verified against its share.
     View(Box<OpenedView>),
-    /// It opens, and is not what its share says.
+    /// It decrypts, but does not match its share.
     Invalid(String, Opening),
     /// It holds something that this version does not know, and a later one may.
     Unreadable(String),
@@ -48,7 +48,7 @@ pub(super) enum Opened {
     NotForUs,
     /// For an audience whose grant is not here yet.
     AwaitsKey,
-    /// So large that opening takes seconds: hubs that get it from this one are not to wait for that.
+    /// Large: it is stored first, so that hubs which fetch it from here do not wait for the decryption.
     KeptFirst,
     /// It was opened before.
     Known,
@@ -59,16 +59,16 @@ pub(super) enum Opened {
 /// A verified view with what proves it.
 pub(super) struct OpenedView {
     pub(super) view: VerifiedView,
-    /// Share and payload, on their way into the store.
+    /// Share and payload, spooled to the store.
     pub(super) stored: NewPayload,
     pub(super) opening: Opening,
-    /// Why this program could not give it back. Found out here, where many are opened at once.
+    /// Why the object cannot be rebuilt. Checked here because opening runs in parallel.
     pub(super) format_fault: Option<String>,
     /// A classification mark in it.
     pub(super) classified: Option<String>,
 }
 
-/// A card that was checked, with what proves it.
+/// A validated contact card with its opening.
 pub(super) struct ReceivedContacts {
     pub(super) issued: UnixSeconds,
     pub(super) card: Zeroizing<Vec<u8>>,
@@ -148,7 +148,7 @@ pub(super) fn is_erased(ingest: &Ingest, received: &Received) -> Result<bool, St
     Ok(standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased))
 }
 
-/// Whether what an own leaf binds is here: its opening may have come back alone, out of a backup, or have outlived damage.
+/// Whether the content of an own leaf is stored. Its opening alone may have come from a backup or survived damage.
 pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader, opening: &Opening) -> bool {
     let held = match &header.terms().addressing {
         Addressing::Grant { audience, .. } => ingest
@@ -157,7 +157,7 @@ pub(crate) fn is_held(ingest: &Ingest, index: LeafIndex, header: &EnvelopeHeader
             .and_then(|key| Ok(key.is_some() || ingest.store.has_audience_expired(&ingest.log.id, audience)?)),
         _ => own_object(ingest, index, opening),
     };
-    // What cannot be read is stored anew.
+    // What cannot be read is stored again.
     held.unwrap_or(false)
 }
 
@@ -181,7 +181,7 @@ fn is_whole(ingest: &Ingest, received: &Received) -> Result<bool, ReceiveError> 
     Ok(received.header.check_digested(digester).is_ok())
 }
 
-/// Reads the payload once: what is verified goes to the store at the same time, and is gone again if it is not taken.
+/// Verifies and spools the payload in one pass. The spooled copy is discarded if the object is refused.
 fn verified(ingest: &Ingest, received: &Received, opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
     let OpenedEnvelope { opening, payload } = opened;
     let share = match PublishShare::from_bytes(&opening.share) {
@@ -215,7 +215,7 @@ fn unreadable(part: &str) -> Opened {
     Opened::Unreadable(format!("unknown kind or field in its {part}"))
 }
 
-/// Copies what is read. A disk that does not take it is no fault of the payload.
+/// Copies what is read, and keeps write errors apart from errors of the payload.
 struct Copied<'w, R> {
     from: R,
     to: &'w mut PayloadWriter,
@@ -271,12 +271,12 @@ fn direct(ingest: &Ingest, received: &Received, stanzas: &StanzaTerms) -> Result
     }
 }
 
-/// Behind any other leaf a card would be announced and relayed: there it is no object that verifies.
+/// Only behind a PRIVATE leaf: any other leaf would announce and relay the card.
 fn is_contacts(leaf: &Leaf, opening: &Opening) -> bool {
     leaf.kind == LeafKind::Private && RecordKind::of_share(&opening.share) == Some(RecordKind::Contacts)
 }
 
-/// What is wrong with a card is said without its texts.
+/// Errors never quote the card.
 fn contacts(opened: OpenedEnvelope<impl Read>) -> Result<Opened, ReceiveError> {
     if opened.payload.len() > CONTACTS_BYTES_MAX as u64 {
         return Ok(Opened::Invalid(format!("contacts of more than {CONTACTS_BYTES_MAX} bytes"), opened.opening));
@@ -296,7 +296,7 @@ fn audience_key(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<O
     Ok(Some(key.map_err(|_| ReceiveError::AudienceKey)?))
 }
 
-/// Remembers that this hub is outside an audience, so that its envelopes do not wait for a key.
+/// Records that this hub is outside an audience, so that its envelopes do not wait for a key.
 pub(super) fn exclude(ingest: &Ingest, log: &LogId, audience: &AudienceId) -> Result<(), StoreError> {
     ingest.store.set_cursor(&exclusion(log, audience), &[1])
 }

@@ -1,4 +1,4 @@
-//! How much of this log a peer has in common with this disk.
+//! Finds how much of the local log a peer agrees with.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use thiserror::Error;
 
 use super::Lifecycle;
 
-/// How many of the first `size` leaves here a peer does not contradict. Leaves that it lacks do not count against it.
+/// The longest prefix of the first `size` leaves that a peer does not contradict. Leaves that it lacks are no
+/// contradiction.
 pub(crate) async fn common_with(
     lifecycle: &Arc<Lifecycle>,
     hub: HubId,
@@ -21,7 +22,7 @@ pub(crate) async fn common_with(
     if agrees(lifecycle, hub, head, both_have).await? {
         return Ok(size);
     }
-    // Prefixes of a common prefix are common: halve the range.
+    // Binary search: every prefix of a common prefix is common.
     let (mut common, mut other) = (0, both_have.0);
     while other - common > 1 {
         let middle = common + (other - common) / 2;
@@ -42,7 +43,7 @@ pub(super) async fn agrees(
     if size == TreeSize(0) || size == checkpoint.size {
         return Ok(size == TreeSize(0) || here.root() == checkpoint.root);
     }
-    // The path of the next leaf shows what stands before it.
+    // The inclusion path of the next leaf gives the frontier before it.
     let index = LeafIndex(size.0);
     let request = PathRequest { log: lifecycle.log.id, index, size: checkpoint.size, root: checkpoint.root };
     let path = lifecycle.network.request_path(hub, request).await.map_err(|_| CommonPrefixError::NoAnswer(hub))?;
@@ -55,7 +56,7 @@ pub(crate) fn root_at(lifecycle: &Lifecycle, size: TreeSize) -> Result<NodeHash,
     Ok(lifecycle.store.tree(&lifecycle.log.id)?.frontier_at(size)?.root())
 }
 
-/// Why it cannot be told.
+/// Why the common prefix is unknown.
 #[derive(Debug, Error)]
 pub enum CommonPrefixError {
     /// The peer gives no proof.

@@ -1,5 +1,5 @@
-//! Which log this hub writes now: recovery file and welcome may be older than the last generation, and peers know both the
-//! newest roster and the log's first leaf, which holds its manifest.
+//! Finds the log that this hub writes now. The recovery file and the welcome may be older than the last generation;
+//! peers have the newest roster and the log's first leaf, which holds its manifest.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use super::Lifecycle;
 use crate::membership::Membership;
 use crate::state::data_dir::{DataDir, DataDirError};
 
-/// How often the peers are looked at.
+/// How often peers are polled.
 const LOOK_PERIOD: Duration = Duration::from_millis(500);
 
-/// Asks peers until one has told, and leaves the manifest where the next start adopts it. Nothing of the log may be open.
+/// Asks peers until one answers, and stores the manifest for the next start. The log must not be open.
 pub async fn find(
     data_dir: &DataDir,
     membership: &Membership,
@@ -33,7 +33,7 @@ pub async fn find(
                 return data_dir.mark_log_begun(&known.value().origin);
             }
             if let Some(manifest) = manifest(network, peer.hub, &membership.snapshot().consortium(), log).await {
-                // Its first leaf is out: whatever this disk holds, the log is not a new one.
+                // Its first leaf is published, so the log is not new, whatever this disk holds.
                 data_dir.mark_log_begun(&manifest.value().origin)?;
                 return data_dir.add_next_manifest(&manifest);
             }
@@ -42,7 +42,7 @@ pub async fn find(
     }
 }
 
-/// Ends when a roster lists another log for this hub than the one that this node writes.
+/// Returns when a roster lists another log for this hub than the one that this node writes.
 pub async fn superseded(lifecycle: &Lifecycle) {
     let mut changes = lifecycle.membership.changes();
     while lifecycle.membership.own_log().is_none_or(|log| log == lifecycle.log.id) {
@@ -54,7 +54,7 @@ pub async fn superseded(lifecycle: &Lifecycle) {
     }
 }
 
-/// The log that the newest roster lists for this hub, once a peer has given the versions that are missing here.
+/// Fetches missing rosters from a peer, and returns the log that the newest one lists for this hub.
 async fn listed(membership: &Membership, network: &NetworkHandle, peer: HubId, clock: &Clock) -> Option<LogId> {
     loop {
         let before = membership.snapshot().roster.version();
@@ -62,7 +62,7 @@ async fn listed(membership: &Membership, network: &NetworkHandle, peer: HubId, c
         let RosterResponse::Rosters(rosters) = answer else { return None };
         let accepted = tokio::task::block_in_place(|| membership.accept(&rosters, clock()));
         match accepted {
-            // An answer holds a few versions only.
+            // One response holds only a few versions.
             Ok(true) => continue,
             Ok(false) => return membership.own_log(),
             Err(error) => {

@@ -1,6 +1,7 @@
-//! Leaving the consortium in order: what this hub holds of others is destroyed, its log says so, and ends with CLOSE.
+//! Leaving the consortium: destroys what this hub holds of others, logs that, and ends the log with CLOSE.
 //!
-//! The order lies on disk before anything else happens, and every step can be repeated: after a crash it begins again and states nothing twice.
+//! The order is stored first and every step is idempotent, so after a crash it starts again without duplicate
+//! statements.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
@@ -27,11 +28,11 @@ use crate::state::data_dir::DataDirError;
 use crate::state::orders::LeavingOrder;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 
-/// Pause before a step that failed is tried again.
+/// Pause before a failed step is retried.
 const RETRY: Duration = Duration::from_secs(2);
-/// Statements dropped at a time where no slot takes them any more.
+/// Statements deleted per read once the log is closed.
 const STATEMENTS_PER_READ: usize = 1_024;
-/// Row that says that what is kept was stated.
+/// Cursor that records that the legal holds were logged.
 const STATED: &str = "leaving/stated";
 
 /// Waits for an order and carries it out.
@@ -69,13 +70,13 @@ pub fn own_logs(lifecycle: &Lifecycle) -> BTreeSet<LogId> {
 }
 
 fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), LeavingError> {
-    // Whoever was taking something in has stored it when this is free; nobody begins anew.
+    // Wait for a running ingest batch to be stored; no new one starts.
     drop(lifecycle.sync.ingest.intake.lock().unwrap_or_else(PoisonError::into_inner));
     let destruction = destroy(lifecycle, leaving)?;
     if closed_at(lifecycle)?.is_some() {
         return Ok(drop_statements(lifecycle)?);
     }
-    // Behind a closed gate nothing is signed, and this disk may not even hold the end of its log.
+    // While the gate is closed nothing is signed, and this disk may lack the end of its log.
     if !lifecycle.log.writer.status().gate_open {
         return Err(LeavingError::GateClosed);
     }
@@ -86,13 +87,13 @@ fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), Leavi
     closed_at(lifecycle)?.map(drop).ok_or(LeavingError::Unsigned)
 }
 
-/// Writes slots until every statement stands in one.
+/// Writes slot leaves until every statement is in one.
 fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
     let pulse = HeartbeatWriter::resume(lifecycle.sync.clone());
     let next = || Ok::<_, StoreError>(lifecycle.store.statements(1)?.first().map(|(number, _)| *number));
     while let Some(waiting) = next()? {
         pulse.slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
-        // The leaf is queued, and takes its statements when it is written: another one would only repeat them.
+        // The leaf is queued and takes its statements when it is written; another would duplicate them.
         if next()? == Some(waiting) {
             return Err(LeavingError::Unwritten);
         }
@@ -100,7 +101,7 @@ fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
     Ok(())
 }
 
-/// Destroys what is held of others, keys last: with them a relay's copies could still be opened.
+/// Destroys what is held of other hubs, keys last.
 fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction, LeavingError> {
     let (at, mut destruction) = (lifecycle.log.now(), Destruction::Complete);
     let is_stated = lifecycle.store.cursor(STATED)?.is_some();
@@ -136,7 +137,7 @@ fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction,
     Ok(destruction)
 }
 
-/// A backup from before the end was brought back: what it held is destroyed once more, and the log says so already.
+/// After a backup from before the CLOSE was restored: the data is destroyed again, and the log already says so.
 fn drop_statements(lifecycle: &Lifecycle) -> Result<(), StoreError> {
     loop {
         let queued = lifecycle.store.statements(STATEMENTS_PER_READ)?;
@@ -164,7 +165,7 @@ fn close(lifecycle: &Lifecycle, destruction: Destruction) -> Result<(), LeavingE
     };
     let leaf = maker.public(&share, Binding([0; 32]))?;
     let key = PublishKey(domain::LOG.digest(&[b"close", lifecycle.log.id.as_bytes()]));
-    // In the lane in which everything that was appended before it is written before it.
+    // The normal lane, so that everything appended earlier is written first.
     match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Normal) {
         AppendAnswer::Signed { .. }
         | AppendAnswer::Pending { .. }

@@ -1,8 +1,8 @@
-//! What was published and is not here any more comes back from hubs that still keep the envelopes: after a restore for the
-//! recovered leaves, after a repair wherever something is missing.
+//! Fetches this hub's own envelopes back from other hubs: after a restore for the recovered leaves, after a repair for
+//! whatever is missing.
 //!
-//! Keys of audiences open first, since grants stand in front of what they grant. What no hub keeps any more stays away: the
-//! log proves that it was published, not what it was.
+//! Grants precede their envelopes in the log, so audience keys are recovered first. What no hub keeps is lost: the log
+//! proves that it was published, not what it was.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,34 +19,34 @@ use crate::ingest::{self, Arrival, Body, Received};
 use crate::log::status::Envelopes;
 use crate::sync::envelopes::fetch_envelope;
 
-/// Name of the cursor that holds the range of leaves still to be looked at.
+/// Cursor with the range of leaves still to be checked.
 const RANGE: &str = "own-log/envelopes";
-/// How often it is looked whether a hub came back that may keep what is missing.
+/// How often to check for a newly connected hub.
 const LOOK_PERIOD: Duration = Duration::from_secs(3);
 /// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 256;
 
-/// Asks for the envelopes of recovered leaves.
+/// Requests the envelopes of recovered leaves.
 pub(crate) fn want(lifecycle: &Lifecycle, from: TreeSize, to: TreeSize) -> Result<(), StoreError> {
     note(&lifecycle.store, from.0..to.0)?;
     lifecycle.log.state.envelopes.notify_one();
     Ok(())
 }
 
-/// Notes leaves whose envelopes the node looks for while it runs.
+/// Records leaves whose envelopes the running node should fetch.
 pub fn note(store: &Store, leaves: Range<u64>) -> Result<(), StoreError> {
-    // A range that was looked through is empty, and says nothing about what was lost since.
+    // An empty range is finished, and must not widen the new one.
     let (first, end) = range(store)?.filter(|(first, end)| first < end).unwrap_or((leaves.start, leaves.end));
     set_range(store, first.min(leaves.start), end.max(leaves.end))
 }
 
-/// What the last look found, once there was one. Where no leaves came back there is nothing to look for.
+/// The result of the last pass, or an empty result if there is nothing to fetch.
 pub fn found(lifecycle: &Lifecycle) -> Result<Option<Envelopes>, StoreError> {
     let is_over = range(&lifecycle.store)?.is_none_or(|(first, end)| first >= end);
     Ok(lifecycle.log.state.envelopes_found().or_else(|| is_over.then(Envelopes::default)))
 }
 
-/// Fetches for as long as the node runs. A hub is asked once for a range; whoever was away is asked when it is back.
+/// Fetches while the node runs. Each hub is asked once per range, when it is connected.
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     let mut asked = BTreeSet::new();
     loop {
@@ -72,7 +72,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
     }
 }
 
-/// Looks through a range once. What is missing is looked for again as long as some active hub was not asked.
+/// One pass over a range. Missing envelopes are retried until every active hub has been asked.
 async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<HubId>) -> Result<(), StoreError> {
     let (mut back, mut missing) = (0, Vec::new());
     let mut at = leaves.start;
@@ -118,7 +118,7 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
     let end = range(&lifecycle.store)?.map_or(leaves.end, |(_, end)| end.max(leaves.end));
     let found = Envelopes { back, missing: missing.len() as u64 };
     tracing::info!(?found, "envelopes of recovered leaves were looked for");
-    // Before the range: whoever sees that nothing is left to look at finds the result.
+    // Set before the range, so that a reader who sees an empty range finds the result.
     lifecycle.log.state.set_envelopes(found);
     set_range(&lifecycle.store, next, end)
 }
@@ -127,7 +127,7 @@ async fn pass(lifecycle: &Arc<Lifecycle>, leaves: Range<u64>, asked: &BTreeSet<H
 fn is_whole(lifecycle: &Lifecycle, index: LeafIndex, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
     match lifecycle.store.envelope_standing(&digest)?.map(|standing| standing.holding) {
-        // It is gone on purpose.
+        // Erased on purpose.
         Some(EnvelopeHolding::Erased) => return Ok(true),
         Some(_) if lifecycle.store.holds_envelope(&digest)? => {}
         _ => return Ok(false),
@@ -136,7 +136,7 @@ fn is_whole(lifecycle: &Lifecycle, index: LeafIndex, header: &EnvelopeHeader) ->
     Ok(opening.is_some_and(|opening| ingest::is_held(&lifecycle.sync.ingest, index, header, &opening)))
 }
 
-/// Whether an envelope is on this disk, or came back from the first hub that gives it.
+/// Fetches an envelope from the first hub that has it, unless it is on disk. Returns whether it is here.
 async fn take_back(lifecycle: &Arc<Lifecycle>, header: &EnvelopeHeader) -> Result<bool, StoreError> {
     let digest = header.digest();
     if lifecycle.store.holds_envelope(&digest)? {

@@ -1,8 +1,8 @@
-//! Pulls this hub's own log back from its peers after its disk was restored, without a restart.
+//! Pulls the local log back from peers after a restore, without a restart.
 //!
-//! The writer is paused, what it never signed is queued again, the missing leaves are fetched in packages and verified
-//! against a head with both signatures, and a new writer starts from there. Its gate asks the peers again: if the log grew
-//! meanwhile, all of this repeats.
+//! The writer is paused and its unsigned leaves are queued again. The missing leaves are fetched in packages and
+//! verified against a head with both signatures. A new writer then asks the peers again, and the process repeats if the
+//! log has grown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,24 +27,24 @@ use crate::log::status::LogStatus;
 use crate::policy;
 use crate::sync::gate;
 
-/// A hub that takes longer for the leaves of one request is left for the next one.
+/// After this time the next hub is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// Pause after an attempt that did not complete the log.
 const RETRY: Duration = Duration::from_secs(3);
-/// Clocks of two machines may differ by this much before a head counts as signed while this node ran.
+/// Tolerated clock skew when deciding whether a head was signed while this node ran.
 const CLOCK_SKEW_S: u64 = 5;
 
-/// Notes that this disk lost the log altogether: it is complete only once enough hubs were asked.
+/// Records that this disk lost the whole log: it counts as complete only after enough hubs have answered.
 pub(crate) fn mark_lost(store: &Store) -> Result<(), StoreError> {
     store.set_cursor(LOST, &[1])
 }
 
-/// Whether the log has to come back before anything is signed.
+/// Whether the log must be pulled back before anything is signed.
 pub fn is_wanted(lifecycle: &Lifecycle) -> Result<bool, StoreError> {
     Ok(is_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
 }
 
-/// Waits for the gate to find a peer ahead, for as long as the node runs.
+/// Recovers the log each time the gate finds a peer ahead.
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     loop {
         lifecycle.log.state.behind.notified().await;
@@ -52,7 +52,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
         if !recover(&lifecycle).await {
             return;
         }
-        // Several peers told the same; the new writer asks them all again.
+        // Several peers may have reported the same; the new writer asks them all again.
         let _ = tokio::time::timeout(Duration::ZERO, lifecycle.log.state.behind.notified()).await;
         match lifecycle.log.data_dir.awaits_next_generation() {
             Ok(false) => {}
@@ -76,7 +76,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
     }
 }
 
-/// Tries until the log is complete, or has ended; false if another node signs it, which only people can end.
+/// Retries until the log is complete or has ended. False if another node signs it, which an operator must resolve.
 async fn recover(lifecycle: &Arc<Lifecycle>) -> bool {
     while !matches!(lifecycle.log.data_dir.awaits_next_generation(), Ok(true)) {
         match attempt(lifecycle).await {
@@ -127,7 +127,7 @@ async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
         if let Some(hub) = contradicted(lifecycle, holders, newest, known(lifecycle).min(first)).await? {
             return Err(PullError::Diverged { hub, size: newest.checkpoint.size });
         }
-        // Stored before it is used: whoever is connected later, no smaller log is complete.
+        // Stored before use, so that no shorter log counts as complete later.
         let head = stored_head(lifecycle, newest).ok_or(PullError::NobodyAhead)?;
         tokio::task::block_in_place(|| lifecycle.store.commit_head(&lifecycle.log.id, &head))?;
     }
@@ -153,8 +153,7 @@ async fn attempt(lifecycle: &Arc<Lifecycle>) -> Result<(), PullError> {
     Ok(())
 }
 
-/// Who holds a head that the first `size` leaves here are no part of, if anybody does. One holder that proves nothing keeps no other
-/// from doing so.
+/// The hub, if any, whose head does not extend the first `size` local leaves. A hub without a proof is skipped.
 async fn contradicted(
     lifecycle: &Arc<Lifecycle>,
     holders: impl Iterator<Item = HubId>,
@@ -187,7 +186,7 @@ async fn heads(lifecycle: &Arc<Lifecycle>) -> (usize, Vec<(HubId, SignedCheckpoi
             Err(error) => tracing::debug!(hub = %peer.hub, %error, "a peer did not tell its head of this log"),
         }
     }
-    // The newest keys first: what somebody signed with old ones does not count against them.
+    // Newest keys first: a head signed with old keys must not outrank them.
     let since = |head: &SignedCheckpoint| {
         let directory = lifecycle.membership.snapshot().directory.clone();
         let periods = directory.log(&lifecycle.log.id)?.key_periods().iter();
@@ -233,7 +232,7 @@ fn commit(lifecycle: &Lifecycle, hub: HubId, head: &SignedCheckpoint, bytes: &[u
     let verified =
         package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint).map_err(|error| {
             match error {
-                // Leaves that do not lead to a signed head: either they are not the log's, or what is here is not.
+                // The leaves do not lead to the signed head: either they or the local ones are not the log's.
                 PackageError::Merkle(_) => PullError::Diverged { hub, size: head.checkpoint.size },
                 error => error.into(),
             }

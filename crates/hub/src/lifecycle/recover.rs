@@ -1,4 +1,4 @@
-//! After the data directory is gone: private openings come back from the backups that other hubs keep.
+//! Recovers private openings from the backups that other hubs keep, after the data directory is lost.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use crate::log::{erasures, opening_backup};
 
 /// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
-/// How often progress is looked at.
+/// How often progress is polled.
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
 
-/// What came back of a log's openings, and what did not.
+/// Which openings of a log were recovered.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Openings {
     /// Backups found at other hubs.
@@ -37,7 +37,7 @@ pub struct Openings {
     pub missing: Vec<(u64, u64)>,
 }
 
-/// The whole account of a recovery.
+/// The result of a recovery.
 #[derive(Debug, Serialize)]
 pub struct Recovered {
     /// Origin of the log.
@@ -50,7 +50,8 @@ pub struct Recovered {
     pub envelopes: Envelopes,
 }
 
-/// Waits until the log is back and may be signed, then brings back what else can be had. `say` hears what goes on.
+/// Waits until the log is back and can be signed, then recovers envelopes and openings. `say` receives progress
+/// messages.
 pub async fn run(
     lifecycle: &Arc<Lifecycle>,
     recovery: &EncryptionKeyPair,
@@ -78,14 +79,14 @@ pub async fn run(
     Ok(Recovered { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes })
 }
 
-/// A PRIVATE leaf: one of many binds a backup, and only keepers know which.
+/// A PRIVATE leaf that may bind a backup; only the hubs that keep it know.
 struct Candidate {
     index: LeafIndex,
     leaf: Leaf,
     header: HeaderDigest,
 }
 
-/// Asks every connected hub for the backups of this log and takes in what opens and fits.
+/// Asks every connected hub for this log's backups, and stores the openings that verify.
 async fn openings(lifecycle: &Arc<Lifecycle>, recovery: &EncryptionKeyPair) -> Result<Openings, StoreError> {
     let mut found = Openings::default();
     let mut candidates = candidates(lifecycle)?;
@@ -128,14 +129,14 @@ fn candidates(lifecycle: &Lifecycle) -> Result<Vec<Candidate>, StoreError> {
     Ok(out)
 }
 
-/// Which of these a hub keeps: one octet of each is asked for.
+/// Which of these a hub keeps, found by requesting one byte of each.
 async fn kept(lifecycle: &Lifecycle, hub: HubId, candidates: &[Candidate]) -> Result<Vec<bool>, RequestError> {
     let range = |candidate: &Candidate| EnvelopeRange { header: candidate.header, offset: 0, length: 1 };
     let answers = lifecycle.network.fetch_envelopes(hub, candidates.iter().map(range).collect()).await?;
     Ok(answers.iter().map(Result::is_ok).collect())
 }
 
-/// Fetches one backup and stores the openings in it that are their leaves'.
+/// Fetches one backup and stores the openings that match their leaves.
 async fn take(
     lifecycle: &Arc<Lifecycle>,
     hub: HubId,
@@ -185,7 +186,7 @@ fn fits(lifecycle: &Lifecycle, stands: &Leaf, leaf: &BackedUpLeaf) -> bool {
     opening && leaf.audit.as_ref().is_none_or(|audit| audit.check(&leaf.opening).is_ok())
 }
 
-/// Counts what is here and names what is not.
+/// Counts the recovered openings and lists the missing ones.
 fn account(lifecycle: &Lifecycle, found: &mut Openings) -> Result<(), StoreError> {
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind.opening_is_public() {

@@ -1,5 +1,5 @@
-//! Brings the store back to what it should be while the node runs: asks peers for the leaves that a repair could not
-//! save, and notices when a disk that was full or broken takes writes again.
+//! Online repair: fetches from peers the leaves that an offline repair could not save, and detects when a full or
+//! failed disk accepts writes again.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use thiserror::Error;
 use super::Lifecycle;
 use crate::log::erasures;
 
-/// How often it is looked whether there is something to do. Mostly that is the read of an empty family.
+/// How often to check for work. That is usually one read of an empty column family.
 const PERIOD: Duration = Duration::from_secs(5);
-/// A hub that gives a range more slowly is left for the next one.
+/// After this time the next hub is tried.
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs for as long as the node does.
+/// Runs until the node stops.
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     let mut tick = tokio::time::interval(PERIOD);
     loop {
@@ -42,8 +42,8 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
     }
 }
 
-/// Ends once the disk works again after an error that made the database give up: it has to be opened anew then. `pause` is
-/// waited first.
+/// Returns, after `pause` at the earliest, when the disk works again after a fatal database error. The database must
+/// then be reopened.
 pub async fn disk_is_back(lifecycle: &Lifecycle, pause: Duration) {
     let refused = || matches!(lifecycle.store.trouble(), Some(DiskTrouble::Refused { .. }));
     let mut tick = tokio::time::interval(PERIOD);
@@ -74,7 +74,7 @@ async fn fill(lifecycle: &Lifecycle, log: LogId, range: Range<u64>) {
 }
 
 async fn fill_from(lifecycle: &Lifecycle, hub: HubId, log: LogId, range: Range<u64>) -> Result<(), RepairError> {
-    // Under a head that ends with the gap no proof is needed: the store compares every leaf with the tree that it has.
+    // No proof is needed with a head that ends at the gap: the store checks each leaf against its tree.
     let request =
         EntriesRequest { log, from: LeafIndex(range.start), to: LeafIndex(range.end), head: TreeSize(range.end) };
     let mut packages = lifecycle.network.fetch_entries(hub, request).await?;
@@ -97,7 +97,7 @@ async fn fill_from(lifecycle: &Lifecycle, hub: HubId, log: LogId, range: Range<u
     Ok(())
 }
 
-/// Why a hub's answer did not fill a gap.
+/// Why a hub's response did not fill a gap.
 #[derive(Debug, Error)]
 enum RepairError {
     #[error(transparent)]

@@ -1,7 +1,7 @@
-//! Publishes that a closed generation did not keep, or that a restored disk decided on under an old policy, are made again.
+//! Repeats publishes that a closed generation did not keep, or that a restored disk decided under an old policy.
 //!
-//! Their leaves are bound to the old log or policy and cannot stay. The object and what was asked for are still here, so that each is
-//! decided on anew, under the roster and policy in force, with the same idempotency keys.
+//! Their leaves are bound to the old log or policy. Each object is decided again under the current roster and policy,
+//! with the same idempotency keys.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use crate::log::is_kept;
 use crate::order::PublishOrder;
 use crate::publish::{self, Outcome, PublishError};
 
-/// How often it is looked whether the gate is open.
+/// How often the gate is polled.
 const GATE_PERIOD: Duration = Duration::from_secs(1);
-/// Pause before what was refused is tried again.
+/// Pause before a refused publish is retried.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// Makes all of them, whenever there are some.
+/// Repeats such publishes whenever there are any.
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     loop {
         if !lifecycle.log.writer.status().gate_open {
@@ -48,9 +48,9 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
 
 /// Why a publish was not made again.
 enum Refused {
-    /// Another try would end the same: something newer was published since, or the object is damaged.
+    /// Permanent: a newer version was published, or the object is damaged.
     ForGood(String),
-    /// The roster, the policy, a key or the writer may allow it later. It was acknowledged, so it stays.
+    /// Temporary: the roster, the policy, a key or the writer may allow it later. It was acknowledged, so it is kept.
     ForNow(String),
 }
 
@@ -81,16 +81,16 @@ fn pass(lifecycle: &Lifecycle) -> Result<usize, StoreError> {
 fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
     let Asked { mut object, order, seed, approval, was_kept_at_home } =
         read(lifecycle, closed).map_err(Refused::ForGood)?;
-    // Another TLP may have been agreed since for what nobody labelled.
+    // The default TLP for unlabelled objects may have changed.
     lifecycle.publisher.policy.current().label(&mut object);
     let parsed = Parsed { object, warnings: Vec::new() };
     let mut plans = publish::plan_as_marked(&lifecycle.publisher, parsed, &order).map_err(refused)?;
     plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
-    // With another seed, who took it from the closed generation would hold it for review as a version with two contents.
+    // With another seed, hubs that have the earlier copy would see two contents for one version.
     for planned in &mut plans {
         planned.seed = seed.clone();
         planned.keep_at_home = was_kept_at_home;
-        // It counts only if the same would go to the same hubs.
+        // An approval is valid only if the same units go to the same hubs.
         planned.plan.audit.approval = approval.clone();
         if planned.plan.audit.check_approval().is_err() {
             planned.plan.audit.approval = None;
@@ -115,7 +115,7 @@ fn refused(error: PublishError) -> Refused {
     }
 }
 
-/// A publish as it was.
+/// The original publish.
 struct Asked {
     object: CtiObject,
     order: PublishOrder,

@@ -1,6 +1,6 @@
-//! The next generation of this hub's log, after the current one was lost or forked.
+//! Starts the next generation of the local log after a loss or a fork.
 //!
-//! The hub asks with new keys; the officers list the log in a roster; this node then starts anew with it.
+//! The hub requests it with new keys, the officers list it in a roster, and the node restarts with it.
 
 use std::sync::Arc;
 
@@ -32,9 +32,9 @@ pub struct NextGeneration {
     pub before: Prologue,
 }
 
-/// Makes keys, manifest and request. May be called again: the officers list whichever they like.
+/// Generates keys, manifest and request. It may be called again; the officers list one of the requests.
 ///
-/// The request says where the log ends, so nothing more is signed from here on: publishes are queued for the next generation.
+/// The request fixes where the log ends, so nothing more is signed, and publishes are queued for the next generation.
 pub async fn request(
     lifecycle: &Arc<Lifecycle>,
     keys: &dyn KeyStore,
@@ -42,7 +42,7 @@ pub async fn request(
 ) -> Result<NextGeneration, SuccessionError> {
     let before = lifecycle.log.state.standing();
     let signs = before == LogStatus::Writer && !lifecycle.log.writer.status().halted;
-    // First: nobody resumes the writer of a log that ends.
+    // Set first, so that nothing resumes the writer.
     lifecycle.log.state.set(LogStatus::Ending);
     tokio::task::block_in_place(|| lifecycle.log.writer.pause());
     let made = make(lifecycle, keys, reason).await;
@@ -89,7 +89,7 @@ async fn make(
     Ok(NextGeneration { request: request.to_bytes(), manifest, before })
 }
 
-/// Ends once the roster lists the next generation that this hub asked for.
+/// Returns once the roster lists the requested next generation.
 pub async fn listed(lifecycle: &Lifecycle) {
     let mut changes = lifecycle.membership.changes();
     loop {
@@ -106,7 +106,7 @@ pub async fn listed(lifecycle: &Lifecycle) {
     }
 }
 
-/// Before anything of the log is opened: takes over a next generation that the roster lists.
+/// Switches to a next generation that the roster lists. Call it before the log is opened.
 pub fn adopt(data_dir: &DataDir, roster: &VerifiedRoster, me: &HubId) -> Result<(), DataDirError> {
     match is_listed(data_dir, roster, me)? {
         Some(next) => data_dir.adopt_next_manifest(&next),
@@ -123,7 +123,7 @@ fn is_listed(
     current.map_or(Ok(None), |log| data_dir.next_manifest(&log.id))
 }
 
-/// The largest signed tree of this log that no connected peer contradicts, nor a proof that it forked.
+/// The largest signed tree that neither a connected peer nor fork evidence contradicts.
 async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash), SuccessionError> {
     let signed = lifecycle.store.head(&lifecycle.log.id)?.map_or(TreeSize(0), |head| head.head.size);
     let held = lifecycle.store.log_size(&lifecycle.log.id)?;
@@ -132,7 +132,7 @@ async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash),
         if let Ok(Some(head)) = gate::head_at(&lifecycle.sync, peer.hub).await {
             match common_prefix::common_with(lifecycle, peer.hub, &head, size).await {
                 Ok(common) => size = common,
-                // As if it were not connected: one hub must not keep another from going on.
+                // Treat it as not connected: one hub must not be able to block another.
                 Err(error @ CommonPrefixError::NoAnswer(_)) => tracing::warn!(%error, "its word does not count"),
                 Err(error) => return Err(error.into()),
             }
@@ -144,10 +144,10 @@ async fn last_common(lifecycle: &Arc<Lifecycle>) -> Result<(TreeSize, NodeHash),
 /// Why there is no request.
 #[derive(Debug, Error)]
 pub enum SuccessionError {
-    /// A peer contradicts this log and does not say from where on.
+    /// A peer contradicts this log without proving from where.
     #[error(transparent)]
     Shared(#[from] CommonPrefixError),
-    /// No further generation has a name.
+    /// The generation numbers are used up.
     #[error("this log has no further generation")]
     Generations,
     /// The token.

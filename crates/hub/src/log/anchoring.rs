@@ -12,7 +12,7 @@ use crate::membership::Snapshot;
 /// With fewer other Member States, a majority says no more than a single confirmation. The auditor counts in the same way.
 const MAJORITY_STATES_MIN: usize = 3;
 
-/// What this hub knows about one log at one moment.
+/// The confirmations of one log at one moment.
 #[derive(Clone, Debug)]
 pub struct Confirmations {
     /// Active Member States other than the owner's.

@@ -47,7 +47,7 @@ struct Open {
     key: std::sync::Arc<AudienceKey>,
     until: UnixSeconds,
     envelopes: u64,
-    /// Whether its grant is durably in the log. Until then nobody but the publish that grants it may use the key.
+    /// Whether its grant is durably logged. Until then only the publish that grants the key may use it.
     logged: bool,
 }
 
@@ -60,8 +60,8 @@ pub struct Granted {
 }
 
 impl Audiences {
-    /// Holds off everybody else who needs a new grant, unless keys for all these audiences are in force. A key is shared
-    /// only once its grant is durable: otherwise an envelope could outlive a grant that was never logged.
+    /// Takes the lock for new grants, unless all these audiences have keys. A key is shared only once its grant is
+    /// durable, or an envelope could outlive a grant that was never logged.
     pub(crate) fn reserve<'a>(
         &self,
         snapshot: &Snapshot,
@@ -88,7 +88,7 @@ impl Audiences {
         })
     }
 
-    /// Gives the key of an audience, granting a new one where there is none in force. `members` need not name oneself.
+    /// The key of an audience, with a new grant if none is in force. `members` need not include this hub.
     pub(crate) fn key_for(
         &self,
         store: &Store,
@@ -112,13 +112,13 @@ impl Audiences {
         let info = AudienceKeyInfo { serial, granted: maker.time, destroy_after: None };
         store.put_audience_key(maker.log, key.id(), key.secret_bytes(), info)?;
         let key = std::sync::Arc::new(key);
-        // Keys of an older roster are of no use any more: every roster change means new audiences.
+        // Every roster change starts new audiences.
         state.open.retain(|(digest, _), open| *digest == name.0 && open.in_force(maker.time));
         state.open.insert(name, Open { key: key.clone(), until, envelopes: 1, logged: false });
         Ok(Granted { key, grant: Some(grant) })
     }
 
-    /// Shares a key whose grant is durably in the log.
+    /// Shares a key once its grant is durably logged.
     pub fn settle(&self, key: &AudienceKey) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.open.values_mut().filter(|open| open.key.id() == key.id()).for_each(|open| open.logged = true);
@@ -152,7 +152,7 @@ impl State {
         Ok(())
     }
 
-    /// Serials ascend for ever, across restarts and restores: after the highest in the store.
+    /// Serials always ascend, across restarts and restores.
     fn take_serial(&mut self, store: &Store, maker: &LeafMaker<'_>) -> Result<GrantSerial, AudienceError> {
         let highest = store.highest_grant_serial(maker.log)?.0;
         let next = highest.max(self.last_serial) + 1;
@@ -161,7 +161,7 @@ impl State {
     }
 }
 
-/// Keys of all active hubs in one period, with who is meant.
+/// The keys of all active hubs in one period, each marked as a member or not.
 pub fn recipients<'a>(
     snapshot: &'a Snapshot,
     members: &BTreeSet<HubId>,
@@ -228,7 +228,7 @@ fn grant_leaf(
 /// Why there is no audience key.
 #[derive(Debug, Error)]
 pub enum AudienceError {
-    /// The cap on grants.
+    /// The hourly limit on grants is reached.
     #[error("more than {GRANTS_PER_HOUR_MAX} audiences in an hour\nhint: publish to fewer different sets of hubs")]
     TooManyGrants,
     /// A hub without a key in force.

@@ -15,7 +15,7 @@ pub struct Leaving {
 }
 
 impl Leaving {
-    /// Goes on with what was ordered before a restart.
+    /// Resumes an order from before a restart.
     pub(crate) fn resume(order: Option<LeavingOrder>) -> Self {
         Self { order: watch::Sender::new(order.map(Arc::new)), trouble: Mutex::default() }
     }
@@ -25,12 +25,12 @@ impl Leaving {
         self.order.borrow().clone()
     }
 
-    /// Whether the hub takes nothing in any more, and gives nothing new out.
+    /// Whether the hub has stopped receiving and releasing.
     pub fn is_ordered(&self) -> bool {
         self.order.borrow().is_some()
     }
 
-    /// Begins. The order is on disk already.
+    /// Starts leaving. The order must be on disk already.
     pub fn begin(&self, order: LeavingOrder) {
         self.order.send_replace(Some(Arc::new(order)));
     }
@@ -40,7 +40,7 @@ impl Leaving {
         self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Refuses what a hub that leaves does not do.
+    /// Fails if the hub is leaving.
     pub fn check(&self) -> Result<(), ServiceError> {
         match self.order() {
             None => Ok(()),

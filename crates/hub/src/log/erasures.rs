@@ -1,5 +1,5 @@
-//! A restored disk may hold again what was destroyed since its backup: every WITHDRAW and ERASE of the own log is applied
-//! once more before anything that it names is given out.
+//! Applies every WITHDRAW and ERASE of the local log again, because a restored disk may hold what was destroyed after
+//! its backup.
 
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, NodeHash, TreeSize};
 use cresset_protocol::log::entry::Entry;
@@ -10,19 +10,19 @@ use cresset_provenance::StoreError;
 
 use super::{LocalLog, mark, set_mark};
 
-/// Name of the cursor that holds the size of the log up to which this is done.
+/// Cursor with the log size up to which this is done.
 const DONE: &str = "own-log/erasures";
 /// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
 
-/// Applies what newer leaves say. Costs nothing where there are none.
+/// Applies the leaves since the last call.
 pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
     let size = local.store.log_size(&local.id)?;
     let mut at = done(local)?.0;
     while at < size.0 {
         let entries = match local.store.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0)) {
             Ok(entries) if !entries.is_empty() => entries,
-            // Damaged leaves that peers give back; this goes on when they have.
+            // Stop at a gap; this resumes when peers have filled it.
             Ok(_) | Err(StoreError::Gap { .. }) => break,
             Err(error) => return Err(error),
         };
@@ -34,7 +34,7 @@ pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
     set_mark(local, DONE, &at.to_be_bytes())
 }
 
-/// The log has other leaves from here on than those that were looked at.
+/// Rewinds the cursor, because the leaves from `size` on have been replaced.
 pub(crate) fn look_again_from(local: &LocalLog, size: TreeSize) -> Result<(), StoreError> {
     if size < done(local)? { set_mark(local, DONE, &size.0.to_be_bytes()) } else { Ok(()) }
 }
@@ -65,7 +65,7 @@ fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Every copy of the version that a PUBLISH names.
+/// Erases every copy of the version that a PUBLISH names.
 fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> {
     let opening = local.store.opening(&local.id, target)?;
     let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());

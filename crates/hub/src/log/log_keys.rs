@@ -1,4 +1,4 @@
-//! Log keys in the key store: how they are named, and in which of the roster's periods this hub can sign.
+//! The names of log keys in the key store, and the roster periods in which this hub can sign.
 
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::roster::LogEntry;
@@ -19,8 +19,7 @@ pub fn names(origin: &Origin, period: usize) -> Result<LogKeyNames, KeyStoreErro
     Ok(LogKeyNames { p384: name(&standard.log_p384)?, ml_dsa_65: name(&standard.log_ml_dsa)? })
 }
 
-/// The periods of a log whose keys are in the key store. What the roster lists and the store lacks has ended, or is somebody
-/// else's.
+/// The periods whose keys are in the key store. A listed period without keys has ended or is not this hub's.
 pub fn held(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<SigningPeriod>, KeyStoreError> {
     let mut held = Vec::new();
     let Ok(origin) = Origin::parse(&log.origin) else { return Ok(held) };
@@ -33,7 +32,7 @@ pub fn held(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<SigningPeriod>, K
     Ok(held)
 }
 
-/// Makes the keys that are not there yet.
+/// Generates the keys that do not exist yet.
 pub fn make(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<LogKeys, KeyStoreError> {
     let p384 = match keys.p384(&names.p384) {
         Err(KeyStoreError::NotFound { .. }) => keys.generate_p384(&names.p384)?,
@@ -46,7 +45,7 @@ pub fn make(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<LogKeys, KeyStor
     Ok(LogKeys { p384, ml_dsa_65 })
 }
 
-/// Destroys both keys. One that is gone already was destroyed before.
+/// Destroys both keys. Idempotent.
 pub(crate) fn destroy(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<(), KeyStoreError> {
     for name in [&names.p384, &names.ml_dsa_65] {
         match keys.destroy(name) {

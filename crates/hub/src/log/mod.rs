@@ -62,7 +62,7 @@ impl LocalLog {
     }
 }
 
-/// A progress mark of the log that this hub writes now. A next generation begins without any.
+/// Reads a progress mark of the current log. A new generation starts without marks.
 pub fn mark(local: &LocalLog, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
     local.store.cursor(&format!("{name}/{}", local.id))
 }
@@ -72,12 +72,12 @@ pub fn set_mark(local: &LocalLog, name: &str, value: &[u8]) -> Result<(), StoreE
     local.store.set_cursor(&format!("{name}/{}", local.id), value)
 }
 
-/// Whether it is in the log, or will be without anybody doing anything.
+/// Whether the append is logged, or will be without further action.
 pub fn is_kept(answer: &AppendAnswer) -> bool {
     is_durable(answer) || matches!(answer, AppendAnswer::Repeated { .. })
 }
 
-/// Whether the writer keeps what it was given.
+/// Whether the writer stored the append durably.
 pub(crate) fn is_durable(answer: &AppendAnswer) -> bool {
     matches!(answer, AppendAnswer::Signed { .. } | AppendAnswer::Pending { .. } | AppendAnswer::Queued)
 }

@@ -1,4 +1,4 @@
-//! Opening backups: making one for each slot leaf, keeping those of others, reading one's own again.
+//! Backups of private openings: one per slot leaf, kept by other hubs.
 
 use cresset_crypto::envelope::{DirectRecipients, Draft, EncryptError, RosterTerms, encrypt_direct};
 use cresset_protocol::codec;
@@ -14,7 +14,7 @@ use thiserror::Error;
 use super::{LocalLog, mark, set_mark};
 use crate::membership::is_eea;
 
-/// Name of the cursor that holds the size up to which the log's openings are backed up.
+/// Cursor with the log size up to which openings are backed up.
 const DONE: &str = "own-log/backed-up";
 /// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
@@ -29,9 +29,9 @@ pub struct NextBackup {
     pub body: Vec<u8>,
     /// Who keeps it.
     pub(crate) keepers: Vec<HubId>,
-    /// Size of the log up to which it covers.
+    /// The log size that it covers.
     to: TreeSize,
-    /// Whether more waits for another backup.
+    /// Whether another backup is needed.
     pub more: bool,
 }
 
@@ -45,7 +45,7 @@ pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBacku
     let draft = Draft {
         consortium: &local.consortium,
         log: &local.id,
-        // Keepers give it back to this hub and to nobody else.
+        // The hubs that keep it return it only to this hub.
         relay: Relay::Nobody,
         opening: slot,
         payload: &payload,
@@ -64,7 +64,7 @@ pub fn next(local: &LocalLog, slot: &Opening) -> Result<NextBackup, OpeningBacku
     Ok(NextBackup { header, body, keepers: keepers_of(local, &local.id), to: backup.to, more })
 }
 
-/// Notes that a backup is durably in the log. Losing the note only makes the next backup longer.
+/// Records that a backup is durably logged. If the record is lost, the next backup is only longer.
 pub fn done(local: &LocalLog, backup: &NextBackup) -> Result<(), StoreError> {
     set_mark(local, DONE, &backup.to.0.to_be_bytes())
 }
@@ -78,7 +78,7 @@ pub(crate) fn keepers_of(local: &LocalLog, log: &LogId) -> Vec<HubId> {
     keepers(log, others.map(|hub| hub.id))
 }
 
-/// Whether an envelope has the outer form of a backup: for one key and a few auditors', relayed by nobody, no larger than any.
+/// Whether an envelope looks like a backup: few recipients, not relayed, and within the size limit.
 pub(crate) fn may_be_one(header: &EnvelopeHeader) -> bool {
     let terms = header.terms();
     let for_few_keys =
@@ -86,14 +86,14 @@ pub(crate) fn may_be_one(header: &EnvelopeHeader) -> bool {
     for_few_keys && terms.relay == Relay::Nobody && terms.padded_bytes <= BACKUP_BYTES_MAX as u64
 }
 
-/// A backup in the form in which keepers hold it and give it back: its leaf does not carry the header.
+/// The stored form of a backup: header and body, since its leaf does not carry the header.
 pub(crate) fn to_kept(header: &EnvelopeHeader, body: &[u8]) -> Vec<u8> {
     let wire = header.to_wire();
     let length = u16::try_from(wire.len()).unwrap_or(u16::MAX);
     [&length.to_be_bytes(), wire.as_slice(), body].concat()
 }
 
-/// Undoes [`to_kept`] for the envelope of a leaf's X; `None` if it is another.
+/// Reverses [`to_kept`]; `None` if the header does not match the leaf's binding.
 pub(crate) fn from_kept(local: &LocalLog, binding: &HeaderDigest, kept: &[u8]) -> Option<(EnvelopeHeader, Vec<u8>)> {
     let (length, rest) = kept.split_first_chunk::<2>()?;
     let (wire, body) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;

@@ -1,4 +1,4 @@
-//! Making leaves: a share and an audit part become an opening, its commitment and the leaf that carries it.
+//! Builds leaves: a share and an audit part become an opening, its commitment, and the leaf.
 
 use cresset_crypto::{RandomnessError, random_bytes};
 use cresset_protocol::envelope::EnvelopeHeader;
@@ -10,7 +10,7 @@ use cresset_protocol::log::record::{AuditPart, Blinding, Opening};
 use cresset_provenance::NewLeaf;
 use cresset_provenance::large::Bulk;
 
-/// Where and when leaves are made.
+/// The log and time that leaves are built for.
 #[derive(Clone, Copy)]
 pub struct LeafMaker<'a> {
     /// Consortium.
@@ -23,7 +23,7 @@ pub struct LeafMaker<'a> {
     pub urgent: bool,
 }
 
-/// A record that waits for the X of its leaf.
+/// An opening and its audit part, before the leaf is built.
 pub struct Record {
     /// Share, blinding and inner MAC.
     pub opening: Opening,

@@ -7,17 +7,17 @@ use cresset_protocol::ids::{HubId, LogId};
 use super::LocalLog;
 use crate::membership::is_eea;
 
-/// Whether a peer may be given an envelope: the relay byte decides, except for the origin's own.
+/// Whether a peer may be given an envelope. The relay rule decides, except for the envelope's origin.
 pub fn may_have(local: &LocalLog, peer: &Peer, log: &LogId, relay: Relay) -> bool {
     let snapshot = local.membership.snapshot();
     let is_origin = |hub| owns(local, hub, log);
     let european = |hub| snapshot.roster.hub(hub).is_some_and(|hub| is_eea(hub.jurisdiction));
     match relay {
-        // Its own envelopes come back to a hub whose disk was restored.
+        // A restored hub gets its own envelopes back.
         _ if is_origin(peer.hub) => true,
         Relay::Members => true,
         Relay::Europe => european(&peer.hub) && (is_origin(local.me) || european(&local.me)),
-        // Narrower than Europe: from the origin itself, and only there.
+        // Only from the origin itself, and only to European hubs.
         Relay::Nobody => european(&peer.hub) && is_origin(local.me),
     }
 }
@@ -26,7 +26,7 @@ pub(crate) fn owns(local: &LocalLog, hub: HubId, log: &LogId) -> bool {
     local.membership.snapshot().roster.hub_by_log(log).is_some_and(|owner| owner.id == hub)
 }
 
-/// Whether an envelope may ride in gossip, which every member forwards.
+/// Whether an envelope may be sent inline in gossip, which every member forwards.
 pub(crate) fn may_gossip(local: &LocalLog, relay: Relay) -> bool {
     match relay {
         Relay::Members => true,

@@ -1,4 +1,4 @@
-//! Why nothing is signed, in words for people.
+//! The status of the local log, and why it is not signing.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -10,19 +10,19 @@ use tokio::sync::Notify;
 use super::LocalLog;
 use crate::log::two_person::TwoPersonRule;
 
-/// What keeps the own log from growing, apart from the writer's own gate.
+/// What stops the local log from growing, apart from the writer's own gate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LogStatus {
     /// Nothing does.
     #[default]
     Writer,
-    /// The disk was restored: leaves come back from peers.
+    /// The disk was restored, and leaves are being fetched from peers.
     PullingBack {
         /// Leaves here.
         held: TreeSize,
-        /// Leaves that the newest head seen has.
+        /// The size of the newest known head.
         of: TreeSize,
-        /// Why the last attempt ended early.
+        /// Why the last attempt failed.
         trouble: Option<String>,
     },
     /// A peer holds another history than this disk has signed.
@@ -37,36 +37,36 @@ pub enum LogStatus {
         /// Its size.
         size: TreeSize,
     },
-    /// Its next generation was asked for, which says where this one ends.
+    /// The next generation was requested, which fixes where this one ends.
     Ending,
     /// The peers are connected to another node with this hub's keys.
     Elsewhere,
-    /// Somebody signed with this hub's keys while this node ran.
+    /// Another node signed with this hub's keys while this one ran.
     SecondNode {
         /// Size of the head that this node did not sign.
         size: TreeSize,
     },
 }
 
-/// Shared by the task that pulls the log back and whoever asks how it goes.
+/// State shared by the recovery tasks and the control API.
 #[derive(Debug, Default)]
 pub struct LogState {
     standing: Mutex<LogStatus>,
-    /// Rings when a peer is ahead.
+    /// Notified when a peer is ahead.
     pub(crate) behind: Notify,
-    /// Rings when the peers are to be asked for their heads of this log.
+    /// Notified when peers should be asked for their heads of this log.
     pub ask: Notify,
-    /// Rings when envelopes of recovered leaves are to be fetched.
+    /// Notified when envelopes of recovered leaves should be fetched.
     pub envelopes: Notify,
-    /// What the last look for them found.
+    /// The result of the last such fetch.
     found: Mutex<Option<Envelopes>>,
-    /// Who wants to open the gate by hand.
+    /// A pending approval to open the gate manually.
     pub operators: TwoPersonRule,
-    /// Who wants this hub to agree to a roster without the old quorum.
+    /// A pending approval of a roster that lacks the old quorum.
     pub consenting: TwoPersonRule,
-    /// Counts the peers that were asked one by one.
+    /// Round-robin counter for asking peers.
     turn: AtomicUsize,
-    /// Since when nobody else may sign this log, in POSIX seconds.
+    /// Since when only this node may sign the log, in POSIX seconds.
     since: AtomicU64,
 }
 
@@ -76,17 +76,17 @@ impl LogState {
         self.standing.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What the last look for envelopes of recovered leaves found.
+    /// The result of the last search for envelopes of recovered leaves.
     pub(crate) fn envelopes_found(&self) -> Option<Envelopes> {
         *self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what was found.
+    /// Records that result.
     pub(crate) fn set_envelopes(&self, found: Envelopes) {
         *self.found.lock().unwrap_or_else(PoisonError::into_inner) = Some(found);
     }
 
-    /// From now on nobody else may sign this log.
+    /// From `now` on, a signature by another node is an alarm.
     pub fn begin(&self, now: UnixSeconds) {
         self.since.store(now.0, Ordering::Relaxed);
     }
@@ -96,7 +96,7 @@ impl LogState {
         UnixSeconds(self.since.load(Ordering::Relaxed))
     }
 
-    /// Whose turn it is to be asked.
+    /// Advances the round-robin counter.
     pub fn take_turn(&self) -> usize {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
@@ -165,7 +165,7 @@ pub fn words(local: &LocalLog) -> String {
 /// What a pass over recovered leaves found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Envelopes {
-    /// Envelopes that are here.
+    /// Envelopes that are stored.
     pub back: u64,
     /// Envelopes that no connected hub has.
     pub missing: u64,

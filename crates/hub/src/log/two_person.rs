@@ -1,22 +1,22 @@
-//! Two operators open a gate that cannot open by itself: the fence is lost and too few hubs answer. Two also agree to a roster without
-//! the old quorum, and to a policy that no longer wants a second person where the one in force does.
+//! The two-person rule: for opening the gate when the fence is lost and too few hubs answer, for accepting a roster
+//! without the old quorum, and for a policy that drops a second-person rule.
 //!
-//! Signing on an old state forks the log for good, so one person is not enough, and no one can do it while a peer is known to
-//! be ahead.
+//! Signing from an old state forks the log permanently, so one person is not enough, and nobody can do it while a peer
+//! is known to be ahead.
 
 use std::sync::{Mutex, PoisonError};
 
 use cresset_protocol::ids::UnixSeconds;
 
-/// The second word must follow within this time, in seconds.
+/// Seconds within which the second approval must follow.
 const WORD_LIFE_S: u64 = 600;
 
-/// What one person said.
+/// One operator's approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorApproval {
-    /// Unix user, as the kernel names the other end of the control socket.
+    /// The Unix user at the other end of the control socket.
     pub uid: u32,
-    /// What he agrees to, where that is not always the same: two words count together only if they are about one thing.
+    /// What is approved. Two approvals count together only if this is equal.
     pub about: String,
     /// Why, for the record.
     pub reason: String,
@@ -24,27 +24,27 @@ pub struct OperatorApproval {
     pub at: UnixSeconds,
 }
 
-/// What follows from a word.
+/// The result of an approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Consent {
-    /// Somebody else must say the same before a time.
+    /// Another operator must approve before a deadline.
     First {
         /// Until when.
         until: UnixSeconds,
     },
-    /// Two people said it.
+    /// Two operators approved.
     Both {
-        /// The first of them.
+        /// The first approval.
         first: OperatorApproval,
     },
 }
 
-/// The first word, while it counts.
+/// Holds the first approval until it expires.
 #[derive(Debug, Default)]
 pub struct TwoPersonRule(Mutex<Option<OperatorApproval>>);
 
 impl TwoPersonRule {
-    /// Takes a word. A second one by the same person only replaces the first.
+    /// Records an approval. A second one by the same user only replaces the first.
     pub fn say(&self, word: OperatorApproval) -> Consent {
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match held.take().filter(|first| counts(first, word.at) && first.uid != word.uid && first.about == word.about) {
@@ -57,7 +57,7 @@ impl TwoPersonRule {
         }
     }
 
-    /// The first word, if it waits for a second.
+    /// The first approval, if it waits for a second.
     pub fn waiting(&self, now: UnixSeconds) -> Option<OperatorApproval> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone().filter(|word| counts(word, now))
     }

@@ -11,22 +11,22 @@ use cresset_protocol::membership::suspension::{SuspensionBody, Suspensions};
 use crate::state::orders::{Order, Restrictions};
 use crate::text::{clean, time};
 
-/// The hubs that are kept out at a moment.
+/// The hubs that are suspended or blocked.
 pub type Blocks = BTreeMap<HubId, Block>;
 
-/// What keeps one out.
+/// Why a hub is suspended or blocked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Block {
     /// One officer's statement.
     Suspended(SuspensionBody),
-    /// One of two rosters of the same version no longer lists it as active.
+    /// One of two conflicting rosters no longer lists it as active.
     Disputed,
     /// An order of this hub's operators.
     Blocked(Order),
 }
 
 impl Block {
-    /// How connections are judged. A suspended hub keeps a limited session, over which it learns of its reinstatement.
+    /// The status for connections. A suspended hub keeps a limited session, to learn of its reinstatement.
     pub(super) fn status(&self) -> HubStatus {
         match self {
             Self::Suspended(_) | Self::Disputed => HubStatus::Suspended,
@@ -47,7 +47,7 @@ impl fmt::Display for Block {
     }
 }
 
-/// Who is kept out now. Where there are several reasons, the strictest counts.
+/// The hubs that are suspended or blocked now. Of several reasons the strictest applies.
 pub(super) fn barred(chain: &RosterChain, suspensions: &Suspensions, brake: &Restrictions, now: UnixSeconds) -> Blocks {
     let roster = chain.effective();
     let disputed = chain.taken_out_by_twins().into_iter().map(|hub| (hub, Block::Disputed));

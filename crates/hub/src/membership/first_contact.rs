@@ -22,7 +22,8 @@ impl FirstContact {
         Self { membership, network }
     }
 
-    /// Refuses as long as too few hubs name the roster. Once enough have, that holds for good: from then on it only moves forward.
+    /// Fails until a majority has confirmed the roster. After that it always succeeds, since the roster only moves
+    /// forward.
     pub fn check(&self, now: UnixSeconds) -> Result<(), ServiceError> {
         if !self.membership.data_dir.awaits_first_contact() {
             return Ok(());

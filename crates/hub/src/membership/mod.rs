@@ -56,26 +56,26 @@ pub struct Snapshot {
     pub directory: Arc<Directory>,
     /// Group documents that this hub can read.
     pub groups: BTreeMap<GroupId, GroupDocument>,
-    /// Members without a log, as far as no twin takes them out.
+    /// Members without a log, unless a conflicting roster removes them.
     pub associates: Vec<Associate>,
     /// Hubs that get nothing, whatever the roster says.
     pub barred: Blocks,
-    /// By whose order this hub releases nothing, if so.
+    /// The emergency stop, if releases are stopped.
     pub stopped: Option<Order>,
     /// Officers' statements that other hubs may still need.
     pub suspensions: Vec<SignedSuspension>,
-    /// While twins are unresolved: hubs that one of them takes out.
+    /// While rosters conflict: the hubs that one of them removes.
     pub(crate) taken_out: Option<Vec<HubId>>,
 }
 
 /// The hub's encryption keys by period.
 type EncryptionKeys = BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>>;
 
-/// A time of which nothing is in the future. Rosters and suspensions were judged by the clock when they were accepted: one that was set
-/// back since must neither keep this hub from starting nor reinstate anybody.
+/// A time after every other. Rosters and suspensions were checked against the clock when they were accepted; a clock
+/// that was set back since must neither stop this hub from starting nor reinstate anybody.
 const LATER: UnixSeconds = UnixSeconds(u64::MAX);
 
-/// Everything that decides who belongs; all of it is on disk.
+/// The stored state that determines membership.
 #[derive(Clone)]
 struct State {
     chain: RosterChain,
@@ -92,7 +92,7 @@ pub struct Membership {
     state: Mutex<State>,
     snapshot: watch::Sender<Arc<Snapshot>>,
     transport: watch::Sender<Arc<transport::Membership>>,
-    /// Hubs that knew the same as this one at some time since it started.
+    /// Hubs that had the same membership state as this one at some time since the start.
     agreeing: Mutex<BTreeSet<HubId>>,
     /// Wire version of a valid roster that was refused because this build does not speak it.
     unsupported: Mutex<Option<u16>>,
@@ -114,7 +114,8 @@ impl Membership {
         let keys: EncryptionKeys = keys.into_iter().map(|(period, pair)| (period, Arc::new(pair))).collect();
         let chain = data_dir.chain(LATER, &Verifier)?;
         let roster = chain.effective();
-        // Not even if an unresolved twin lists it: nobody connects with it, so that no peer could tell whether its log is newer than this disk.
+        // Even if a conflicting roster lists it: no peer would connect, so nobody could tell whether its log is newer
+        // than this disk.
         if roster.hub(&me).is_none() {
             return Err(MembershipError::NotListed(roster.version()));
         }
@@ -144,19 +145,20 @@ impl Membership {
         self.snapshot.borrow().clone()
     }
 
-    /// What this hub knows of who belongs, in short.
+    /// A digest of this hub's membership state.
     pub fn standing(&self) -> RosterStanding {
         let snapshot = self.snapshot();
         let kept_out = standing_digest(&snapshot.suspensions, snapshot.taken_out.as_deref());
         RosterStanding { version: snapshot.roster.version(), digest: snapshot.roster.digest(), kept_out }
     }
 
-    /// Notes that a hub knows the same as this one.
+    /// Records that a hub has the same membership state.
     pub(crate) fn note_agreement(&self, hub: HubId) {
         self.agreeing.lock().unwrap_or_else(PoisonError::into_inner).insert(hub);
     }
 
-    /// Whether another hub than this has confirmed, since the start, what is known here. Until then somebody may have lost their rights unheard.
+    /// Whether a hub other than `hub` has confirmed the membership state since the start. Until then a revocation may
+    /// have been missed.
     pub(crate) fn is_confirmed_beside(&self, hub: &HubId) -> bool {
         self.agreeing.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|agreeing| agreeing != hub)
     }
@@ -171,7 +173,7 @@ impl Membership {
         self.snapshot().roster.hub(&self.me)?.current_log().map(|log| log.id)
     }
 
-    /// Changes as they happen.
+    /// Subscribes to changes.
     pub fn changes(&self) -> watch::Receiver<Arc<Snapshot>> {
         self.snapshot.subscribe()
     }
@@ -186,20 +188,20 @@ impl Membership {
         self.transport.borrow().revocations().clone()
     }
 
-    /// Replaces that; full sessions with the certificates that it names end.
+    /// Replaces the revocations; full sessions with revoked certificates end.
     pub(crate) fn set_revocations(&self, revocations: transport::Revocations) {
         let _state = self.state();
         let transport = transport::Membership::clone(&self.transport.borrow()).with_revocations(Arc::new(revocations));
         self.transport.send_replace(Arc::new(transport));
     }
 
-    /// The first version with an entry of some kind: tells which of two keys came later.
+    /// The first version with a matching entry, which shows which of two keys is newer.
     pub(crate) fn listed_since(&self, is_it: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
         let chain = &self.state().chain;
         chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&is_it)).map(|roster| roster.version())
     }
 
-    /// Whether the newest version has a twin that no later one has resolved.
+    /// Whether two rosters of the newest version conflict.
     pub(crate) fn has_twins(&self) -> bool {
         self.state().chain.is_disputed()
     }
@@ -209,17 +211,17 @@ impl Membership {
         self.keys.read().unwrap_or_else(PoisonError::into_inner).get(&period).cloned()
     }
 
-    /// All encryption keys that this hub holds, those among them that the roster does not list yet.
+    /// All encryption keys that this hub holds, including those not yet listed.
     pub fn encryption_keys(&self) -> BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>> {
         self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes up keys that were made for further periods; they are on disk already.
+    /// Adds keys for further periods. They must be on disk already.
     pub(crate) fn add_encryption_keys(&self, made: impl IntoIterator<Item = (KeyPeriod, Arc<EncryptionKeyPair>)>) {
         self.keys.write().unwrap_or_else(PoisonError::into_inner).extend(made);
     }
 
-    /// Forgets the key of a period; it is gone from the disk already.
+    /// Forgets the key of a period. It must be deleted from disk already.
     pub(crate) fn forget_encryption_key(&self, period: KeyPeriod) {
         self.keys.write().unwrap_or_else(PoisonError::into_inner).remove(&period);
     }
@@ -230,7 +232,7 @@ impl Membership {
         state.chain.iter().filter(|roster| roster.version() > version).map(|roster| roster.signed().clone()).collect()
     }
 
-    /// The first of these, at least as many as one message holds: whoever asks must not make this hub copy its whole chain.
+    /// The next rosters, about one message of them, so that a request never copies the whole chain.
     pub(crate) fn next_rosters(&self, version: RosterVersion) -> Vec<SignedRoster> {
         let state = self.state();
         let (mut next, mut bytes) = (Vec::new(), 0_usize);
@@ -244,17 +246,17 @@ impl Membership {
         next
     }
 
-    /// The newest version that is held, also if it has a twin and is not in force.
+    /// The newest stored version, even if it is in conflict and not in force.
     pub(crate) fn newest_version(&self) -> RosterVersion {
         self.state().chain.current().version()
     }
 
-    /// All rosters, with their versions, twins one after the other: for bundles.
+    /// All rosters with their versions, conflicting ones included, for audit bundles.
     pub fn all_rosters(&self) -> Vec<(RosterVersion, SignedRoster)> {
         self.state().chain.iter().map(|roster| (roster.version(), roster.signed().clone())).collect()
     }
 
-    /// Whether any version names this policy bundle: then it is no secret among members.
+    /// Whether any version names this policy bundle, in which case members may have it.
     pub(crate) fn names_policy(&self, bundle: &PolicyDigest) -> bool {
         self.state().chain.iter().any(|roster| roster.body().policy.as_ref() == Some(bundle))
     }
@@ -265,7 +267,7 @@ impl Membership {
         state.chain.in_force().into_iter().find_map(|roster| roster.hub(hub).cloned())
     }
 
-    /// A roster that some hub took for the newest at some time.
+    /// A roster by digest.
     pub(crate) fn by_digest(&self, digest: &RosterDigest) -> Option<Arc<VerifiedRoster>> {
         self.state().chain.by_digest(digest).cloned()
     }
@@ -275,7 +277,7 @@ impl Membership {
         self.state().chain.check_unsigned(body, now)
     }
 
-    /// Whether more than half of the newest version's active hubs are among those who name it.
+    /// Checks that more than half of the newest version's active hubs have confirmed it.
     pub(crate) fn check_first_contact(&self, named_by: &[HubId], now: UnixSeconds) -> Result<(), ChainError> {
         let chain = &self.state().chain;
         let newest = chain.current().digest();
@@ -283,8 +285,8 @@ impl Membership {
         chain.check_first_contact(&named, now)
     }
 
-    /// Verifies and takes in rosters in order, up to the first that is refused: what came before it may be the proof of a twin.
-    /// Durable before anybody reads the new snapshot. Returns whether any was new.
+    /// Verifies and accepts rosters in order, up to the first refusal; the ones before it may prove a conflict. They
+    /// are durable before the new snapshot is visible. Returns whether any was new.
     pub fn accept(&self, rosters: &[SignedRoster], now: UnixSeconds) -> Result<bool, MembershipError> {
         let mut state = self.state();
         let mut next = state.clone();
@@ -300,7 +302,7 @@ impl Membership {
                     tracing::error!(
                         "two valid rosters of one version: if it is the newest, no newer rights are given until officers resolve it"
                     );
-                    // A twin of an older version changes nothing, however often it comes.
+                    // A conflict in an older version changes nothing, however often it is sent.
                     newer |= digests(&next.chain).ne(digests(&state.chain));
                 }
                 Err(error) => {
@@ -313,7 +315,7 @@ impl Membership {
         if !newer {
             return outcome;
         }
-        // An officer whose keys changed has no say any more.
+        // Suspensions by an officer whose keys changed no longer count.
         let State { chain, suspensions, .. } = &mut next;
         suspensions.retain(|suspension| suspension.signed().verify(chain, LATER, &Verifier).is_ok());
         let version = next.chain.effective().version();
@@ -323,14 +325,14 @@ impl Membership {
             _ => None,
         };
         let views = views?;
-        // On disk before anybody gets a right from it.
+        // Store the chain before it grants any right.
         self.data_dir.set_chain(&next.chain)?;
         self.put(&mut state, next, views);
         tracing::info!(version = version.0, "roster accepted");
         outcome
     }
 
-    /// Verifies and takes in officers' suspensions. One that is refused keeps back no other.
+    /// Verifies and accepts officers' suspensions. A refused one does not block the others.
     pub fn accept_suspensions(&self, statements: &[SignedSuspension], now: UnixSeconds) -> Result<(), MembershipError> {
         let mut state = self.state();
         let mut next = state.clone();
@@ -340,7 +342,7 @@ impl Membership {
         for statement in statements.iter().filter(|statement| !known.contains(statement)) {
             let verified = statement.verify(&next.chain, now, &Verifier);
             match verified.and_then(|verified| {
-                // An old one changes nothing for anybody, and whoever repeats it must not make this hub write.
+                // An expired suspension changes nothing, and repeating it must not cause writes.
                 let changes = verified.is_news(now) && next.suspensions.accept(verified.clone())?;
                 Ok((changes, verified))
             }) {
@@ -362,7 +364,7 @@ impl Membership {
         refused.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Carries out an order of this hub's operators, even if the disk refuses to keep it: an emergency does not wait.
+    /// Applies an operator's order, even if it cannot be stored: an emergency does not wait for the disk.
     pub fn order<T>(&self, now: UnixSeconds, order: impl FnOnce(&mut Restrictions) -> T) -> Result<T, MembershipError> {
         let mut state = self.state();
         let mut next = state.clone();
@@ -373,9 +375,9 @@ impl Membership {
         Ok(answer)
     }
 
-    /// Ends suspensions whose time is over, and forgets those that nobody has to hear of any more.
+    /// Ends expired suspensions, and drops those that no longer need to be passed on.
     pub(crate) fn keep_time(&self, now: UnixSeconds) {
-        // Somebody is writing to a slow disk. The next second will do, and whoever asks has more to do than wait.
+        // A slow write holds the lock. Try again on the next tick, without blocking the caller.
         let mut state = match self.state.try_lock() {
             Ok(state) => state,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -392,7 +394,7 @@ impl Membership {
         }
     }
 
-    /// What everybody will read of a state.
+    /// Derives the snapshot and the transport's view from a state.
     fn views(&self, next: &State, now: UnixSeconds) -> Result<(Snapshot, transport::Membership), MembershipError> {
         let known = self.snapshot().groups.clone();
         let snapshot = read(&self.me, &self.encryption_keys(), &known, next, now);
@@ -400,7 +402,7 @@ impl Membership {
         Ok((snapshot, transport))
     }
 
-    /// Puts a state in force for everybody.
+    /// Publishes a new state.
     fn put(&self, state: &mut State, next: State, (snapshot, transport): (Snapshot, transport::Membership)) {
         *state = next;
         self.snapshot.send_replace(Arc::new(snapshot));
@@ -424,7 +426,7 @@ impl Snapshot {
         self.roster.consortium()
     }
 
-    /// A hub's standing now: officers' statements and this hub's operators can take what the roster gives, never give more.
+    /// A hub's effective status. Suspensions and blocks can only reduce what the roster grants.
     pub fn status(&self, hub: &HubEntry) -> HubStatus {
         match hub.status {
             HubStatus::Active if self.barred.contains_key(&hub.id) => HubStatus::Suspended,
@@ -456,7 +458,7 @@ impl Snapshot {
     }
 }
 
-/// Suspensions that are kept, as far as they still verify: officers may have changed since.
+/// The stored suspensions that still verify; officers may have changed since.
 pub fn suspensions_on_disk(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
     let mut suspensions = Suspensions::new();
     for statement in data_dir.suspensions()? {
@@ -468,12 +470,12 @@ pub fn suspensions_on_disk(data_dir: &DataDir, chain: &RosterChain) -> Result<Su
     Ok(suspensions)
 }
 
-/// What a chain holds, in its order.
+/// The digests of a chain, in order.
 fn digests(chain: &RosterChain) -> impl Iterator<Item = RosterDigest> {
     chain.iter().map(|roster| roster.digest())
 }
 
-/// Whether a suspension is too old to forbid the officer another.
+/// Whether a suspension is too old to stop the officer from issuing another.
 fn is_forgotten(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
     now.0.saturating_sub(suspension.body().issued.0) >= SUSPENSION_INTERVAL_SECONDS
 }
@@ -495,7 +497,7 @@ fn tell_of_rescue(roster: &VerifiedRoster) {
     }
 }
 
-/// Reads what this hub can of a roster. A group document that is known already needs no key: its own may be destroyed by now.
+/// Builds the snapshot. A known group document is reused, since its key may have been destroyed.
 fn read(
     me: &HubId,
     keys: &EncryptionKeys,
@@ -542,7 +544,7 @@ fn open(
     open_group_document(roster.body(), &roster.consortium(), entry, &StanzaRecipient::Hub(*me), pair)
 }
 
-/// Who may connect, and how far. A hub that is suspended itself has limited sessions with everybody: the others give it no more.
+/// Who may connect, and with which rights. If this hub is suspended, all its sessions are limited.
 fn for_transport(
     me: &HubId,
     chain: &RosterChain,
@@ -576,7 +578,7 @@ pub enum MembershipError {
     /// A roster breaks a rule.
     #[error(transparent)]
     Roster(#[from] RosterError),
-    /// In force, and gone with the next restart.
+    /// In force, but not stored: a restart loses it.
     #[error("it is in force, but the disk does not keep it: repeat it before this node restarts")]
     NotKept(#[source] DataDirError),
     /// A suspension breaks a rule.

@@ -1,13 +1,13 @@
-//! Rosters in messages: as many to each as its frame holds.
+//! Splits rosters into messages that fit a frame.
 
 use cresset_protocol::codec;
 use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX};
 use cresset_protocol::membership::roster::SignedRoster;
 
-/// What a message needs around its rosters.
+/// Framing overhead of one message.
 const FRAME_BYTES: usize = 64;
 
-/// Parts of a chain for one message each, in order; at least one roster in each.
+/// Splits a chain into messages, in order, each with at least one roster.
 pub fn portions(rosters: Vec<SignedRoster>) -> Vec<Vec<SignedRoster>> {
     let mut portions: Vec<Vec<SignedRoster>> = Vec::new();
     let mut room = 0;

@@ -1,6 +1,6 @@
-//! The revocation list that this hub was given, by an operator or by the issuing desk.
+//! The revocation list, imported by an operator or fetched from the issuing service.
 //!
-//! Lost: nothing but the desk's or the operator's next one brings it back, and until then no entry counts. Edited: it is not read.
+//! If the file is lost or edited, no entry applies until the next list arrives.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -18,17 +18,17 @@ use x509_cert::der::{DecodePem, Encode as _};
 use crate::membership::Membership;
 use crate::state::data_dir::{DataDir, DataDirError};
 
-/// The list, and a row of at most 32 octets for each certificate that was ever on one.
+/// The list, and a row of at most 32 bytes for each certificate that was ever on one.
 const KEPT_BYTES_MAX: usize = 2 * REVOCATION_LIST_BYTES_MAX;
 
-/// What is on disk.
+/// The stored form.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct Kept {
     /// The newest list, DER.
     #[cbor(n(0), with = "minicbor::bytes")]
     list: Vec<u8>,
-    /// The last roster version under which each entry counts.
+    /// The last roster version under which each entry applies.
     #[n(1)]
     entries: Vec<Entry>,
 }
@@ -42,17 +42,17 @@ struct Entry {
     last: RosterVersion,
 }
 
-/// A list that this hub has now.
+/// The result of importing a list.
 pub struct TakenIn {
     /// The list.
     pub list: RevocationList,
-    /// How many of its entries count.
+    /// How many of its entries apply.
     pub counting: usize,
-    /// The roster version that overrules the others, or came after one that did.
+    /// The roster version in force, which overrules the other entries.
     pub roster: RosterVersion,
 }
 
-/// What a running hub starts from. A list that cannot be used is as good as none.
+/// Loads the stored revocations. An unusable list counts as empty.
 pub fn load(data_dir: &DataDir) -> Revocations {
     match kept(data_dir) {
         Ok(Some(kept)) => Revocations::new(kept.entries.into_iter().map(|one| (Serial::new(&one.serial), one.last))),
@@ -64,14 +64,14 @@ pub fn load(data_dir: &DataDir) -> Revocations {
     }
 }
 
-/// When the list that this hub has should have been followed by the next one; `None` without a list.
+/// When the next list is due; `None` without a list.
 pub fn next_update(data_dir: &DataDir, now: UnixSeconds) -> Option<UnixSeconds> {
     let kept = kept(data_dir).ok().flatten()?;
     Some(read(data_dir, &kept.list, now).ok()?.next_update)
 }
 
-/// Takes in a list, PEM or DER. What it names counts until a newer roster lists the hub's key all the same; an entry from before the
-/// newest roster has been overruled already.
+/// Imports a list, PEM or DER. An entry applies until a newer roster lists the hub's key again; entries older than the
+/// newest roster are already overruled.
 pub fn take_in(membership: &Membership, bytes: &[u8], now: UnixSeconds) -> Result<TakenIn, RevocationError> {
     let _alone = membership.importing.lock().unwrap_or_else(PoisonError::into_inner);
     let der = match <CertificateList>::from_pem(bytes) {
@@ -90,7 +90,7 @@ pub fn take_in(membership: &Membership, bytes: &[u8], now: UnixSeconds) -> Resul
     };
     let mut entries: BTreeMap<_, _> =
         list.entries.iter().map(|(serial, at)| (serial.clone(), last(serial, *at))).collect();
-    // What left the list never counts again: else a thief of the CA would take entries off and put them on anew.
+    // An entry that left the list never applies again, or a stolen CA key could remove and re-add entries.
     for gone in before.serials() {
         entries.entry(gone.clone()).or_insert(RosterVersion(0));
     }
@@ -127,10 +127,10 @@ pub enum RevocationError {
     /// Against the profile.
     #[error(transparent)]
     List(#[from] ListError),
-    /// A number below that of the list before.
+    /// Its number is below that of the stored list.
     #[error("this hub has a newer revocation list")]
     Older,
-    /// No end of entries.
+    /// Too many entries.
     #[error(
         "the issuing CA has revoked more certificates than this hub remembers; ask the officers what happened to it"
     )]
@@ -138,7 +138,7 @@ pub enum RevocationError {
     /// The hub's files.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The file on disk.
+    /// The stored file is damaged.
     #[error(transparent)]
     Codec(#[from] CodecError),
 }

@@ -1,4 +1,4 @@
-//! Putting other bundles in force: the log says so first, then everybody decides under them.
+//! Changes the policy in force: the change is logged first, then applied.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,14 +20,14 @@ use crate::log::is_durable;
 use crate::log::records::LeafMaker;
 use crate::policy::error::PolicyError;
 
-/// How often it is looked whether something is missing, or the log may have other leaves than before.
+/// How often to check for a missing bundle or a changed log.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
-/// How often peers are asked for a bundle: rosters come out of the same budget.
+/// How often peers are asked for a bundle. Roster requests share the same rate limit.
 const ASK_PERIOD: Duration = Duration::from_secs(5);
-/// How often the history is brought up to date, so that a start has little of the log to read.
+/// How often the cached history is updated, so that a start reads little of the log.
 const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 
-/// Follows roster and log for as long as the node runs.
+/// Watches the roster and the log.
 pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
     let mut rosters = policy.membership.changes();
     let mut gate_was_open = false;
@@ -35,7 +35,7 @@ pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
     loop {
         let roster_is_new = tokio::time::timeout(LOOK_PERIOD, rosters.changed()).await.is_ok();
         let gate_is_open = policy.log.writer.status().gate_open;
-        // Behind a closed gate the log may have come back from peers.
+        // While the gate was closed the log may have been pulled back from peers.
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
             let settled = tokio::task::block_in_place(|| settle(&policy));
             let may_ask = roster_is_new || asked.is_none_or(|asked| asked.elapsed() >= ASK_PERIOD);
@@ -44,7 +44,7 @@ pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
             {
                 asked = Some(Instant::now());
                 if distribution::fetch(&policy, &network, &bundle).await {
-                    // What is still wrong is kept as the fault, and looked at again.
+                    // A remaining error is kept and retried.
                     let _ = tokio::task::block_in_place(|| settle(&policy));
                 }
             }
@@ -59,7 +59,7 @@ pub async fn run(policy: Arc<Policy>, network: NetworkHandle) {
     }
 }
 
-/// Puts in force what roster and log ask for, if it is not. Until that is done nothing is released.
+/// Applies the policy that the roster and the log call for. Until then nothing is released.
 pub fn settle(policy: &Policy) -> Result<(), PolicyError> {
     let _changing = policy.changing();
     settle_alone(policy, &policy.alone())
@@ -90,7 +90,7 @@ fn try_to_settle(policy: &Policy, alone: &Alone<'_>) -> Result<(), PolicyError> 
     Ok(())
 }
 
-/// Says in the log what is in force from here on, and puts it in force. Between the two nothing is decided on.
+/// Logs the new policy and applies it, with no decision in between.
 pub(super) fn log_and_enact(
     policy: &Policy,
     _alone: &Alone<'_>,
@@ -108,7 +108,7 @@ pub(super) fn log_and_enact(
             if !matches!(answer, AppendAnswer::Unavailable) {
                 return Err(PolicyError::NotLogged);
             }
-            // Until it is clear, nobody knows under which policy a decision would stand in the log.
+            // Until the append's outcome is known, it is unclear which policy a decision would be logged under.
             policy.write().fault = Some(PolicyError::Unsure);
             return Err(PolicyError::Unsure);
         }
@@ -122,14 +122,14 @@ fn enact(policy: &Policy, selection: &Selection, engine: Arc<Engine>) {
     *policy.write() = InForce { engine, consortium: selection.consortium(), fault: None };
 }
 
-/// Behind every decision that was made before, and before every one that comes, whatever their lanes.
+/// A barrier: after every earlier decision and before every later one, in any lane.
 fn append(policy: &Policy, engine: &Engine, at: UnixSeconds) -> Result<AppendAnswer, RandomnessError> {
     let maker = LeafMaker { consortium: &policy.log.consortium, log: &policy.log.id, time: at, urgent: false };
     let leaf = maker.public(&PublicShare::Policy(share(engine)), Binding([0; 32]))?;
     Ok(policy.log.writer.append_and_wait(vec![leaf], Lane::Barrier))
 }
 
-/// What a POLICY leaf says of an engine.
+/// The share of a POLICY leaf for an engine.
 pub fn share(engine: &Engine) -> PolicyShare {
     PolicyShare {
         kind: KindTag,

@@ -1,5 +1,5 @@
-//! How the consortium's bundle reaches every hub: whoever has it gives it to whoever asks for its digest, which the officers signed
-//! in the roster.
+//! Distributes the consortium's policy bundle. Any hub serves it by its digest, which the officers signed in the
+//! roster.
 
 use cresset_network::{NetworkHandle, Refusal, RosterRequest, RosterResponse};
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
@@ -10,7 +10,7 @@ use super::{Policy, selection};
 use crate::error::ServiceError;
 use crate::policy::error::refusal;
 
-/// Asks the connected hubs, one after the other, until one has it. Returns whether it is here.
+/// Asks connected hubs in turn. Returns whether the bundle was fetched.
 pub(super) async fn fetch(policy: &Policy, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
     for peer in network.peers() {
         match network.roster(peer.hub, RosterRequest::Policy(*digest)).await {
@@ -28,7 +28,7 @@ pub(super) async fn fetch(policy: &Policy, network: &NetworkHandle, digest: &Pol
     false
 }
 
-/// Keeps what a peer gave if it is what was asked for.
+/// Stores a peer's response if it is the requested bundle.
 pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<bool, StoreError> {
     let bundle = PolicyBundle::from_bytes(bytes).ok();
     let is_it = bundle.is_some_and(|bundle| bundle.layer == Layer::Consortium && bundle.digest() == *digest);
@@ -38,7 +38,7 @@ pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result
     Ok(is_it)
 }
 
-/// The bundle for another hub. A national one is nobody else's business.
+/// Serves the consortium's bundle. National bundles are never served.
 pub fn serve(policy: &Policy, digest: &PolicyDigest) -> Result<Vec<u8>, Refusal> {
     let bundle = selection::stored(&policy.store, digest).map_err(|error| {
         tracing::error!(%error, "a policy bundle cannot be read");
@@ -48,7 +48,7 @@ pub fn serve(policy: &Policy, digest: &PolicyDigest) -> Result<Vec<u8>, Refusal>
     bundle.filter(is_public).map(|bundle| bundle.to_bytes()).ok_or(Refusal::NotFound)
 }
 
-/// Keeps the officers' bundle, also before the roster names it, so that it is here when the roster comes.
+/// Stores the officers' bundle, which may arrive before the roster that names it.
 pub fn import(policy: &Policy, bundle: &PolicyBundle) -> Result<PolicyDigest, ImportError> {
     if bundle.layer != Layer::Consortium {
         return Err(ImportError::Layer);
@@ -59,7 +59,7 @@ pub fn import(policy: &Policy, bundle: &PolicyBundle) -> Result<PolicyDigest, Im
     Ok(digest)
 }
 
-/// Why a bundle is not kept.
+/// Why a bundle is not imported.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// Not the officers'.

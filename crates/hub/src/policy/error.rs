@@ -36,7 +36,7 @@ pub enum PolicyError {
          national policy again with `cresset policy adopt`, or an empty file if you had none"
     )]
     HistoryMissing(String),
-    /// A bundle means nothing to this program.
+    /// A bundle does not load.
     #[error(
         "the policy that should be in force does not load: {0}\nhint: nothing is released without it; is this program up to date?"
     )]
@@ -44,12 +44,12 @@ pub enum PolicyError {
     /// The roster has just changed.
     #[error("another policy is coming into force\nhint: nothing was released; try again in a second")]
     Changing,
-    /// The log does not say yet what is in force.
+    /// The policy is not logged yet.
     #[error(
         "the policy in force must be logged first, and this log takes no leaf now\nhint: nothing was released; `cresset status` says why"
     )]
     NotLogged,
-    /// A leaf about the policy was given to the log, and nobody knows whether it will come.
+    /// It is unknown whether a POLICY leaf was appended.
     #[error(
         "the disk was too slow for a change of the policy\nhint: nothing was released; it goes on by itself when the disk answers"
     )]
@@ -71,7 +71,7 @@ impl From<EngineError> for PolicyError {
     }
 }
 
-/// A fault with its hint apart.
+/// Splits an error's message from its hint.
 pub(super) fn refusal(fault: &dyn std::error::Error) -> ServiceError {
     let text = fault.to_string();
     match text.split_once("\nhint: ") {

@@ -1,4 +1,4 @@
-//! Every change of the policy, as this hub's own log tells it, with the generations before.
+//! The history of policy changes, read from the local log and its earlier generations.
 
 use cresset_policy::Layer;
 use cresset_protocol::codec;
@@ -15,7 +15,7 @@ use super::selection::stored;
 
 /// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
-/// Changes that are remembered, the newest.
+/// How many of the newest changes are kept.
 const CHANGES_MAX: usize = 1_024;
 /// Digests of three layers, a name and a few numbers each.
 const HISTORY_BYTES_MAX: usize = CHANGES_MAX * 512;
@@ -24,7 +24,7 @@ const HISTORY_BYTES_MAX: usize = CHANGES_MAX * 512;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Change {
-    /// Where in the log; absent while it waits for its place.
+    /// The leaf index; absent while the leaf is queued.
     #[n(0)]
     pub index: Option<LeafIndex>,
     /// When.
@@ -39,7 +39,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// What an entry says, if it is a POLICY leaf.
+    /// Reads a POLICY leaf; `None` for any other.
     pub(super) fn read(log: &LogId, entry: &Entry, index: Option<LeafIndex>) -> Option<Self> {
         let opening = entry.opening.as_ref().filter(|_| entry.leaf.kind == LeafKind::Policy)?;
         match PublicShare::decode(&entry.leaf, log, &opening.share) {
@@ -50,13 +50,13 @@ impl Change {
         }
     }
 
-    /// The bundle of the highest layer above the baseline: if there is a national one, it is this.
+    /// The highest bundle above the baseline; the national one if there is one.
     pub(super) fn highest(&self) -> Option<&PolicyDigest> {
         self.bundles.get(1..)?.last()
     }
 
-    /// The national bundle among them. A bundle says itself whose it is, or whoever signs rosters could lift it by naming it there;
-    /// the rosters are asked only about bytes that this disk has lost.
+    /// The national bundle, if any. The bundle's own layer decides, or a roster could lift a national policy by naming
+    /// it. Rosters are consulted only if this disk lost the bundle.
     pub(super) fn national(&self, policy: &Policy) -> Result<Option<PolicyDigest>, StoreError> {
         let Some(highest) = self.highest() else { return Ok(None) };
         let is_national = match stored(&policy.store, highest)? {
@@ -67,22 +67,22 @@ impl Change {
     }
 }
 
-/// What the first leaves of the log say.
+/// The cached changes in a prefix of the log.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct History {
     #[n(0)]
     size: TreeSize,
-    /// Of those leaves: a log that was pulled back after a restore may have others in their place.
+    /// The root of that prefix, since a restore may replace its leaves.
     #[n(1)]
     root: NodeHash,
     #[n(2)]
     changes: Vec<Change>,
 }
 
-/// All changes of the log that this hub writes, oldest first, those included that are durable and wait for the writer.
+/// All changes in the current log, oldest first, including durably queued ones.
 pub fn changes(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
-    // Before the log: a leaf that gets its place meanwhile is seen twice, and not missed.
+    // Read the queue first: a leaf that is sequenced meanwhile is then seen twice, never missed.
     let queued = store.queued_entries(LeafKind::Policy)?;
     let mut changes = logged(store, log)?;
     for change in queued.iter().filter_map(|entry| Change::read(log, entry, None)) {
@@ -97,12 +97,12 @@ pub fn changes(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
 pub(super) struct Generations {
     /// The newest first.
     pub(super) logs: Vec<LogId>,
-    /// The one before those, if this disk does not hold it as far as it counts: what was in force then, nobody knows.
+    /// The earlier generation that this disk lacks, if any. Its policy is unknown.
     pub(super) missing: Option<String>,
 }
 
 impl Generations {
-    /// All up to the one that is written now.
+    /// All generations up to the current one.
     pub(super) fn until(store: &Store, newest: &LogId) -> Result<Self, StoreError> {
         let mut logs = vec![*newest];
         let mut manifest = store.log(newest)?.manifest;
@@ -121,7 +121,7 @@ impl Generations {
     }
 }
 
-/// All changes in a log, oldest first. Reads what it has got since the last look.
+/// All changes in a log, oldest first. Reads only the leaves added since the last call.
 pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
     let name = format!("policy/history/{log}");
     let (size, tree) = (store.log_size(log)?, store.tree(log)?);

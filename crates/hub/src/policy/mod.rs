@@ -33,18 +33,18 @@ pub(crate) use outdated::log_is_back;
 pub use outdated::take_back;
 pub use selection::stored;
 
-/// What is in force, and who may change it.
+/// The policy in force.
 pub struct Policy {
     log: Arc<LocalLog>,
     store: Arc<Store>,
     membership: Arc<Membership>,
     in_force: RwLock<InForce>,
-    /// Held while decisions go into the log, and alone while other bundles come into force: the log has every decision between the
+    /// Shared while decisions are appended, exclusive while the policy changes. So every decision lies between the
     /// POLICY leaf that it was made under and the next one.
     turn: RwLock<()>,
-    /// Held by whoever looks for what should be in force.
+    /// Serialises attempts to change the policy.
     change: Mutex<()>,
-    /// Who agrees to a policy that takes two.
+    /// A pending approval of a change that needs two operators.
     operators: TwoPersonRule,
 }
 
@@ -56,7 +56,7 @@ struct InForce {
 }
 
 impl Policy {
-    /// Begins with what was last in force. A fault holds back releases, not the start: the hub still receives.
+    /// Starts with the last policy in force. An error blocks releases, not the start, so the hub still receives.
     pub fn open(local: Arc<LocalLog>) -> Result<Self, EngineError> {
         let (store, log, membership) = (&local.store, &local.id, &local.membership);
         let wanted = || {
@@ -86,7 +86,7 @@ impl Policy {
         self.read().engine.clone()
     }
 
-    /// The engine in force, if it is the one that log and roster ask for: nothing leaves under any other.
+    /// The engine in force, if it is the one that log and roster call for. Nothing is released under any other.
     pub fn for_release(&self, snapshot: &Snapshot) -> Result<Arc<Engine>, PolicyError> {
         let in_force = self.read();
         match &in_force.fault {
@@ -101,13 +101,13 @@ impl Policy {
         self.read().fault.clone()
     }
 
-    /// What the first leaves of a new log can say of the policy: nothing, where what should be in force is not.
+    /// The engine for the first POLICY leaf of a new log; `None` if the required policy is unavailable.
     pub(crate) fn to_begin_with(&self) -> Option<Arc<Engine>> {
         let in_force = self.read();
         matches!(in_force.fault, None | Some(PolicyError::NotLogged)).then(|| in_force.engine.clone())
     }
 
-    /// The first leaves of a new log say what is in force, and go out before any other.
+    /// Records that the first leaves of a new log, which name the policy, are queued.
     pub(crate) fn log_begins(&self) {
         let fault = &mut self.write().fault;
         if matches!(fault, Some(PolicyError::NotLogged)) {
@@ -115,12 +115,12 @@ impl Policy {
         }
     }
 
-    /// Until this is dropped no other policy comes into force: what was decided under the one in force can go into the log.
+    /// Keeps the policy from changing until the guard is dropped.
     pub fn turn(&self) -> Turn<'_> {
         Turn { policy: self, _held: self.turn.read().unwrap_or_else(PoisonError::into_inner) }
     }
 
-    /// Waits until every decision that was made is in the writer's hands, and lets nobody hand in another.
+    /// Waits until every decision is with the writer, and blocks new ones.
     fn alone(&self) -> Alone<'_> {
         Alone { _held: self.turn.write().unwrap_or_else(PoisonError::into_inner) }
     }
@@ -138,19 +138,19 @@ impl Policy {
     }
 }
 
-/// The time in which the policy changes.
+/// Exclusive guard for a policy change.
 struct Alone<'a> {
     _held: RwLockWriteGuard<'a, ()>,
 }
 
-/// The time between two changes of the policy.
+/// Shared guard that keeps the policy unchanged.
 pub struct Turn<'a> {
     policy: &'a Policy,
     _held: RwLockReadGuard<'a, ()>,
 }
 
 impl Turn<'_> {
-    /// Whether a decision that was made under these bundles still counts.
+    /// Whether a decision made under these bundles is still valid.
     pub fn allows(&self, bundles: &[PolicyDigest]) -> bool {
         let in_force = self.policy.read();
         in_force.fault.is_none() && in_force.engine.bundles() == bundles

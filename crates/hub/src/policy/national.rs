@@ -1,4 +1,4 @@
-//! The national bundle: what this hub's operators adopt, and take back.
+//! Adopting and rolling back the national policy bundle.
 
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
@@ -24,15 +24,15 @@ pub struct Proposal {
     pub policies: String,
 }
 
-/// What became of an order.
+/// The result of an operator's order.
 pub enum Ordered<T> {
-    /// It is carried out.
+    /// Done.
     Done(T),
-    /// Somebody else has to order the same before this time.
+    /// Another operator must give the same order before this time.
     SecondWord(UnixSeconds),
 }
 
-/// Puts a national bundle in force. Whatever is wrong with it, what was in force stays.
+/// Puts a national bundle in force. On any error the current policy stays.
 pub fn adopt(
     policy: &Policy,
     proposal: &Proposal,
@@ -64,14 +64,14 @@ pub fn adopt(
     if let Some(until) = second_word(policy, &engine, word) {
         return Ok(Ordered::SecondWord(until));
     }
-    // Here before the log names it.
+    // Store it before the log names it.
     policy.store.put_policy(&bundle.digest(), &bytes)?;
     log_and_enact(policy, &policy.alone(), &selection, engine.into(), word.at)?;
     Ok(Ordered::Done(bundle))
 }
 
-/// Until when a second person has to say the same, if it takes two. One alone could otherwise lift the rules that want a second person,
-/// publish, and put them back.
+/// The deadline for a second approval, if one is needed. Otherwise one operator could lift a second-person rule,
+/// publish, and restore it.
 fn second_word(policy: &Policy, engine: &Engine, word: &OperatorApproval) -> Option<UnixSeconds> {
     if engine.keeps_second_person(&policy.current()) {
         return None;
@@ -83,14 +83,14 @@ fn second_word(policy: &Policy, engine: &Engine, word: &OperatorApproval) -> Opt
     }
 }
 
-/// What would decide if these were the national policies. Nothing is released under it: the log does not name it.
+/// An engine with these national policies, for dry runs only.
 pub fn try_out(policy: &Policy, policies: &str) -> Result<Engine, AdoptionError> {
     let consortium = selection::consortium(&policy.store, &policy.membership)?;
     let national = Some(PolicyBundle::overlay("tried", 1, Layer::National, policies));
     Ok(Selection { consortium, national }.engine()?)
 }
 
-/// Goes back to what was in force before the national bundle of now; none if that was the first.
+/// Restores the previous national bundle, or none if the current one was the first.
 pub fn roll_back(policy: &Policy, word: &OperatorApproval) -> Result<Ordered<Option<PolicyBundle>>, AdoptionError> {
     let _changing = policy.changing();
     let (adopted, missing) = adopted(policy)?;
@@ -111,8 +111,8 @@ pub fn roll_back(policy: &Policy, word: &OperatorApproval) -> Result<Ordered<Opt
     Ok(Ordered::Done(before))
 }
 
-/// The national bundle after every change of the policy, in all generations of the log, oldest first; and the generation before those, if
-/// this disk has lost it.
+/// The national bundle after each policy change in all generations, oldest first, and the generation that this disk
+/// lacks, if any.
 fn adopted(policy: &Policy) -> Result<(Vec<Option<PolicyDigest>>, Option<String>), StoreError> {
     let Generations { logs, missing } = Generations::until(&policy.store, &policy.log.id)?;
     let mut adopted = Vec::new();
@@ -123,7 +123,7 @@ fn adopted(policy: &Policy) -> Result<(Vec<Option<PolicyDigest>>, Option<String>
     Ok((adopted.iter().map(|change| change.national(policy)).collect::<Result<_, _>>()?, missing))
 }
 
-/// Why a national bundle does not come into force, or not out of it.
+/// Why a national bundle cannot be adopted or rolled back.
 #[derive(Debug, Error)]
 pub enum AdoptionError {
     /// An older version than one that was in force.
@@ -136,16 +136,16 @@ pub enum AdoptionError {
         /// The newest one so far.
         newest: u64,
     },
-    /// What is in force already.
+    /// These policies are already in force.
     #[error("just these policies are in force")]
     Same,
-    /// More than a bundle takes.
+    /// The bundle is too large.
     #[error("the policies make a bundle of {0} bytes, where {BUNDLE_BYTES_MAX} are allowed")]
     TooLarge(usize),
     /// There is none.
     #[error("no national policy is in force")]
     NothingToTakeBack,
-    /// The layers below, or the log.
+    /// The lower layers or the log are unusable.
     #[error(transparent)]
     Policy(#[from] PolicyError),
     /// The bundle does not load.

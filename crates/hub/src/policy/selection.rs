@@ -25,17 +25,17 @@ impl Selection {
         std::iter::once(PolicyBundle::baseline()).chain(above).collect()
     }
 
-    /// Whether these are its bundles.
+    /// Whether these are the digests of its bundles.
     pub(super) fn is(&self, digests: &[PolicyDigest]) -> bool {
         self.bundles().iter().map(PolicyBundle::digest).eq(digests.iter().copied())
     }
 
-    /// The engine that it makes.
+    /// Builds the engine.
     pub(super) fn engine(&self) -> Result<Engine, EngineError> {
         Engine::with_bundles(&self.bundles())
     }
 
-    /// Digest of the consortium's.
+    /// The digest of the consortium's bundle.
     pub(super) fn consortium(&self) -> Option<PolicyDigest> {
         self.consortium.as_ref().map(PolicyBundle::digest)
     }
@@ -46,7 +46,7 @@ pub(super) fn wanted(store: &Store, log: &LogId, membership: &Membership) -> Res
     Ok(Selection { consortium: consortium(store, membership)?, national: national(store, log, membership)? })
 }
 
-/// Whether this is what the log says is in force.
+/// Whether the log names this engine as the one in force.
 pub(super) fn is_logged(store: &Store, log: &LogId, engine: &Engine) -> Result<bool, StoreError> {
     let changes = history::changes(store, log)?;
     let is_it = |change: &Change| change.bundles == engine.bundles() && change.engine == ENGINE_VERSION;
@@ -63,13 +63,13 @@ pub(super) fn consortium(store: &Store, membership: &Membership) -> Result<Optio
     }
 }
 
-/// The national bundle that the log says was last in force; a new generation goes on with that of the one before.
+/// The last logged national bundle. A new generation inherits that of the previous one.
 fn national(store: &Store, log: &LogId, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
     let change = last_change(store, log)?;
     let Some(highest) = change.as_ref().and_then(Change::highest) else { return Ok(None) };
     match stored(store, highest)? {
         Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
-        // The other hubs have it if it is the consortium's. That a roster names it does not make it so.
+        // Other hubs have it if it is the consortium's, but being named by a roster does not prove that.
         None if membership.names_policy(highest) => Err(PolicyError::ConsortiumMissing(*highest)),
         None => Err(PolicyError::NationalMissing(*highest)),
     }
@@ -88,7 +88,7 @@ pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<Change>, 
     generations.missing.map_or(Ok(None), |origin| Err(PolicyError::HistoryMissing(origin)))
 }
 
-/// What was last in force as far as it can be used, for a hub that releases nothing.
+/// The usable part of the last policy, for a hub that cannot release.
 pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
     let changes = history::changes(store, log).unwrap_or_default();
     let digests = changes.last().map(|change| change.bundles.as_slice()).unwrap_or_default();

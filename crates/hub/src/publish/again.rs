@@ -1,4 +1,4 @@
-//! Plans that were made before: written down, and executed exactly as they stand or not at all.
+//! Saved plans, which are executed exactly as planned or not at all.
 
 use std::collections::BTreeSet;
 
@@ -10,18 +10,18 @@ use cresset_policy::plan::file::{Changed, PlanFile, PlannedObject};
 use super::{Planned, PublishError, Publisher, plan};
 use crate::order::PublishOrder;
 
-/// A plan with the people behind it.
+/// A plan with its publisher and approvers.
 #[derive(Clone, Debug)]
 pub struct ApprovedPlan {
     /// The plan.
     pub file: PlanFile,
-    /// Unix user who publishes, if the kernel tells.
+    /// The Unix user who publishes, if known.
     pub publisher: Option<u32>,
     /// Who approved it.
     pub approvers: BTreeSet<Approver>,
 }
 
-/// Writes down what was planned just now.
+/// Saves fresh plans as a plan file.
 pub(crate) fn write_down(
     service: &Publisher,
     plans: &[Planned],
@@ -42,8 +42,8 @@ pub(crate) fn write_down(
     Ok(file)
 }
 
-/// Plans a document again as it was planned then, and refuses if anything would go otherwise. What people approved holds under the
-/// roster that they saw and no other.
+/// Plans a document again, and fails if the result differs. Approvals are valid only under the roster that the
+/// approvers saw.
 pub fn plan_again(
     service: &Publisher,
     native: &[u8],

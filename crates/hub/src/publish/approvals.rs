@@ -17,7 +17,7 @@ pub const PLAN_SECONDS_MAX: u64 = 7 * 86_400;
 /// One encoded approval.
 const APPROVAL_BYTES_MAX: usize = 1 << 10;
 
-/// What one person said of a plan, as the store keeps it.
+/// A stored approval of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PlanApproval {
@@ -27,7 +27,7 @@ pub struct PlanApproval {
     /// Why.
     #[n(1)]
     pub reason: String,
-    /// When the plan is too old.
+    /// When the plan expires.
     #[n(2)]
     pub until: UnixSeconds,
 }
@@ -48,7 +48,7 @@ pub fn read_approval(row: &[u8]) -> Option<PlanApproval> {
 }
 
 impl Publisher {
-    /// A plan that is to be executed, with those who approved it.
+    /// Reads a plan for execution, with its approvers.
     pub fn approved(&self, user: Option<u32>, file: &[u8]) -> Result<ApprovedPlan, ServiceError> {
         let file = self.read_plan(file)?;
         let approvers = approvers(&self.approvals(&file.digest())?);
@@ -62,7 +62,7 @@ impl Publisher {
             return Err(ServiceError::usage("that plan was made by another hub"));
         }
         let now = self.log.now();
-        // Nothing but its own word says when a plan was made: one from the future would never get old.
+        // The date is the plan's own claim; one in the future would never expire.
         if plan.made > now || until(&plan) <= now {
             let days = PLAN_SECONDS_MAX / 86_400;
             return Err(ServiceError::usage(format!("the plan was not made within the last {days} days"))
@@ -73,7 +73,7 @@ impl Publisher {
 
     /// The stored approvals of a plan.
     pub fn approvals(&self, plan: &PlanDigest) -> Result<Vec<PlanApproval>, ServiceError> {
-        // What cannot be read approves nothing.
+        // A damaged row approves nothing.
         Ok(self.store.approvals(plan)?.iter().filter_map(|row| read_approval(row)).collect())
     }
 }

@@ -33,7 +33,7 @@ pub enum PublishError {
     /// The document.
     #[error(transparent)]
     Parse(ParseError),
-    /// Something in it that this network does not carry.
+    /// It contains something that this network does not carry.
     #[error(transparent)]
     Detector(#[from] DetectorError),
     /// No plan.
@@ -60,10 +60,10 @@ pub enum PublishError {
     /// The database.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// More than a recipient reads.
+    /// A view exceeds the object size limit.
     #[error("a view of it has {0} bytes, an envelope takes {OBJECT_BYTES_MAX}\nhint: publish it in parts")]
     TooLarge(u64),
-    /// Direct deliveries carry their envelope.
+    /// A TLP:RED view exceeds the size limit of a direct delivery.
     #[error(
         "a view with TLP:RED makes an envelope of {0} bytes, a delivery takes {DELIVERY_BYTES_MAX}\nhint: publish it in parts"
     )]
@@ -73,13 +73,13 @@ pub enum PublishError {
         "releases are stopped by {0}\nhint: nothing was released; `cresset release start` ends it, then publish again"
     )]
     Stopped(String),
-    /// The roster, or a recipient's standing, changed between plan and execution.
+    /// The roster or a recipient's status changed between plan and execution.
     #[error("the membership changed while this was being published\nhint: publish it again; it was not released")]
     RosterChanged,
     /// Another policy came into force between plan and execution.
     #[error("the policy changed while this was being published\nhint: publish it again; it was not released")]
     PolicyChanged,
-    /// Its rules want a second person.
+    /// Policy requires a second person.
     #[error(
         "{fault} ({})\nhint: `cresset publish FILE --dry-run --plan-out PLAN`, then somebody else runs `cresset plan approve PLAN FILE`, then \
          `cresset publish --plan PLAN FILE`",
@@ -88,29 +88,29 @@ pub enum PublishError {
     SecondPerson {
         /// What is missing.
         fault: ApprovalError,
-        /// The rules in words.
+        /// The text of those rules.
         rules: Vec<String>,
     },
     /// It lacks something that this hub's operator requires.
     #[error("it lacks {0}\nhint: add it and publish again; [publish.quality] says what this hub requires")]
     Incomplete(String),
-    /// A plan too large to write down.
+    /// The plan is too large for a plan file.
     #[error(transparent)]
     PlanFile(#[from] PlanFileError),
-    /// A plan that does not hold any more.
+    /// The plan is out of date.
     #[error("{0}\nhint: nothing was released; plan it again with --dry-run --plan-out")]
     Changed(Changed),
-    /// No room for another publish on hold.
+    /// Too many publishes are on hold.
     #[error(
         "{HOLDS_MAX} publishes are on hold already\nhint: `cresset publish waiting` lists them; --hold 0 publishes at once"
     )]
     HoldsFull,
-    /// The writer refused the object before.
+    /// The writer refused the previous object.
     #[error(
         "the log takes nothing more at the moment\nhint: publish the document again; what is out already is not repeated"
     )]
     WriterStuck,
-    /// There is no policy to decide under.
+    /// The required policy is not in force.
     #[error(transparent)]
     Policy(#[from] PolicyError),
     /// This hub is in no roster.
@@ -135,7 +135,7 @@ pub enum PublishError {
         /// The version.
         version: ObjectVersion,
     },
-    /// A version that some of its recipients have as a notice.
+    /// Some recipients already have this version number as a notice.
     #[error(
         "some of these hubs were told that version {version} of object `{uuid}` is not shared with them\nhint: save it again at its \
          source, so that it gets the next version"
@@ -180,7 +180,7 @@ impl From<Changed> for PublishError {
 }
 
 impl PublishError {
-    /// Whether another try may succeed without anybody changing the document or the order.
+    /// Whether a retry may succeed with the same document and order.
     pub const fn is_passing(&self) -> bool {
         matches!(
             self,
@@ -205,7 +205,7 @@ impl From<PublishError> for ServiceError {
             PublishError::Randomness(_) | PublishError::Encrypt(_) => Self::internal(error.to_string()),
             PublishError::Intake(fault) => Self::usage(fault.to_string()).hint(fault.hint),
             PublishError::Parse(ParseError::Json(fault)) => Self::usage(format!("invalid JSON: {fault}")),
-            // Whoever publishes for others must not take it for a word about the document.
+            // A gateway must not report these as faults of the document.
             PublishError::HoldsFull => Self::not_yet(error.to_string()),
             _ if error.is_passing() => Self::not_yet(error.to_string()),
             _ => Self::usage(error.to_string()),

@@ -1,4 +1,4 @@
-//! An object of this hub as its releases left it.
+//! The release history of an own object.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ pub struct Published {
     pub units: Units,
     media_type: String,
     native_digest: [u8; 32],
-    /// Every release of it whose record is here, the newest first.
+    /// Its releases whose records are stored, newest first.
     pub releases: Vec<Release>,
 }
 
@@ -62,7 +62,7 @@ impl Published {
         })
     }
 
-    /// The object with the markings that it went out with, addressed as it was last.
+    /// The object with its released markings, and its last addressing.
     pub fn again(&self) -> Result<(Parsed, PublishOrder), ServiceError> {
         let (newest, container) = self.releases.first().zip(self.units.first()).ok_or_else(no_record)?;
         let object = CtiObject {
@@ -70,7 +70,7 @@ impl Published {
             version: newest.table.version,
             media_type: self.media_type.clone(),
             kind: newest.table.situation.object.kind,
-            // What nobody labelled has had its default since then.
+            // Unlabelled units keep the default that they were given.
             source: None,
             marking: container.marking.clone(),
             units: self.units.clone(),
@@ -85,7 +85,7 @@ fn no_record() -> ServiceError {
 }
 
 impl Release {
-    /// The own copy of an object stands at the leaf of its decision. `None` if that record is lost.
+    /// Reads the decision at the leaf of an own copy. `None` if that record is lost.
     fn read(service: &Publisher, object: &ObjectRef) -> Result<Option<Self>, ServiceError> {
         let at = object.index.0;
         let entry = service.store.entries(&object.log, at..at + 1)?.pop();

@@ -1,7 +1,7 @@
-//! The hold window: a publish that goes out when its time comes, unless somebody takes it back or something has changed.
+//! The hold window: a publish is released when it is due, unless it is cancelled or its plan is out of date.
 //!
-//! The document and its plan lie in the store, so that a restart forgets nothing. What cannot go out as planned stays until a person
-//! has seen why.
+//! The document and its plan are stored, so they survive a restart. A publish that cannot be released as planned stays
+//! listed with the reason.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
@@ -26,18 +26,18 @@ use crate::review;
 
 /// Longest window.
 pub(crate) const HOLD_SECONDS_MAX: u64 = 7 * 86_400;
-/// Publishes that wait at once.
+/// The most publishes on hold.
 pub(crate) const HOLDS_MAX: usize = 1_000;
-/// An entry has less than the plan that it is about.
+/// An entry is smaller than its plan.
 const ENTRY_BYTES_MAX: usize = 32 << 20;
-/// So long after its time, in seconds, a publish may still go out: later it would be a surprise.
+/// Seconds after the due time in which a publish is still released; later it would be a surprise.
 const LATE_SECONDS_MAX: u64 = 3_600;
-/// Pause before what did not work is tried again.
+/// Pause before a retry.
 const RETRY_SECONDS: u64 = 10;
-/// Longest sleep between two looks: the wall clock may be set meanwhile.
+/// The longest sleep, since the wall clock may be set meanwhile.
 const LOOK_PERIOD: Duration = Duration::from_secs(30);
 
-/// A publish that waits, as lists show it. Its plan and its document lie beside it.
+/// A publish on hold, as listed. Its plan and document are stored separately.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct HeldPublish {
@@ -50,7 +50,7 @@ pub struct HeldPublish {
     /// When it was published.
     #[n(2)]
     pub since: UnixSeconds,
-    /// When it goes out.
+    /// When it is due.
     #[n(3)]
     pub due: UnixSeconds,
     /// Unix user who published it.
@@ -59,17 +59,17 @@ pub struct HeldPublish {
     /// Who approved the plan.
     #[n(5)]
     pub approvers: BTreeSet<Approver>,
-    /// Why it did not go out, and will not by itself.
+    /// Why it was not released. It is not retried.
     #[n(6)]
     pub refused: Option<String>,
 }
 
-/// Shared by the task that releases and whoever takes back.
+/// State shared by the release task and cancellation.
 #[derive(Debug, Default)]
 pub struct Holds {
-    /// Held while one goes out: what is on its way cannot be taken back.
+    /// Held during a release, which then cannot be cancelled.
     turn: Mutex<()>,
-    /// Rings when there is a new one.
+    /// Notified when a publish is put on hold.
     changed: Notify,
 }
 
@@ -109,13 +109,13 @@ fn unpack(packed: &[u8]) -> Option<(PlanFile, &[u8])> {
     Some((PlanFile::from_bytes(plan).ok()?, native))
 }
 
-/// What waits, in the order in which it was published.
+/// The publishes on hold, oldest first.
 pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
     let rows = service.store.on_desk(Desk::Hold, HOLDS_MAX)?;
     rows.into_iter().map(|(number, entry)| Ok((number, codec::decode(&entry, ENTRY_BYTES_MAX)?))).collect()
 }
 
-/// Takes a publish back before it goes out.
+/// Cancels a publish before it is released.
 pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
     let _turn = match service.holds.turn.try_lock() {
         Ok(turn) => turn,
@@ -126,7 +126,7 @@ pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, Hol
     let held: HeldPublish = codec::decode(&entry, ENTRY_BYTES_MAX)?;
     let writer = service.log.writer.status();
     if held.due <= service.log.now() && writer.outstanding > 0 && !writer.halted {
-        // What was tried may be among the leaves that the writer still has. Once they are signed the store says what is out.
+        // An attempted release may still be queued in the writer; the store shows it only once it is signed.
         return Err(HoldError::GoingOut);
     }
     service.store.clear_desk(Desk::Hold, &[number])?;
@@ -146,7 +146,7 @@ pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), Sto
     Ok(())
 }
 
-/// Releases each publish when its time has come.
+/// Releases each publish when it is due.
 pub async fn run(service: Arc<Publisher>) {
     loop {
         let next = tokio::task::block_in_place(|| pass(&service));
@@ -158,7 +158,7 @@ pub async fn run(service: Arc<Publisher>) {
                 LOOK_PERIOD
             }
         };
-        // At least a moment, so that a clock that stands still does not make this loop spin.
+        // A minimum pause, so that a stopped clock cannot make this loop spin.
         let pause = pause.max(Duration::from_millis(200));
         tokio::select! {
             () = service.holds.changed.notified() => {}
@@ -167,7 +167,7 @@ pub async fn run(service: Arc<Publisher>) {
     }
 }
 
-/// Releases what is due; gives the time of the next one.
+/// Releases what is due, and returns the next due time.
 pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
     let mut next: Option<UnixSeconds> = None;
     for (number, held) in list(service)?.into_iter().filter(|(_, held)| held.refused.is_none()) {
@@ -177,11 +177,11 @@ pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
     Ok(next)
 }
 
-/// Releases one; gives the time of another try, if there is to be one.
+/// Releases one publish, and returns the time of a retry if it needs one.
 fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
     let _turn: MutexGuard<'_, ()> = service.holds.turn.lock().unwrap_or_else(PoisonError::into_inner);
     if service.store.desk_entry(Desk::Hold, number)?.is_none() {
-        // Somebody took it back meanwhile.
+        // It was cancelled meanwhile.
         return Ok(None);
     }
     match go_out(service, number, &held) {
@@ -205,11 +205,11 @@ fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Resul
 }
 
 enum Fault {
-    /// Its document was destroyed when it went out or was taken back: the list came back with an older database.
+    /// Already released or cancelled: the entry came back with an older database.
     DealtWith,
-    /// It may work later, without anybody doing anything.
+    /// Temporary; it is retried.
     ForNow(String),
-    /// A person has to look.
+    /// Permanent; an operator must look.
     ForGood(String),
 }
 
@@ -229,7 +229,7 @@ fn go_out(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> Resul
     let (file, native) = unpack(&packed).ok_or_else(|| Fault::ForGood("its plan cannot be read".to_owned()))?;
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
     let (plans, order) = plan_again(service, native, &approved).map_err(fault)?;
-    // Not before: whoever takes a publish back has answered nothing by it, and asked nothing.
+    // Only now: a cancelled publish must neither open nor close a review case.
     let settled = review::note(&service.review, native, &super::decided(service, &plans), &order, held.publisher)
         .map_err(|error| fault(error.into()))?;
     for outcome in execute(service, plans, &order) {
@@ -250,13 +250,13 @@ fn fault(error: PublishError) -> Fault {
     if error.is_passing() { Fault::ForNow(error.to_string()) } else { Fault::ForGood(error.to_string()) }
 }
 
-/// Why the list of what waits cannot be read or changed.
+/// Why the publishes on hold cannot be read or changed.
 #[derive(Debug, Error)]
 pub enum HoldError {
-    /// It is not there, or not any more.
+    /// No such publish is on hold.
     #[error("no publish {0} is on hold")]
     Gone(u64),
-    /// Too late by seconds, or nobody knows yet.
+    /// It may be being released right now.
     #[error("it may be going out just now")]
     GoingOut,
     /// An entry is damaged.

@@ -1,4 +1,5 @@
-//! Turns what was handed in into the document that is planned: decoded, normalised, and amended by the operator's options.
+//! Turns a submitted file into the document that is planned: decoded, normalised, and amended by the operator's
+//! options.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -79,7 +80,7 @@ pub fn take_in(
     Ok((format.amend(normalised.document, &edits)?, amendments))
 }
 
-/// The same for a connector, which sets versions itself.
+/// [`take_in`] for a connector, which sets versions itself.
 pub fn normalise(service: &Publisher, format: &dyn Format, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
     Ok(normalise_with(service, format, bytes, &secret(service)?)?.document)
 }
@@ -141,7 +142,7 @@ fn version_of_content(service: &Publisher, uuid: &ObjectUuid, digest: [u8; 32]) 
     Ok(ObjectVersion(version))
 }
 
-/// What this hub derives UUIDs with. It lives in the database, so a restored hub derives the same ones.
+/// The secret that UUIDs are derived with. It is in the database, so a restored hub derives the same ones.
 fn secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
     static FIRST_USE: Mutex<()> = Mutex::new(());
     let _only_one = FIRST_USE.lock().unwrap_or_else(PoisonError::into_inner);

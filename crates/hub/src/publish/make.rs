@@ -160,7 +160,7 @@ struct ViewContent<'v> {
     payload: Sent<'v>,
 }
 
-/// A view on its way into an envelope.
+/// A view as the payload of an envelope.
 struct Sent<'v>(&'v View<'v>);
 
 impl Payload for Sent<'_> {
@@ -289,7 +289,7 @@ fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, Pub
                     return Ok(seed);
                 }
             }
-            // With a fresh seed it would look like another content.
+            // A fresh seed would make it look like different content.
             Err(StoredViewError::Store(error)) => return Err(error.into()),
             Err(error) => tracing::warn!(%error, object = ?record.object, "an own copy cannot be read"),
         }
@@ -297,7 +297,7 @@ fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, Pub
     Ok(AttributeSeed::new(random_bytes()?))
 }
 
-/// Only the owner's log versions an object: publishing somebody else's uuid would be held at every recipient.
+/// Only the owner versions an object: every recipient would hold another hub's UUID for review.
 fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
     let versions = versions_taken(&service.store, &object.uuid)?;
     match versions.iter().find(|record| record.origin != service.me) {
@@ -314,7 +314,7 @@ fn refuse_foreign_version(service: &Publisher, object: &CtiObject) -> Result<(),
     }
 }
 
-/// A version has one content and one set of markings: recipients hold any other for review, for good.
+/// A version has one content and one set of markings: recipients would hold any other for review.
 fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoot) -> Result<(), PublishError> {
     let versions = service.store.object_records(&object.uuid)?;
     let is_it = |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
@@ -324,7 +324,7 @@ fn refuse_other_content(service: &Publisher, object: &CtiObject, root: ObjectRoo
     }
 }
 
-/// Object, version, units and recipients: the same call twice is one publish.
+/// The idempotency key, over object, version, units and recipients.
 pub(super) fn publish_key(object: &CtiObject, view: &PlannedView) -> PublishKey {
     let hubs: BTreeSet<&HubId> = view.hubs.iter().collect();
     let mut bytes = object.uuid.0.to_vec();

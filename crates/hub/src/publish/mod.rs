@@ -1,4 +1,4 @@
-//! Publishing: native bytes become units, units a plan, the plan's views envelopes, and all of one object leaves of one append.
+//! Publishing: a document is parsed into units, policy plans who gets which, and each view is encrypted and logged.
 
 mod again;
 pub mod approvals;
@@ -124,9 +124,9 @@ pub struct Planned {
     pub plan: ReleasePlan,
     /// What the operator overrode in its document.
     pub(crate) overrides: Option<Overrides>,
-    /// What its readers would miss in it, and which of its values are likely false positives.
+    /// Quality findings: missing fields and likely false positives.
     pub quality: Quality,
-    /// Seed of its attribute tree, where this version was published before and the store does not know it any more.
+    /// The seed of its attribute tree, if this version was published before and is no longer stored.
     pub seed: Option<AttributeSeed>,
     /// Why it releases nothing, if it was planned from a document.
     pub(crate) obstacle: Option<Obstacle>,
@@ -149,7 +149,7 @@ pub struct Holders {
     pub notified: bool,
 }
 
-/// What became of one object of a document.
+/// The result for one object of a document.
 pub enum Outcome {
     /// The writer has answered.
     Published(Box<Published>),
@@ -169,7 +169,7 @@ pub struct Published {
     pub release: usize,
     /// Leaf hashes, by position.
     pub(crate) leaf_hashes: Vec<String>,
-    /// What the writer said.
+    /// The writer's response.
     pub answer: AppendAnswer,
 }
 
@@ -192,9 +192,9 @@ pub struct PublishedViewLeaf {
     pub bytes: u64,
 }
 
-/// Parses a document and marks its objects: by their labels, by what was agreed for their source, and by what detectors find in them.
+/// Parses a document and marks its objects by their labels, their source's defaults and the detectors.
 ///
-/// Detectors cut units, so whoever speaks of a unit by its number means one that comes out here.
+/// Detectors split units, so unit numbers always refer to the result of this function.
 fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
     let schema = format.schema();
@@ -226,7 +226,7 @@ pub fn plan(service: &Publisher, native: &[u8], order: &PublishOrder) -> Result<
     plan_document(service, &snapshot, &engine, native, order)
 }
 
-/// Plans as if the policies of this engine were in force. Of such a plan nothing is released.
+/// Plans under another engine, for dry runs only.
 pub(crate) fn plan_as_if(
     service: &Publisher,
     engine: &Engine,

@@ -19,7 +19,7 @@ const HANDLING_RULES: [&str; 7] = [
     "unknown-label",
 ];
 
-/// What keeps a whole event at home.
+/// Why no other hub gets any part of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
     /// A clause without a full stop.

@@ -1,4 +1,4 @@
-//! Plans and what became of them, in wire types.
+//! Builds the response to a publish from its plans and outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::publish::{Outcome, Planned, Published};
 use crate::review;
 use crate::review::quality::report::Quality;
 
-/// What was planned just now, and what became of it.
+/// The response for a fresh plan and its leaves.
 pub(crate) fn planned_answer(
     service: &Publisher,
     planned: &Planned,
@@ -42,7 +42,7 @@ pub(crate) fn planned_answer(
     answer
 }
 
-/// What an engine planned.
+/// The response for a plan of any engine.
 pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
     let plan = &planned.plan;
     let label = |index: u32| {
@@ -87,7 +87,7 @@ pub fn plan_answer(engine: &Engine, planned: &Planned) -> PublishedObject {
     }
 }
 
-/// What a plan's file says of an object, in the words of the rules and hubs of today.
+/// The response for a saved plan, with the current names of rules and hubs.
 pub fn drawn_answer(service: &Publisher, object: &PlannedObject) -> PublishedObject {
     let (engine, snapshot) = (service.policy.current(), service.membership.snapshot());
     let table = &object.table;
@@ -174,7 +174,7 @@ fn unknown(index: u32) -> UnitLabel {
     UnitLabel { position: index as usize, label: SmolStr::default(), tlp: SmolStr::default() }
 }
 
-/// The answer for one object, or its plan and why it was not published.
+/// The response for one object, or its plan and the error.
 pub(crate) fn outcome_answer(
     service: &Publisher,
     outcome: Outcome,
@@ -207,7 +207,7 @@ fn published_answer(service: &Publisher, published: &Published) -> Result<Publis
                 ServiceError::internal("the log takes no entry now")
                     .hint("the hub's log file says why: look at the disk")
             };
-            // The log had no answer in time; the disk may.
+            // The writer timed out; the disk may show why.
             return Err(service.store.try_writing().err().map_or_else(unknown, ServiceError::from));
         }
         AppendAnswer::Refused(ref error) => return Err(ServiceError::from(&**error)),
@@ -241,10 +241,10 @@ fn published_answer(service: &Publisher, published: &Published) -> Result<Publis
     Ok(planned_answer(service, &published.planned, views, Some(release)))
 }
 
-/// A publish on hold in wire types.
+/// The response for a publish on hold.
 pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldAnswer {
     let snapshot = service.membership.snapshot();
-    // Before its time nothing of it is out.
+    // Nothing is released before the due time.
     let is_tried = held.refused.is_some() || held.due <= service.log.now();
     let objects = held.objects.iter().map(|(uuid, version)| {
         let versions = if is_tried { service.store.object_records(uuid).unwrap_or_default() } else { Vec::new() };

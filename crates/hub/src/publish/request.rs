@@ -27,25 +27,25 @@ pub struct PublishQuery {
     /// `urgent` or `normal`.
     #[serde(default)]
     pub lane: Lane,
-    /// Seconds before it goes out; the configured hold window if absent, which spares the URGENT lane.
+    /// Seconds until release. If absent, the configured hold window, which does not apply to the URGENT lane.
     #[serde(default)]
     pub hold_s: Option<u64>,
     /// Decide and explain, release nothing.
     #[serde(default)]
     pub dry_run: bool,
-    /// With `dry_run`: so many octets of the body, before the document, are Cedar text, which counts instead of the national policies.
+    /// With `dry_run`: the body starts with this many bytes of Cedar text, used in place of the national policies.
     #[serde(default)]
     pub policy_bytes: Option<u64>,
     /// With `dry_run`: also give the plan as a file.
     #[serde(default)]
     pub plan_out: bool,
-    /// So many octets of the body, before the document, are a plan file: exactly this is released, or nothing. The plan says to whom.
+    /// The body starts with a plan file of this many bytes. Exactly that plan is released, or nothing.
     #[serde(default)]
     pub plan_bytes: Option<u64>,
 }
 
 impl PublishQuery {
-    /// Whether it says to whom or how urgently.
+    /// Whether it names recipients or a lane.
     pub fn is_addressed(&self) -> bool {
         self.group.is_some() || self.to.is_some() || self.only || self.lane != Lane::Normal
     }

@@ -7,7 +7,7 @@ use smol_str::SmolStr;
 
 use crate::review::quality::report::Quality;
 
-/// Answer of a publish call, and of a dry run.
+/// The response to a publish or a dry run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PublishAnswer {
     /// Per object of the document.
@@ -15,7 +15,7 @@ pub struct PublishAnswer {
     /// The plan, where a dry run was asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanOut>,
-    /// Present if nothing has gone out yet: it waits for its time.
+    /// Present if the publish is on hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<HoldAnswer>,
 }
@@ -25,11 +25,11 @@ pub struct PublishAnswer {
 pub struct PlanOut {
     /// Hexadecimal digest.
     pub digest: String,
-    /// Its octets in base64.
+    /// Its bytes in base64.
     pub file: String,
 }
 
-/// A rule by id and words.
+/// A rule's id and text.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RuleWords {
     /// Its id.
@@ -38,7 +38,7 @@ pub struct RuleWords {
     pub words: String,
 }
 
-/// Units that nobody gets only because a rule waits for an answer.
+/// Units that are held until a person answers a rule's question.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UnclearUnits {
     /// Id of the rule.
@@ -49,7 +49,7 @@ pub struct UnclearUnits {
     pub units: Vec<u32>,
 }
 
-/// What became of one object.
+/// The result for one object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PublishedObject {
     /// Hyphenated UUID.
@@ -67,13 +67,13 @@ pub struct PublishedObject {
     /// Why nothing of it was released although the plan allows it; the document's other objects are not affected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
-    /// What nobody gets before a person has answered: `cresset review list`.
+    /// Units that wait for review: `cresset review list`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unclear: Vec<UnclearUnits>,
-    /// Rules that want a second person for this.
+    /// Rules that require a second person.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub second_person: Vec<RuleWords>,
-    /// What its readers would miss in it, and which of its values are likely false positives.
+    /// Quality findings: missing fields and likely false positives.
     #[serde(default, skip_serializing_if = "Quality::is_empty")]
     pub quality: Quality,
     /// Warnings of parser and policy, for people.
@@ -89,7 +89,7 @@ pub struct PublishedObject {
     pub earlier: Vec<EarlierVersion>,
 }
 
-/// What keeps a whole object at home.
+/// Why no other hub gets any part of an object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NotReleased {
     /// One clause.
@@ -144,7 +144,7 @@ pub struct HeldUnit {
     pub unit: UnitLabel,
     /// Id of the rule that held it.
     pub rule: SmolStr,
-    /// The rule in words.
+    /// The rule's text.
     pub words: SmolStr,
 }
 
@@ -163,7 +163,7 @@ pub struct PublishedView {
     pub leaf: LeafPosition,
 }
 
-/// Where a leaf stands.
+/// The position of a leaf in a log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeafPosition {
     /// `signed` or `pending`.
@@ -178,14 +178,14 @@ pub struct LeafPosition {
     pub leaf_hash: Option<String>,
 }
 
-/// A publish that goes out later.
+/// A publish on hold.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HoldAnswer {
-    /// By which `undo` names it.
+    /// The id for `undo`.
     pub id: u64,
     /// POSIX seconds at which it was published.
     pub since: u64,
-    /// POSIX seconds at which it goes out.
+    /// POSIX seconds at which it is due.
     pub due: u64,
     /// Unix user who published it.
     pub by: Option<u32>,
@@ -193,18 +193,18 @@ pub struct HoldAnswer {
     pub objects: Vec<HeldObject>,
     /// Countries of the hubs that will get something.
     pub recipients: Vec<String>,
-    /// Why it does not go out by itself any more.
+    /// Why it will not be released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
 
-/// An object that waits.
+/// An object on hold.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldObject {
     /// Hyphenated UUID.
     pub uuid: String,
     /// Version.
     pub version: u64,
-    /// Whether this version is out already: then nothing takes it back here.
+    /// Whether this version is released already, and so cannot be cancelled.
     pub out: bool,
 }

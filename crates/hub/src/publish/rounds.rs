@@ -1,5 +1,5 @@
-//! Executing plans: one append an object, many appends under way at once, so that a feed of thousands of objects costs a few
-//! signatures and not one each.
+//! Executes plans: one append per object, with many appends in flight, so that thousands of objects share a few
+//! signatures.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::MutexGuard;
@@ -22,20 +22,20 @@ use crate::membership::Snapshot;
 use crate::order::PublishOrder;
 use crate::parallel;
 
-/// Leaves handed to the writer together.
+/// Leaves per batch.
 const ROUND_LEAVES: usize = 1_024;
-/// Bytes handed to the writer together; a larger object goes alone.
+/// Bytes per batch; a larger object goes alone.
 const ROUND_BYTES: u64 = 16 << 20;
-/// Rounds whose answers are awaited at once: more leaves than one flush takes, fewer than the writer refuses.
+/// Batches in flight: more leaves than one flush takes, fewer than the writer's limit.
 const ROUNDS_UNDER_WAY: usize = 4;
 /// Objects that are prepared in parallel.
 const BATCH_OBJECTS: usize = 256;
 /// Memory of their units; a larger object is prepared alone.
 const BATCH_BYTES: u64 = 4 << 20;
 
-/// Executes plans in order and waits for the writer's answers. An object that cannot be published keeps back no other.
+/// Executes plans in order and waits for the writer. A refused object does not block the others.
 pub fn execute(service: &Publisher, plans: Vec<Planned>, order: &PublishOrder) -> Vec<Outcome> {
-    // Until the log has answered nobody else gives these versions another content.
+    // Lock the objects until the log responds, so that no version gets two contents.
     let _passage = service.under_way.enter(plans.iter().map(|planned| planned.plan.object).collect());
     let mut rounds = Rounds::new(service, lane(order.urgent, plans.len(), service.log.writer.status().outstanding));
     for batch in batches(plans) {
@@ -56,7 +56,7 @@ pub fn execute(service: &Publisher, plans: Vec<Planned>, order: &PublishOrder) -
     rounds.done.into_values().collect()
 }
 
-/// Whoever publishes one object waits for its signature; those of a feed share theirs. The places that are kept for alerts stay free.
+/// A single object is signed at once; objects of a feed share a signature. The capacity reserved for alerts stays free.
 fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
     let has_room = outstanding < WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
     if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
@@ -94,7 +94,7 @@ fn submit<'a>(
             return submit(rounds, (place, planned), prepared, granting, order);
         }
         Ok(Prepared::Nothing) => Outcome::Unreleased(Box::new(planned)),
-        // Nothing is waited for: a feed that is mostly old must not cost a flush for each object.
+        // Do not wait here: a feed of mostly known objects must not cost a flush for each.
         Ok(Prepared::Before(first)) => Outcome::Published(Box::new(Published::repeated(planned, first))),
         Ok(Prepared::Now(made)) => {
             let granted = made.granted.clone();
@@ -119,7 +119,7 @@ fn submit<'a>(
 enum Prepared {
     /// There is nothing to log.
     Nothing,
-    /// It was, under this index.
+    /// It was published before, at this index.
     Before(Option<LeafIndex>),
     /// Its leaves.
     Now(Made),
@@ -199,7 +199,7 @@ fn prepare<'a>(
     Ok(Prepared::Now(made))
 }
 
-/// Refuses what its rules want a second person for, unless one has approved exactly this.
+/// Fails if policy requires a second person and none has approved exactly this release.
 pub(crate) fn check_second_person(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
     planned.plan.audit.check_approval().map_err(|fault| {
         let rules = planned.plan.audit.second_person_rules(&service.policy.current());
@@ -207,7 +207,7 @@ pub(crate) fn check_second_person(service: &Publisher, planned: &Planned) -> Res
     })
 }
 
-/// Refuses what lacks something that this hub's operator requires.
+/// Fails if the object lacks something that the operator requires.
 pub(crate) fn check_quality(service: &Publisher, planned: &Planned) -> Result<(), PublishError> {
     match service.checks.refusal(&planned.quality) {
         Some(lacks) => Err(PublishError::Incomplete(lacks)),
@@ -215,7 +215,7 @@ pub(crate) fn check_quality(service: &Publisher, planned: &Planned) -> Result<()
     }
 }
 
-/// Whether what was planned may still go out, and to whom.
+/// Fails if the membership no longer allows the plan.
 fn check_membership(snapshot: &Snapshot, planned: &Planned) -> Result<(), PublishError> {
     // A stop must not keep this hub from obeying a stricter label itself.
     if let Some(order) = snapshot.stopped.as_ref().filter(|_| !planned.plan.releases_nothing()) {
@@ -228,7 +228,7 @@ fn check_membership(snapshot: &Snapshot, planned: &Planned) -> Result<(), Publis
     Ok(())
 }
 
-/// The same object to the same hubs is one publish: nothing is encrypted or granted anew. Gives the index of its first view.
+/// The index of the first view, if the same object went to the same hubs before. Nothing is encrypted or granted again.
 fn published_before(service: &Publisher, planned: &Planned) -> Result<Option<Option<LeafIndex>>, PublishError> {
     let mut first = None;
     for view in &planned.plan.views {
@@ -240,19 +240,19 @@ fn published_before(service: &Publisher, planned: &Planned) -> Result<Option<Opt
     Ok(first)
 }
 
-/// Appends on their way, in order.
+/// Appends in flight, in order.
 struct Rounds<'a> {
     service: &'a Publisher,
     lane: Lane,
-    /// Objects without an answer yet.
+    /// Objects without a response yet.
     uuids: BTreeSet<ObjectUuid>,
-    /// The writer refused something: what follows would only be refused as well.
+    /// The writer refused an append, and would refuse the following ones.
     is_stuck: bool,
     next: Vec<(usize, Planned, Made)>,
     next_leaves: usize,
     next_bytes: u64,
     under_way: VecDeque<Vec<(usize, Published, Receiver<AppendAnswer>)>>,
-    /// By the object's place in the document.
+    /// By the object's position in the document.
     done: BTreeMap<usize, Outcome>,
 }
 
@@ -295,9 +295,9 @@ impl<'a> Rounds<'a> {
             }
             let (sender, answer) = sync_channel(1);
             let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
-            // If nobody waits any more the answer is of no use.
+            // The receiver may be gone.
             appends.push(Append { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
-            // Unavailable is true until the writer answers, and stays true if it stops.
+            // `Unavailable` until the writer responds, and for good if it stops.
             let published = Published { planned, views, release: 0, leaf_hashes, answer: AppendAnswer::Unavailable };
             round.push((place, published, answer));
         }

@@ -1,4 +1,4 @@
-//! Publishing as the control API offers it: at once, after a hold window, or exactly as planned before.
+//! The entry points for publishing: at once, after a hold window, or by a saved plan.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::review;
 #[cfg(test)]
 mod tests;
 
-/// How often a document is planned while the membership changes.
+/// Attempts to plan a document while the membership changes.
 const ATTEMPTS: usize = 3;
 
 /// What a document is published under.
@@ -36,13 +36,13 @@ pub enum Terms {
     Plan(Box<ApprovedPlan>),
 }
 
-/// A document on its way out.
+/// A document to be released.
 pub struct Request {
     /// The normalised document.
     pub native: Arc<Vec<u8>>,
     /// To whom it goes.
     pub terms: Terms,
-    /// Unix user who publishes, if the kernel tells.
+    /// The Unix user who publishes, if known.
     pub publisher: Option<u32>,
     /// Hold window in seconds; the configured one if absent.
     pub hold_s: Option<u64>,
@@ -51,8 +51,8 @@ pub struct Request {
 }
 
 impl Publisher {
-    /// Publishes a native document, or explains what would be published. A plan that it is to follow, or policies that are to be tried,
-    /// stand before it in the body.
+    /// Publishes a document, or explains what would be published. A plan file or trial policies precede the document in
+    /// the body.
     pub async fn publish(
         self: &Arc<Self>,
         user: Option<u32>,
@@ -94,8 +94,8 @@ impl Publisher {
         }
     }
 
-    /// Publishes a document of the national side as it is. No Unix user asks: whoever hands events in can approve nothing. What no
-    /// other hub may get is published at this one.
+    /// Publishes a gateway's document unchanged. There is no Unix user, so nothing can be approved. What no other hub
+    /// may get is stored at this one.
     pub async fn publish_handed_in(self: &Arc<Self>, native: Arc<Vec<u8>>) -> Result<PublishAnswer, ServiceError> {
         let terms = Terms::Order(PublishOrder::default());
         self.release(Request { native, terms, publisher: None, hold_s: None, keep_at_home: true }).await
@@ -135,7 +135,7 @@ impl Publisher {
         .await
     }
 
-    /// What would be published if these were the national policies.
+    /// A dry run under other national policies.
     async fn try_out(
         self: &Arc<Self>,
         policies: String,
@@ -181,7 +181,7 @@ impl Publisher {
         Ok(PublishOrder { addressing, urgent: query.lane == Lane::Urgent, media_type, ..PublishOrder::default() })
     }
 
-    /// Refuses at once what could only fail after a while.
+    /// Fails at once if the disk is full, and not after a timeout.
     pub(crate) fn disk_takes_writes(&self) -> Result<(), ServiceError> {
         match self.store.trouble() {
             Some(DiskTrouble::Full) => Err(StoreError::DiskFull { path: self.store.path().to_owned() }.into()),
@@ -207,7 +207,7 @@ fn colour(text: &str) -> Result<Tlp, ServiceError> {
     tlp.ok_or_else(|| ServiceError::usage("a label is clear, green, amber, amber+strict or red"))
 }
 
-/// Splits off what stands before the document.
+/// Splits off the bytes that precede the document.
 fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
     let length = usize::try_from(length).ok().filter(|length| *length <= body.len());
     let document = body.split_off(length.ok_or_else(|| ServiceError::usage("the body is shorter than it says"))?);
@@ -226,7 +226,7 @@ fn write_down(service: &Publisher, plans: &[Planned], order: &PublishOrder) -> R
     Ok(PlanOut { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
 }
 
-/// What becomes of a document under one state of the membership.
+/// The plans for a document under one membership snapshot.
 struct Draft {
     membership: Arc<Snapshot>,
     plans: Vec<Planned>,
@@ -256,8 +256,8 @@ fn carry_out(service: &Publisher, request: &Request, mut draft: Draft) -> Result
         if answer.is_ok() || is_same || matches!(request.terms, Terms::Plan(_)) {
             return answer;
         }
-        // It changed between plan and execution: nothing has gone out, and nobody has to publish it again for that. The new plan may
-        // release what the first one kept, so that all is decided anew, the hold window as well.
+        // The membership changed between plan and execution, and nothing was released. Plan again, including the hold
+        // window, since the new plan may release more.
         draft = Draft::of(service, request)?;
     }
     hold_or_release(service, request, draft)
@@ -300,7 +300,7 @@ fn at_once(
     mut plans: Vec<Planned>,
     order: &PublishOrder,
 ) -> Result<PublishAnswer, ServiceError> {
-    // What waits for an answer is on the desk before anything else happens: a crash forgets none of it.
+    // Store the review cases first, so that a crash loses none.
     let settled =
         review::note(&service.review, &request.native, &publish::decided(service, &plans), order, request.publisher)
             .map_err(publish::PublishError::from)?;

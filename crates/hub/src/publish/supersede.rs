@@ -19,7 +19,7 @@ use super::{Holders, Planned, PublishError, Publisher, plan_as_marked};
 use crate::catalog::ownership::{own_versions, release_table};
 use crate::order::PublishOrder;
 
-/// What publishing a version takes beside its views.
+/// What publishing a version needs besides its views.
 #[derive(Default)]
 pub(super) struct Succession {
     /// It releases nothing, and is stored all the same.
@@ -74,7 +74,7 @@ pub(super) fn examine(
         if held == version {
             continue;
         }
-        // The notice stands just below the new version, so that its holders can still be given that one.
+        // The notice takes the number just below the new version, so that its recipients can still be given that one.
         let before = ObjectVersion(version.0 - 1);
         let notice_version = if before > held { before } else { version };
         let has_taken_version = notice_version == version && !hubs.is_disjoint(&recipients);
@@ -117,7 +117,7 @@ impl Succession {
     }
 }
 
-/// These hubs by the newest version that each was given, with the class of its container.
+/// Groups these hubs by the newest version that each was given, with the class of its container.
 fn newest_held(
     service: &Publisher,
     records: &[ObjectRecord],

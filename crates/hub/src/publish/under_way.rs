@@ -1,25 +1,25 @@
-//! Events that are being published: two ways out at once would give one version two contents.
+//! Locks the objects that are being published, so that no version gets two contents.
 
 use std::collections::BTreeSet;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use cresset_protocol::ids::ObjectUuid;
 
-/// The objects between the look at what is out and the log's answer.
+/// The locked objects.
 #[derive(Debug, Default)]
 pub struct UnderWay {
     objects: Mutex<BTreeSet<ObjectUuid>>,
     ended: Condvar,
 }
 
-/// Keeps others from publishing the same objects, until this is dropped.
+/// Holds the lock on some objects until it is dropped.
 pub(super) struct Passage<'w> {
     under_way: &'w UnderWay,
     objects: BTreeSet<ObjectUuid>,
 }
 
 impl UnderWay {
-    /// Waits until nobody publishes any of these. All are taken in one go, so that no two wait for each other.
+    /// Waits until all of these are free, and locks them at once to avoid deadlock.
     pub(super) fn enter(&self, objects: BTreeSet<ObjectUuid>) -> Passage<'_> {
         let is_busy = |taken: &mut BTreeSet<ObjectUuid>| !taken.is_disjoint(&objects);
         let mut taken = self.ended.wait_while(self.lock(), is_busy).unwrap_or_else(PoisonError::into_inner);

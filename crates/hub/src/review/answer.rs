@@ -12,7 +12,7 @@ use thiserror::Error;
 use super::OwnCase;
 use crate::error::ServiceError;
 
-/// What the analyst knows.
+/// The analyst's answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// How the object is marked, where no label says so or one cannot be read.
@@ -26,7 +26,7 @@ pub enum Answer {
     },
 }
 
-/// Puts an answer into the document of a case; `object` is what it comes to.
+/// Applies an answer to the document of a case; `object` is the parsed document.
 pub fn correct(
     format: &dyn Format,
     case: &OwnCase,
@@ -57,7 +57,7 @@ fn elements(object: &CtiObject, units: &BTreeSet<u32>) -> Result<BTreeSet<Object
     units.map(|(at, unit)| element_of(object, &unit).ok_or(AnswerError::NoElement(at))).collect()
 }
 
-/// What takes the tag that says whose identifiers a unit holds: each element answers for itself and its texts, the event for its own.
+/// The element that takes the identifier-role tag for a unit: the unit's own element, or the object itself.
 pub(super) fn element_of(object: &CtiObject, unit: &Unit) -> Option<ObjectUuid> {
     match answering_element(unit).last() {
         None => Some(object.uuid),
@@ -66,7 +66,7 @@ pub(super) fn element_of(object: &CtiObject, unit: &Unit) -> Option<ObjectUuid> 
     }
 }
 
-/// Why an answer does not go into the document.
+/// Why an answer cannot be applied.
 #[derive(Debug, Error)]
 pub enum AnswerError {
     /// No such unit.
@@ -75,7 +75,7 @@ pub enum AnswerError {
     /// A unit that no tag can be set on.
     #[error("unit #{0} takes no tag that says so; correct it at the source")]
     NoElement(u32),
-    /// Nobody asked whose they are.
+    /// No unit has an unknown identifier role.
     #[error("nothing of this object waits to hear whose it is")]
     NotAsked,
     /// The correction.

@@ -1,5 +1,5 @@
-//! What waits for a person: objects of other hubs that were not taken as they came, and units of our own that nobody gets until
-//! somebody has said whose they are or how they are marked. Each has a clock.
+//! The review queue: held objects of other hubs, and own units that wait for a label or an identifier role. Each case
+//! has a deadline.
 
 mod answer;
 pub mod not_taken;
@@ -26,9 +26,9 @@ pub(crate) use own::open_number;
 pub use own::{Decided, NoteError, OwnCase, note, settle};
 pub use report::{HeldByRule, HeldSource, by_source};
 
-/// Cases of one list.
+/// The most cases in the queue.
 pub(crate) const CASES_MAX: usize = 10_000;
-/// Objects of one log among them: no hub fills the queue of another.
+/// The most cases from one log, so that no hub can fill another's queue.
 pub const CASES_PER_LOG_MAX: usize = 500;
 /// Encoded case.
 const CASE_BYTES_MAX: usize = 16 << 20;
@@ -54,7 +54,7 @@ impl ReviewQueue {
     }
 }
 
-/// Something that waits for a person.
+/// A review case.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Case {
     /// Another hub's object.
@@ -72,29 +72,29 @@ pub struct ReceivedCase {
     /// The object.
     #[n(0)]
     pub object: ObjectRef,
-    /// Why it was not taken.
+    /// Why it is held.
     #[n(1)]
     pub reason: NotTaken,
-    /// The same in words.
+    /// The reason as text.
     #[n(2)]
     pub words: String,
-    /// Since when it waits.
+    /// When the case was opened.
     #[n(3)]
     pub since: UnixSeconds,
 }
 
 impl Case {
-    /// The bytes for the store.
+    /// Encodes the case for the store.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
     }
 
-    /// Reads what the store gave back.
+    /// Decodes a stored case.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode(bytes, CASE_BYTES_MAX)
     }
 
-    /// Since when it waits.
+    /// When the case was opened.
     pub const fn since(&self) -> UnixSeconds {
         match self {
             Self::Received(case) => case.since,
@@ -111,7 +111,7 @@ impl Case {
     }
 }
 
-/// Everything that waits, oldest first. An entry that cannot be read hides no other.
+/// All cases, oldest first. Unreadable entries are skipped.
 pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, Case)>, StoreError> {
     let rows = queue.store.on_desk(Desk::Review, CASES_MAX)?;
     let read = |(number, entry): (QueueNumber, Vec<u8>)| match Case::from_bytes(&entry) {
@@ -124,7 +124,7 @@ pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, Case)>, StoreError
     Ok(rows.into_iter().filter_map(read).collect())
 }
 
-/// Objects of other hubs that wait, by their log.
+/// The number of held objects per log.
 pub fn received_by_log(queue: &ReviewQueue) -> Result<BTreeMap<LogId, usize>, StoreError> {
     let mut counts: BTreeMap<LogId, usize> = BTreeMap::new();
     for (_, case) in cases(queue)? {
@@ -142,9 +142,9 @@ pub struct Waiting {
     pub received: u64,
     /// Own objects.
     pub own: u64,
-    /// Those of both that wait longer than they should.
+    /// Overdue cases of both kinds.
     pub overdue: u64,
-    /// Since when the oldest waits.
+    /// When the oldest case was opened.
     pub oldest: Option<UnixSeconds>,
 }
 
@@ -163,17 +163,17 @@ pub fn waiting(queue: &ReviewQueue) -> Result<Waiting, StoreError> {
     Ok(cases(queue)?.into_iter().fold(Waiting::default(), count))
 }
 
-/// Until when somebody should have looked.
+/// The deadline of a case.
 pub fn due(queue: &ReviewQueue, case: &Case) -> UnixSeconds {
     UnixSeconds(case.since().0.saturating_add(queue.terms.due_s))
 }
 
-/// How people's queues are kept.
+/// Settings of the review queue.
 #[derive(Clone, Copy, Debug)]
 pub struct ReviewTerms {
-    /// Seconds in which somebody should look.
+    /// Seconds after which a case is overdue.
     pub(crate) due_s: u64,
-    /// Units of another hub's object, beyond which a person decides.
+    /// Objects of other hubs with more units are held.
     pub units_max: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Why another hub's object was not taken, or not as it came: one list of codes for records, metrics and people
+//! Why another hub's object was held or refused: one list of codes for records, metrics and output
 //! (`docs/reference/not-taken.md`).
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $number:literal $name:ident = $code:literal, $remedy:expr;)*) => {
-        /// A reason. What is refused leaves no copy; what is held waits for a person.
+        /// A reason. A refused object leaves no copy; a held one waits for review.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
         #[cbor(index_only)]
         pub enum NotTaken { $($(#[$doc])* #[n($number)] $name),* }
@@ -22,7 +22,7 @@ macro_rules! reasons {
                 match self { $(Self::$name => $code),* }
             }
 
-            /// What ends it, where a person cannot simply release the object.
+            /// The remedy, if an operator cannot simply release the object.
             pub const fn remedy(self) -> Option<&'static str> {
                 match self { $(Self::$name => $remedy),* }
             }
@@ -31,9 +31,9 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// The envelope does not open as its leaf commits to it.
+    /// The envelope does not decrypt to what its leaf commits to.
     0 NotOpened = "not-opened", Some("its owner publishes it again");
-    /// It opens, and is not what its record says.
+    /// It decrypts, but does not match its record.
     1 NotVerified = "not-verified", Some("its owner publishes it again");
     /// No roster in force lists the hub of its log.
     2 UnknownOrigin = "unknown-origin", Some("the next roster lists the hub, or does not");
@@ -45,9 +45,9 @@ reasons! {
     5 OtherOwner = "other-owner", Some("its hub publishes it under a UUID of its own");
     /// The same version came with another content before.
     6 OtherContent = "other-content", Some("its owner publishes the next version, which replaces both");
-    /// Its log signed two histories, and it stands in one of them only.
+    /// Its log forked, and it is in only one branch.
     7 Fork = "fork", Some("its hub continues in the next generation of its log and publishes it again");
-    /// This version of the program cannot give it back in its native form.
+    /// This version cannot rebuild it in its native form.
     8 Format = "format", None;
     /// More units than `[review] units_max`.
     9 Size = "size", None;
@@ -55,7 +55,7 @@ reasons! {
     10 Classified = "classified", Some("its owner withdraws it");
 }
 
-/// How often each was met since the start.
+/// Counts per reason since the start.
 #[derive(Debug, Default)]
 pub struct NotTakenCounts([AtomicU64; NotTaken::ALL.len()]);
 
@@ -66,7 +66,7 @@ impl NotTakenCounts {
         }
     }
 
-    /// By code; every code is there.
+    /// The count of every code.
     pub fn by_code(&self) -> BTreeMap<&'static str, u64> {
         let counts = self.0.iter().map(|count| count.load(Ordering::Relaxed));
         NotTaken::ALL.iter().map(|reason| reason.code()).zip(counts).collect()

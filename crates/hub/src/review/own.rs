@@ -1,4 +1,4 @@
-//! Own objects that wait: nobody gets some of their units until a person has answered.
+//! Review cases for own objects, whose units are held until a person answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::order::{PublishOrder, distribution_words};
 /// Names the question about a MISP distribution, where others name a rule.
 const DISTRIBUTION: &str = "misp-distribution";
 
-/// An own object with open questions. The document lies beside it.
+/// An own object with open questions. Its document is stored separately.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OwnCase {
@@ -44,7 +44,7 @@ pub struct OwnCase {
     /// To whom it was published.
     #[n(5)]
     pub order: PublishOrder,
-    /// Since when it waits, whatever version came since.
+    /// When the case was opened; later versions do not reset it.
     #[n(6)]
     pub since: UnixSeconds,
     /// What the operator has overridden in the document so far.
@@ -78,7 +78,7 @@ impl OwnCase {
         self.questions.iter().flat_map(|question| &question.units).copied().collect()
     }
 
-    /// The units that wait to hear whose they are, and can be told. What stands inside an attribute follows it.
+    /// The units with an unknown identifier role that can take a tag. Nested units follow their attribute.
     pub fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
         let asked = self.units();
         let open = object.units.numbered(&asked).filter(|(_, unit)| {
@@ -88,7 +88,7 @@ impl OwnCase {
     }
 }
 
-/// Remembers that nobody has to be asked about this version any more: a feed may bring it again.
+/// Records that a version is settled, since a feed may bring it again.
 pub fn settle(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
     queue.store.set_cursor(&settled_key(uuid), &version.0.to_be_bytes())
 }
@@ -97,7 +97,7 @@ fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) ->
     Ok(mark(queue, &settled_key(uuid))?.is_some_and(|upto| version.0 <= upto))
 }
 
-/// The entry about an object, if there is one. Its mark is a hint that outlives it.
+/// The open case of an object, if any. The cursor is only a hint and may be stale.
 fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, OwnCase)>, StoreError> {
     let Some(number) = mark(queue, &open_key(uuid))?.map(QueueNumber) else { return Ok(None) };
     let entry = queue.store.desk_entry(Desk::Review, number)?;
@@ -107,7 +107,7 @@ fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumb
     })
 }
 
-/// The number under which an object waits.
+/// The number of an object's open case.
 pub(crate) fn open_number(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<QueueNumber>, StoreError> {
     Ok(open_case(queue, uuid)?.map(|(number, _)| number))
 }
@@ -124,7 +124,7 @@ fn open_key(uuid: &ObjectUuid) -> String {
     format!("review-open/{}", uuid.hyphenated())
 }
 
-/// Entries that a publish answers, once it has worked.
+/// Cases to close once a publish has succeeded.
 #[must_use]
 #[derive(Debug, Default)]
 pub struct Settled(Vec<Answered>);
@@ -138,7 +138,7 @@ struct Answered {
 }
 
 impl Settled {
-    /// Takes them off the desk, but for those of objects that were refused.
+    /// Closes the cases, except those of refused objects.
     pub fn clear(self, queue: &ReviewQueue, refused: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
         let mut numbers = Vec::new();
         for answered in self.0.into_iter().filter(|answered| !refused.contains(&answered.uuid)) {
@@ -151,7 +151,7 @@ impl Settled {
     }
 }
 
-/// Notes what of the objects of a document waits for an answer; gives the entries that they settle.
+/// Opens cases for the objects of a document, and returns the cases that the document settles.
 pub fn note(
     queue: &ReviewQueue,
     native: &[u8],
@@ -180,7 +180,7 @@ pub fn note(
         };
         let case = case(queue, planned, order, distribution, before.as_ref().map(|(_, case)| case.since));
         if let Some((number, before)) = before {
-            // A feed brings the same every few minutes, and sometimes what is older.
+            // A feed repeats objects every few minutes, sometimes older versions.
             if before.version > version || Some(&before) == case.as_ref() {
                 continue;
             }
@@ -193,7 +193,7 @@ pub fn note(
     Ok(settled)
 }
 
-/// `leaving` entries go as soon as these are there.
+/// Stores new cases; `leaving` old ones are about to be closed.
 fn put(
     queue: &ReviewQueue,
     native: &[u8],
@@ -241,7 +241,7 @@ fn case(
         units: vec![0],
     }));
     let object = planned.object;
-    // What is classified is copied nowhere, not even for whoever could answer.
+    // Classified content is never copied, not even into the review queue.
     let is_classified =
         |marking: &Marking| marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty();
     let is_open = !questions.is_empty() && !object.units.markings().any(is_classified);

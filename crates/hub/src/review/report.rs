@@ -1,4 +1,4 @@
-//! What is held only because it is unlabelled or unclear, by the organisation that could clear it up, with a request to send.
+//! A report of unlabelled or unclear objects by source organisation, with a request to send to each.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -41,7 +41,7 @@ fn report(source: &str, cases: &[&OwnCase]) -> HeldSource {
     }
 }
 
-/// Names objects by UUID and title, which their own maker knows, and no value of them.
+/// Names objects by UUID and title only, never by a value.
 fn request(source: &str, cases: &[&OwnCase]) -> String {
     let mut text = format!("Subject: please label {} of your objects\n\n", cases.len());
     let _ =

@@ -27,15 +27,15 @@ use crate::order::PublishOrder;
 use crate::publish::history::Published;
 use crate::publish::{self, Outcome};
 
-/// How long sightings gather before they go out together.
+/// How long sightings are batched.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Sightings looked at in one period.
+/// Sightings per batch.
 const DUE_MAX: usize = 10_000;
-/// Different sets of hubs that hear of sightings within an hour. Each may cost an audience key, and most of those are for alerts.
+/// Distinct audiences for sightings per hour. Each may cost an audience key, and most of those are reserved for alerts.
 const CIRCLES_MAX: usize = 16;
 const HOUR_S: u64 = 3_600;
 
-/// Tells other hubs what was seen, as long as the node runs.
+/// Forwards sightings while the node runs.
 pub async fn run(service: Arc<Sightings>) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -52,12 +52,12 @@ pub async fn run(service: Arc<Sightings>) {
     }
 }
 
-/// Sets of hubs that heard of sightings lately, under which roster and since when.
+/// The audiences of the last hour, by roster.
 #[derive(Default)]
 pub(super) struct RecentAudiences(BTreeMap<(RosterDigest, BTreeSet<HubId>), UnixSeconds>);
 
 impl RecentAudiences {
-    /// Whether these hubs may hear of something now.
+    /// Whether this audience fits the hourly limit.
     pub(super) fn admit(&mut self, roster: RosterDigest, hubs: &BTreeSet<HubId>, now: UnixSeconds) -> bool {
         self.0.retain(|_, since| now.0 < since.0.saturating_add(HOUR_S));
         let circle = (roster, hubs.clone());
@@ -69,7 +69,7 @@ impl RecentAudiences {
     }
 }
 
-/// Who hears of some sightings.
+/// The recipients of a batch of sightings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Audience {
     hubs: BTreeSet<HubId>,
@@ -108,7 +108,7 @@ pub(super) fn tell(service: &Sightings, circles: &mut RecentAudiences) -> Result
         if !circles.admit(roster, &audience.hubs, service.log.now()) {
             continue;
         }
-        // One that cannot go now holds up no other.
+        // A failed event must not block the others.
         for batch in letters.chunks(BATCH_MAX) {
             told = told.and(send(service, &audience, batch));
         }
@@ -135,7 +135,7 @@ fn send(service: &Sightings, audience: &Audience, all: &[(SightingName, MarkedSi
     Ok(service.store.settle_sightings(&names)?)
 }
 
-/// Whom this hub may tell what was seen of one event: for each attribute its effective marking, and hubs that have it.
+/// For each attribute of an event: its effective marking, and the hubs that may be told of sightings.
 #[derive(Default)]
 struct Reach {
     is_own: bool,
@@ -143,7 +143,7 @@ struct Reach {
 }
 
 impl Reach {
-    /// Nobody hears anything of an event that is not here, or whose copy is damaged.
+    /// Empty for a missing or damaged event.
     fn of(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
         let newest = service.store.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
         let reach = match newest {
@@ -160,7 +160,7 @@ impl Reach {
         }
     }
 
-    /// Whoever was given an attribute hears of it.
+    /// Every hub that was given an attribute is told.
     fn of_own(service: &Sightings, event: &ObjectUuid) -> Result<Self, ServiceError> {
         let published = Published::find(&service.publisher, event)?;
         let given: Vec<(HubId, BTreeSet<u32>)> = published
@@ -175,26 +175,26 @@ impl Reach {
         Ok(Self { is_own: true, attributes: attributes(&published.units, with) })
     }
 
-    /// The owner alone hears of it: who else has the attribute is not for this hub to know.
+    /// Only the owner is told: this hub does not know who else has the attribute.
     fn of_others(service: &Sightings, record: &ObjectRecord) -> Result<Self, ServiceError> {
         let view =
             stored_view::open(&service.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the event"))?;
         Ok(Self { is_own: false, attributes: attributes(view.units(), |_| [record.origin].into()) })
     }
 
-    /// Who hears of a sighting, and what they read; `None` if it stays here.
+    /// The audience and content of a forwarded sighting; `None` if it stays here.
     fn letter(&self, service: &Sightings, reported: Reported) -> Option<(Audience, MarkedSighting)> {
         let (marking, hubs) = self.attributes.get(&reported.sighting.attribute)?;
         let (marking, limit, is_passed_on) = match &reported.reporter {
             Reporter::Account { .. } => (marking.clone(), Tlp::Amber, false),
-            // Another hub's TLP:AMBER is for this hub and those behind it; and of what it was not given it can have seen nothing.
+            // Another hub's TLP:AMBER sighting is not passed on, nor one of an attribute that it was never given.
             Reporter::Hub { hub, marking: stated, .. } if self.is_own && hubs.contains(hub) => {
                 (marking.merge(stated), Tlp::Green, true)
             }
             Reporter::Hub { .. } => return None,
         };
         let snapshot = service.membership.snapshot();
-        // Its reporter is among them and knows it already: a set without it would cost an audience key of its own.
+        // The reporter is included, since leaving it out would cost a separate audience key.
         let hears = |hub: &&HubId| **hub != service.me && snapshot.may_receive(hub);
         let audience = Audience { hubs: hubs.iter().filter(hears).copied().collect(), exercise: marking.exercise };
         let letter = MarkedSighting { sighting: reported.sighting, is_passed_on, marking };

@@ -1,8 +1,7 @@
-//! Sightings: which attributes were seen, by accounts of this hub and at others. An event's owner alone changes it, so that they are
-//! kept beside it.
+//! Sightings of attributes, by accounts of this hub and by other hubs. They are stored beside the event, which only its
+//! owner changes.
 //!
-//! [`reported`] is what this hub keeps of one, [`exchange`] tells other hubs. Who sees which of them is for the national side to ask
-//! policy.
+//! `reported` is the stored form, and `exchange` forwards them. Gateways ask policy who sees which.
 
 mod exchange;
 mod reported;
@@ -50,7 +49,7 @@ impl Sightings {
     }
 }
 
-/// Adds sightings, and gives the UUIDs of those that are new. Each one counts once.
+/// Stores sightings, and returns the UUIDs of the new ones.
 pub fn add(store: &Store, reported: &[Reported]) -> Result<Vec<ObjectUuid>, StoreError> {
     if reported.is_empty() {
         return Ok(Vec::new());
@@ -59,7 +58,7 @@ pub fn add(store: &Store, reported: &[Reported]) -> Result<Vec<ObjectUuid>, Stor
     Ok(store.add_sightings(&new)?.into_iter().map(|name| name.uuid).collect())
 }
 
-/// What was seen of an event.
+/// The sightings of an event.
 pub fn of_event(store: &Store, event: &ObjectUuid) -> Result<Vec<Reported>, StoreError> {
     store.sightings(event)?.iter().map(|row| Reported::from_row(row)).collect()
 }

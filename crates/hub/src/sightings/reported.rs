@@ -87,7 +87,7 @@ impl Reported {
         NewSighting { name: self.name(), reporter, seen, sighting: codec::encode(&row) }
     }
 
-    /// Reads a row of our own making.
+    /// Decodes a stored row.
     pub(super) fn from_row(bytes: &[u8]) -> Result<Self, StoreError> {
         let row = codec::decode::<Row>(bytes, ROW_BYTES_MAX).ok();
         let sighting = row.and_then(|Row { uuid, event, attribute, seen, kind, stored, reporter }| {

@@ -1,4 +1,4 @@
-//! Who a hub is by its files, and its network: all that there is before the database is open.
+//! The identity of a hub and its network, which exist before the database is open.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::lifecycle::renewal::connection_keys;
 use crate::membership::Membership;
 use crate::state::data_dir::{DataDir, wrapping_key};
 
-/// What other hubs recognise this one by.
+/// What identifies this hub to others.
 pub(super) struct Credentials {
     pub(super) me: HubId,
     pub(super) data_dir: DataDir,

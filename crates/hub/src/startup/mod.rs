@@ -51,11 +51,11 @@ use crate::sync::{Replicator, announce, contacts, deliver, gate};
 use credentials::Credentials;
 
 const DAY_S: u64 = 86_400;
-/// Writer events that wait for the announcer; the writer thread waits beyond it.
+/// Capacity of the channel to the announcer; the writer thread blocks when it is full.
 const WRITER_EVENTS_MAX: usize = 1_024;
-/// Notes of deliveries that wait to be compared; beyond it they are dropped, since heads are compared anyway.
+/// Capacity of the channel for notes of deliveries. Excess notes are dropped, since heads are compared anyway.
 const SEEN_NOTES_MAX: usize = 64;
-/// How long the start waits for the check of the data keys; in a large store it goes on beside everything else.
+/// How long the start waits for the data key check; in a large store it continues in the background.
 const KEY_CHECK_WAIT: Duration = Duration::from_secs(2);
 /// How often envelopes past their retention and expired audience keys are looked for.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
@@ -258,7 +258,7 @@ pub async fn find_log(config: &HubConfig, keys: Arc<dyn KeyStore>) -> Result<(),
     Ok(found?)
 }
 
-/// What the former token has wrapped is wrapped by the new one. Its signing keys change through the roster.
+/// Rewraps under the new token what the former one wrapped. Signing keys change through the roster.
 fn take_over_wrapping(config: &HubConfig, keys: &dyn KeyStore) -> Result<(), StartError> {
     let wrapping = wrapping_key()?;
     match keys.generate_wrapping(&wrapping) {
@@ -304,7 +304,7 @@ async fn housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {
 /// Why a node does not start.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// A primitive gives a wrong answer.
+    /// A cryptographic self-test failed.
     #[error(transparent)]
     SelfTest(#[from] SelfTestError),
     /// The hub's files.

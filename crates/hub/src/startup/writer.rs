@@ -70,7 +70,7 @@ pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) ->
     if lifecycle.store.head(&lifecycle.log.id)?.is_some() {
         lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
     } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin) {
-        // The database may be older than this generation: what the one before has queued is made again, and not signed here.
+        // The database may predate this generation: what the previous one queued is published again, not signed here.
         if let Some(before) =
             manifest.value().prologue.as_ref().filter(|_| !matches!(pull::is_wanted(lifecycle), Ok(true)))
         {
@@ -95,7 +95,7 @@ pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) ->
     if is_new { open_log(lifecycle, manifest) } else { Ok(()) }
 }
 
-/// Ends the generation before where the new one says. A hub that lost its database has nothing of it to end.
+/// Closes the previous generation where the new one says, if this disk has it.
 fn close(lifecycle: &Lifecycle, before: &Prologue) -> Result<(), StartError> {
     match lifecycle.store.close_generation(&before.log, before.size) {
         Ok(cut) => tracing::warn!(origin = %before.origin, size = %before.size, cut, "the log before is closed"),
@@ -139,7 +139,7 @@ fn open_log(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<
         digest: roster.digest(),
         successor: None,
     }));
-    // A restart before the first flush finds these leaves in the durable queue: the key keeps them from being written twice.
+    // After a restart before the first flush these leaves are still queued; the idempotency key prevents duplicates.
     let key = PublishKey(domain::LOG.digest(&[b"opening", manifest.bytes()]));
     let leaf = |share: &PublicShare| {
         let leaf = maker.public(share, share.binding().unwrap_or(Binding([0; 32])))?;

@@ -1,4 +1,4 @@
-//! The wall clock, as every part of the node takes it.
+//! The wall clock.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -36,7 +36,7 @@ use crate::state::software_keys::SoftwareKeys;
 const CERTIFICATES_BYTES_MAX: usize = 64 << 10;
 /// Every group document that a roster may have, and what encryption adds.
 const GROUPS_BYTES_MAX: usize = GROUPS_MAX * PLAINTEXT_BYTES + (4 << 10);
-/// One of each officer against each hub, which is all that 30 days allow.
+/// One per officer and hub, the most that 30 days allow.
 const SUSPENSIONS_BYTES_MAX: usize = OFFICERS_MAX * HUBS_MAX * STATEMENT_BYTES_MAX;
 /// An order against each hub, with its reason.
 const BRAKE_BYTES_MAX: usize = (HUBS_MAX + 1) * (REASON_BYTES_MAX + 64);
@@ -45,10 +45,10 @@ const WRAPPED_BYTES_MAX: usize = 4 << 10;
 /// Objects kept on legal grounds, with their grounds.
 pub const LEGAL_HOLDS_MAX: usize = 10_000;
 const LEAVING_BYTES_MAX: usize = (LEGAL_HOLDS_MAX + 1) * (REASON_BYTES_MAX + 64);
-/// Beginning of the names of manifests that wait for the officers; the log's id follows.
+/// File name prefix of manifests that wait for the officers; the log id follows.
 const NEXT_MANIFEST: &str = "next-manifest-";
 
-/// Where the small files are.
+/// The small files of the data directory.
 #[derive(Clone, Debug)]
 pub struct DataDir {
     roster: PathBuf,
@@ -66,7 +66,7 @@ pub struct Certificates {
 }
 
 impl DataDir {
-    /// The home of a configured hub.
+    /// The data directory of a configured hub.
     pub fn new(config: &HubConfig) -> Self {
         Self { roster: config.roster_dir(), keys: config.keys_dir(), software_keys: SoftwareKeys::new(config) }
     }
@@ -89,7 +89,7 @@ impl DataDir {
         ConsortiumId::from_hex(text.trim()).map_err(|_| DataDirError::Damaged { path, what: "a consortium id" })
     }
 
-    /// Notes the consortium id; another one than before is refused.
+    /// Stores the consortium id. It can never change.
     pub fn set_consortium(&self, id: &ConsortiumId) -> Result<(), DataDirError> {
         match self.consortium() {
             Ok(known) if known != *id => Err(DataDirError::OtherConsortium(known)),
@@ -111,17 +111,17 @@ impl DataDir {
         write(&self.roster.join("chain.cbor"), &chain.to_file().to_bytes())
     }
 
-    /// Whether the roster is the one of the welcome bundle, and too few hubs have named it so far.
+    /// Whether the roster from the welcome bundle is still unconfirmed.
     pub(crate) fn awaits_first_contact(&self) -> bool {
         self.first_contact_path().exists()
     }
 
-    /// Notes that the first roster comes from nowhere but the welcome bundle.
+    /// Marks the first roster as unconfirmed.
     pub(crate) fn begin_first_contact(&self) -> Result<(), DataDirError> {
         write(&self.first_contact_path(), b"")
     }
 
-    /// Takes the roster into use.
+    /// Marks it as confirmed.
     pub(crate) fn end_first_contact(&self) -> Result<(), DataDirError> {
         let path = self.first_contact_path();
         match fs::remove_file(&path) {
@@ -165,7 +165,7 @@ impl DataDir {
         };
         past_suspensions::add(&mut all, new);
         let bytes = cresset_protocol::codec::encode(&all);
-        // Who has stolen officers' keys could go on for years before this is full; then the oldest stay.
+        // Even stolen officer keys would take years to fill this; when it is full, the oldest are kept.
         if bytes.len() > bundle::SUSPENSIONS_BYTES_MAX { Ok(()) } else { write(&self.past_suspensions_path(), &bytes) }
     }
 
@@ -173,7 +173,7 @@ impl DataDir {
         self.roster.join("past-suspensions.cbor")
     }
 
-    /// What this hub's operators stopped.
+    /// The operators' blocks and emergency stop.
     pub fn brake(&self) -> Result<Restrictions, DataDirError> {
         match read(&self.brake_path(), BRAKE_BYTES_MAX) {
             Ok(bytes) => Ok(cresset_protocol::codec::decode(&bytes, BRAKE_BYTES_MAX)?),
@@ -182,7 +182,7 @@ impl DataDir {
         }
     }
 
-    /// Replaces what is stopped.
+    /// Replaces them.
     pub(crate) fn set_brake(&self, brake: &Restrictions) -> Result<(), DataDirError> {
         write(&self.brake_path(), &cresset_protocol::codec::encode(brake))
     }
@@ -196,7 +196,7 @@ impl DataDir {
         }
     }
 
-    /// Keeps the order to leave the consortium.
+    /// Stores the order to leave the consortium.
     pub fn set_leaving(&self, order: &LeavingOrder) -> Result<(), DataDirError> {
         write(&self.leaving_path(), &cresset_protocol::codec::encode(order))
     }
@@ -227,7 +227,7 @@ impl DataDir {
         Ok(Certificates { chain, root })
     }
 
-    /// Keeps the certificates of a welcome bundle: leaf, issuing CA, root.
+    /// Stores the certificates of a welcome bundle: leaf, issuing CA, root.
     pub(crate) fn set_certificates(&self, certificates: &[CertificateDer]) -> Result<(), DataDirError> {
         write(&self.roster.join("certificates.cbor"), &cresset_protocol::codec::encode(&certificates.to_vec()))
     }
@@ -248,7 +248,7 @@ impl DataDir {
         Ok(LogManifest::decode(&read(&path, cresset_protocol::limits::LOG_MANIFEST_BYTES_MAX)?)?)
     }
 
-    /// Keeps the manifest; it changes with the log's generation only.
+    /// Stores the manifest, which changes only with the log's generation.
     pub fn set_manifest(&self, manifest: &Canonical<LogManifest>) -> Result<(), DataDirError> {
         write(&self.keys.join("manifest.cbor"), manifest.bytes())
     }
@@ -262,7 +262,7 @@ impl DataDir {
         }
     }
 
-    /// Keeps the manifest of a next generation beside earlier ones: the officers may have any of them in their hands.
+    /// Stores the manifest of a next generation beside earlier requests, since the officers may list any of them.
     pub(crate) fn add_next_manifest(&self, manifest: &Canonical<LogManifest>) -> Result<(), DataDirError> {
         write(&self.next_manifest_path(&LogManifest::log_id(manifest)), manifest.bytes())
     }
@@ -288,7 +288,7 @@ impl DataDir {
         self.keys.join(format!("{NEXT_MANIFEST}{log}.cbor"))
     }
 
-    /// Makes the next generation the one that this hub writes. The manifest before is kept under its generation.
+    /// Switches to the next generation. The previous manifest is kept under its generation number.
     pub(crate) fn adopt_next_manifest(&self, next: &Canonical<LogManifest>) -> Result<(), DataDirError> {
         let before = self.manifest()?;
         if before.bytes() != next.bytes() {
@@ -296,13 +296,13 @@ impl DataDir {
             write(&self.keys.join(format!("manifest-{generation}.cbor")), before.bytes())?;
             self.set_manifest(next)?;
         }
-        // The others can never be listed any more. The adopted one goes last: a crash before that repeats all of this.
+        // The others can no longer be listed. Delete the adopted one last, so that a crash repeats these steps.
         let adopted = self.next_manifest_path(&LogManifest::log_id(next));
         let others = self.next_manifest_paths()?.into_iter().filter(|path| *path != adopted);
         others.chain([adopted.clone()]).try_for_each(|path| fs::remove_file(&path).map_err(at(&path)))
     }
 
-    /// Whether a generation of this hub's log was ever signed. An empty database beside this mark has lost it.
+    /// Whether this generation was ever signed. If so, an empty database has lost it.
     pub(crate) fn log_has_begun(&self, origin: &Origin) -> bool {
         self.begun_path(origin).exists()
     }
@@ -350,7 +350,7 @@ impl DataDir {
         Ok(out)
     }
 
-    /// Wraps anew everything that is kept wrapped: with it a hub that moves to another token needs the former one no longer.
+    /// Rewraps every wrapped file, after which the former token is no longer needed.
     pub(crate) fn rewrap(&self, keys: &dyn KeyStore) -> Result<(), DataDirError> {
         let wrapping = wrapping_key()?;
         for (period, pair) in self.encryption_keys(keys, &wrapping)? {
@@ -382,7 +382,7 @@ impl DataDir {
         }
     }
 
-    /// The key of this hub's pseudonyms; makes one where there is none. A lost key means other pseudonyms from then on.
+    /// The key for pseudonyms, generated on first use. If it is lost, pseudonyms change.
     pub(crate) fn pseudonym_key(&self, keys: &dyn KeyStore) -> Result<PseudonymKey, DataDirError> {
         let key = match self.kept_pseudonym_key(keys)? {
             Some(key) => key,
@@ -503,7 +503,7 @@ pub fn create_private(directory: &Path) -> Result<(), DataDirError> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(at(directory))
 }
 
-/// Writes a neighbour, syncs it, renames it, syncs the folder: a crash leaves the old file or the new one.
+/// Replaces a file atomically and durably: a crash leaves the old content or the new.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
     let beside = path.with_extension("new");
     let mut options = OpenOptions::new();
@@ -529,7 +529,7 @@ pub enum DataDirError {
         /// The file.
         path: PathBuf,
     },
-    /// A file does not hold what it should.
+    /// A file is damaged.
     #[error("`{}` does not hold {what}", path.display())]
     Damaged {
         /// The file.
@@ -557,7 +557,7 @@ pub enum DataDirError {
     /// The token refused.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
-    /// A wrapped key is no encryption key.
+    /// A wrapped key is not an encryption key.
     #[error(transparent)]
     Hpke(#[from] HpkeError),
     /// Something cannot be encrypted for the disk.

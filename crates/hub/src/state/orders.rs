@@ -1,4 +1,4 @@
-//! What this hub's own operators stop, whatever the roster says: all dealings with one hub, or every release.
+//! Orders of this hub's operators, which apply whatever the roster says: blocks, the emergency stop, and leaving.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::text::{clean, time};
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Order {
-    /// Unix user, as the kernel names the other end of the control socket.
+    /// The Unix user at the other end of the control socket.
     #[n(0)]
     pub uid: u32,
     /// When.
@@ -22,7 +22,7 @@ pub struct Order {
     pub reason: String,
 }
 
-/// A hub that this one has nothing to do with until further notice.
+/// A hub that is blocked until further notice.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Blocked {
@@ -34,20 +34,20 @@ pub struct Blocked {
     pub order: Order,
 }
 
-/// Everything that is stopped. One small file, so that a crash leaves the old state or the new one.
+/// All blocks and the emergency stop, in one file so that it is replaced atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Restrictions {
     /// Blocked hubs.
     #[n(0)]
     pub blocked: Vec<Blocked>,
-    /// Why nothing is released, if so.
+    /// The emergency stop, if releases are stopped.
     #[n(1)]
     pub releases: Option<Order>,
 }
 
 impl Restrictions {
-    /// Blocks a hub; a new order takes the place of the one before.
+    /// Blocks a hub, replacing any earlier order.
     pub fn block(&mut self, hub: HubId, order: Order) {
         self.unblock(&hub);
         self.blocked.push(Blocked { hub, order });
@@ -68,7 +68,7 @@ pub struct LeavingOrder {
     /// By whom, when and why.
     #[n(0)]
     pub order: Order,
-    /// What is kept all the same.
+    /// Objects under a legal hold, which are kept.
     #[n(1)]
     pub holds: Vec<LegalHold>,
 }

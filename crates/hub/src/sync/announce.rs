@@ -1,4 +1,4 @@
-//! Tells peers what was signed, and people what the writer says.
+//! Announces signed checkpoints to peers, and logs the writer's events.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use super::Replicator;
 use crate::log::relay::may_gossip;
 use crate::log::status::LogStatus;
 
-/// Announces signed flushes and tells people what the writer says.
+/// Runs until the writer stops.
 pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<WriterEvent>, sign_us: Arc<AtomicU64>) {
     while let Some(event) = events.recv().await {
         match event {
@@ -56,7 +56,7 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                     "another process moved the fence, or this log signed two histories; nothing is signed any more"
                 )
             }
-            // The key store says when a token goes and comes back; this is heard twice a second in between.
+            // The key store logs when a token goes and returns; this event repeats twice a second in between.
             WriterEvent::TokenTrouble(error) if error.is_transient() => {
                 tracing::debug!(%error, "the token did not sign")
             }

@@ -1,7 +1,7 @@
-//! Whom to call at the other hubs, and at this one (`protocol-spec/05-membership.md` section 17).
+//! Duty contacts of this hub and the others (`protocol-spec/05-membership.md` section 17).
 //!
-//! A card goes to each active hub by direct delivery, behind a PRIVATE leaf, and takes the place of the one before. Nobody else ever
-//! holds it: it is not announced, relayed or searched, and hubs that leave lose it.
+//! A contact card is delivered directly to each active hub, behind a PRIVATE leaf, and replaces the previous one. It is
+//! never announced, relayed or searched, and hubs that leave destroy it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,21 +29,21 @@ use crate::log::audiences::{AudienceError, named_keys, roster_terms};
 use crate::log::records::{LeafMaker, record};
 use crate::membership::Snapshot;
 
-/// Row that says who was sent what.
+/// Cursor that records who was sent which card.
 const SENT: &str = "contacts/sent";
 const SENT_BYTES_MAX: usize = 64 << 10;
-/// Envelopes remembered before it is asked which of them are there: each try while nothing can be written adds some that never will.
+/// Above this many recorded envelopes, those that were never written are pruned. Each failed attempt adds some.
 const ENVELOPES_UNASKED_MAX: usize = 256;
-/// How often it is looked whether somebody lacks this hub's card, without a ring or another roster.
+/// How often to check, without a notification, whether a hub lacks this hub's card.
 const LOOK_PERIOD: Duration = Duration::from_secs(60);
-/// A card is sent again after so long: a hub whose disk was lost has it back by then.
+/// A card is resent after this time, so that a hub that lost its disk gets it back.
 const RESEND_SECONDS: u64 = 30 * 86_400;
-/// A card that did not come again for so long is destroyed: nobody tells a hub that was removed, and it forgets all the same.
+/// A card that is not resent within this time is destroyed, so that a removed hub forgets it without being told.
 const CARD_LIFE_SECONDS: u64 = 2 * RESEND_SECONDS;
 /// Hubs that share one envelope. Each stanza is as long as a short card, and every recipient gets all of them.
 const HUBS_PER_ENVELOPE: usize = 16;
 
-/// How far the newest card got.
+/// The delivery state of the newest card.
 #[derive(Clone, Default, Encode, Decode)]
 #[cbor(map)]
 struct Sent {
@@ -56,7 +56,7 @@ struct Sent {
     /// Its envelopes, which this hub destroys with the next card.
     #[n(2)]
     envelopes: Vec<HeaderDigest>,
-    /// The log that binds them. Who writes another one sends the card again: nobody takes anything more from the last.
+    /// The log that binds them. A new generation sends the card again.
     #[n(3)]
     log: Option<LogId>,
 }
@@ -80,11 +80,11 @@ pub async fn run(sync: Arc<Replicator>) {
     }
 }
 
-/// Puts a card in the place of this hub's last one, and has it sent.
+/// Replaces this hub's card and has it sent.
 pub fn state(sync: &Replicator, card: &[u8]) -> Result<(), StoreError> {
     let now = sync.log.now();
     let last = own(sync)?.map_or(UnixSeconds(0), |held| held.issued).max(sent(sync)?.issued);
-    // A card that was stated under a wrong clock holds back none.
+    // A card dated in the future must not block later ones.
     let last = if is_after(last, now) { UnixSeconds(0) } else { last };
     sync.store.put_contacts(&sync.me, UnixSeconds(now.0.max(last.0.saturating_add(1))), now, card)?;
     sync.contacts.notify_one();
@@ -99,7 +99,7 @@ pub fn waiting(sync: &Replicator) -> Result<usize, StoreError> {
     Ok(recipients(&sync.membership.snapshot(), &sync.me).iter().filter(|hub| lacks(hub)).count())
 }
 
-/// Whether a card is dated after our clock, by more than clocks differ.
+/// Whether a card is dated in the future, beyond clock skew.
 fn is_after(issued: UnixSeconds, now: UnixSeconds) -> bool {
     issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)
 }
@@ -114,7 +114,7 @@ fn recipients(snapshot: &Snapshot, me: &HubId) -> Vec<HubId> {
     active.filter(|hub| hub != me && snapshot.may_receive(hub)).collect()
 }
 
-/// A hub that left loses all cards but its own, and every other hub loses its card. So does whoever hears of it no more.
+/// Destroys the cards of hubs that left or fell silent, and all other hubs' cards if this one left.
 fn forget_strangers(sync: &Replicator) -> Result<(), ContactsError> {
     let roster = sync.membership.snapshot().roster.clone();
     let belongs = |hub: &HubId| roster.hub(hub).is_some_and(|hub| hub.status.in_standing());
@@ -159,7 +159,7 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
         leaves.push(leaf);
     }
     next.to.extend(lacking);
-    // Noted before they exist: an envelope that nobody remembers would never be destroyed.
+    // Record the envelopes before they exist, or a crash could leave one that is never destroyed.
     let mut replaced = before.envelopes.clone();
     replaced.retain(|header| !next.envelopes.contains(header));
     let noted = Sent { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..before };
@@ -178,14 +178,14 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
     Ok(())
 }
 
-/// Destroys what was sent of a card that has another in its place. A hub that sends nothing, perhaps never again, still owes that to its people.
+/// Destroys the envelopes of a replaced card, also when the hub cannot send the new one.
 fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreError> {
     let last = sent(sync)?;
     if last.issued == card.issued {
         return Ok(());
     }
     for header in &last.envelopes {
-        // This is looked at every minute, and must not write each time.
+        // This runs every minute, and must not write each time.
         if !sync.store.envelope_standing(header)?.is_some_and(is_erased) {
             sync.store.erase_envelope(header)?;
         }
@@ -197,7 +197,7 @@ fn is_erased(standing: EnvelopeStanding) -> bool {
     standing.holding == EnvelopeHolding::Erased
 }
 
-/// The card behind a PRIVATE leaf, with one delivery a hub.
+/// The card behind a PRIVATE leaf, with one delivery per hub.
 fn leaf(
     maker: &LeafMaker<'_>,
     snapshot: &Snapshot,
@@ -223,7 +223,7 @@ fn leaf(
     Ok((header.digest(), NewLeaf { envelope: Some(body.into()), deliveries, ..leaf }))
 }
 
-/// What was sent. What cannot be read was not sent.
+/// The delivery state; an unreadable one counts as nothing sent.
 fn sent(sync: &Replicator) -> Result<Sent, StoreError> {
     let bytes = sync.store.cursor(SENT)?;
     let mut sent: Sent = bytes.and_then(|bytes| codec::decode(&bytes, SENT_BYTES_MAX).ok()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Direct delivery: what may not be announced is handed to each named hub, until it says that it has it.
+//! Direct delivery: envelopes that may not be announced are sent to each named hub until it acknowledges them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,23 +21,22 @@ use super::Replicator;
 use crate::ingest::{self, Arrival, Disposition, Received};
 use crate::log::opening_backup;
 
-/// How often the outbox is looked at without a ring. Short, because the first try is often a moment before the recipient's
-/// mirror holds the leaf.
+/// Polling period of the outbox. Short, because the first attempt often precedes the recipient's mirror of the leaf.
 const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
-/// After a start, deliveries wait for a hub that knows who was suspended or removed meanwhile. Where none but the recipient comes, they wait no
-/// longer than this: in a crisis it may be the only one that is left.
+/// After a start, deliveries wait until a third hub confirms who was suspended or removed meanwhile, but no longer than
+/// this: in a crisis the recipient may be the only hub left.
 const TELLING_MAX: Duration = Duration::from_secs(600);
 /// Deliveries to one hub in one round.
 const DELIVERIES_PER_ROUND: usize = 64;
-/// Rows of one hub's outbox looked at in one round.
+/// Outbox rows read per hub and round.
 const OUTBOX_READ_MAX: usize = 4_096;
-/// How long the outbox waits for the slowest hub before it looks again.
+/// How long a round waits for the slowest hub.
 const ROUND_MAX: Duration = Duration::from_secs(30);
-/// A delivery that was refused for good stays for a person to see, and is tried again only when its recipient reconnects.
+/// A permanently refused delivery stays visible, and is retried only when its recipient reconnects.
 const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 /// Longest pause between two tries, in seconds.
 const BACKOFF_S_MAX: u64 = 300;
-/// Envelopes up to this size ride in the delivery itself.
+/// The largest envelope that a delivery may carry.
 const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 
 /// Empties the outbox for as long as the node runs.
@@ -61,7 +60,7 @@ pub async fn run(sync: Arc<Replicator>) {
         connected.clone_from(&hubs);
         // The first to connect may be one that lost its rights while this hub was down.
         let hubs = hubs.into_iter().filter(|hub| nobody_tells || sync.membership.is_confirmed_beside(hub));
-        // One task a hub: a peer that stalls holds up nobody else's deliveries.
+        // One task per hub, so that a stalled peer does not block the others.
         let rounds: Vec<_> = hubs.map(|hub| tokio::spawn(round(sync.clone(), hub))).collect();
         for round in rounds {
             if tokio::time::timeout(ROUND_MAX, round).await.is_err() {
@@ -165,9 +164,9 @@ fn find_leaf(sync: &Replicator, index: LeafIndex, header: &[u8]) -> Option<(LogI
     })
 }
 
-/// Takes a delivery in: its leaf must stand under a checkpoint that verifies, its header must be the leaf's.
+/// Accepts a delivery if its leaf is under a verified checkpoint and binds its header.
 pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<DeliveryAck, Refusal> {
-    // What it took now it would hold after it said that it holds nothing.
+    // A leaving hub has declared that it holds nothing of others.
     if sync.log.leaving.is_ordered() {
         return Err(Refusal::NotAllowed);
     }
@@ -193,7 +192,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
         _ => Refusal::DoesNotVerify,
     })?;
     let checkpoint = known.verify_note(note, &cresset_crypto::Verifier).map_err(|_| Refusal::DoesNotVerify)?;
-    // Nobody else may ever see this note: it is compared as any other head is.
+    // This may be the only copy of the note, so compare it like any other head.
     let _ = sync.notes.try_send((from, head.log, head.note.clone()));
     if !header_fits || !is_included(&head.leaf.hash(), head.index, &head.proof, &checkpoint) {
         return Err(Refusal::DoesNotVerify);
@@ -213,7 +212,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
             .map_err(|_| Refusal::Failed)?;
         return Err(Refusal::Busy);
     };
-    // A keeper of the sender's backups keeps what only the recovery key opens.
+    // Hubs that keep the sender's backups store what only the recovery key opens.
     let kept = (opening_backup::may_be_one(&header) && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me))
         .then(|| (header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
     let body = delivery.envelope.into();

@@ -1,4 +1,4 @@
-//! Envelopes of other hubs: fetched in the order of their leaves, many at a time, and dealt with batch by batch.
+//! Fetches the envelopes of other hubs in leaf order, many at a time, and ingests them in batches.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,12 +22,12 @@ use crate::log::relay::may_fetch;
 
 /// Largest envelope, stanzas and tags included.
 const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
-/// With fewer waiting in memory, the inbox is asked for more.
+/// Refill the queue from the inbox below this length.
 const REFILL_BELOW: usize = 1_024;
-/// With more, it is looked at every so many ticks only, for what got its key.
+/// With a longer queue, read the inbox only every so many ticks.
 const TICKS_WHILE_BUSY: u32 = 5;
 
-/// Fetches envelopes and has them dealt with.
+/// The envelope queue and its requests.
 pub struct Envelopes {
     sync: Arc<Replicator>,
     queue: EnvelopeQueue,
@@ -40,13 +40,13 @@ pub struct Envelopes {
     opening: Option<(LogId, JoinHandle<()>)>,
 }
 
-/// What a request brought: the body of each envelope that it asked for, if it was given.
+/// The response to a request: the body of each envelope, if the peer had it.
 pub struct Answer {
     request: EnvelopeRequest,
     bodies: Vec<Option<Bulk>>,
 }
 
-/// Envelopes that were not what their headers say, for the count of refusals.
+/// The number of envelopes that did not match their headers.
 pub type Refused = u64;
 
 impl Envelopes {
@@ -55,12 +55,12 @@ impl Envelopes {
         Self { sync, queue: EnvelopeQueue::default(), answers, more_in_inbox: true, ticks: 0, opening: None }
     }
 
-    /// Envelopes known to exist and not yet dealt with.
+    /// Envelopes known to exist and not yet handled.
     pub fn missing(&self) -> u64 {
         self.queue.len() as u64
     }
 
-    /// A session with a hub begins: it may have what nobody gave so far.
+    /// A new peer may have envelopes that are still missing.
     pub(crate) fn peer_up(&mut self, hub: HubId) {
         self.step(QueueInput::PeerUp(hub));
         if let Err(error) = ingest::wake_missing(&self.sync.ingest) {
@@ -98,7 +98,7 @@ impl Envelopes {
         intake.settle()
     }
 
-    /// Deals with what a request brought, in the order of the leaves, and asks for more.
+    /// Ingests a response in leaf order, and requests more.
     pub fn answered(&mut self, Answer { request, bodies }: Answer) -> Result<Refused, StoreError> {
         let given = request.envelopes.iter().zip(bodies);
         let given = given.filter_map(|(envelope, body)| Some((envelope.leaf, body?))).collect();
@@ -132,12 +132,12 @@ impl Envelopes {
         let refused = take(&mut intake, batch);
         intake.settle()?;
         let count = refused.len() as u64;
-        // What a peer falsified is left on the list, for another peer.
+        // An envelope that did not match stays queued for another peer.
         leaves.into_iter().filter(|leaf| !refused.contains(leaf)).for_each(|leaf| self.step(QueueInput::Stored(leaf)));
         Ok(count)
     }
 
-    /// Time passes: about once a second.
+    /// Called about once a second.
     pub fn tick(&mut self) -> Result<(), StoreError> {
         self.ticks += 1;
         if self.queue.len() >= REFILL_BELOW && self.ticks < TICKS_WHILE_BUSY {
@@ -150,7 +150,7 @@ impl Envelopes {
     /// Works on the inbox: what has its key by now, and what is still to be fetched.
     fn work_off(&mut self) -> Result<(), StoreError> {
         let sync = self.sync.clone();
-        // Asked first: what the inbox names as due must not be what is just being finished.
+        // Check first, so that the inbox cannot offer the envelope that is just being finished.
         let is_free = self.opening.as_ref().is_none_or(|(_, opening)| opening.is_finished());
         let mut large = Vec::new();
         let want = |log, index, header: &EnvelopeHeader| self.want(log, index, header);
@@ -175,7 +175,7 @@ impl Envelopes {
         self.opening = Some((log, tokio::task::spawn_blocking(open)));
     }
 
-    /// Puts an envelope on the list; false if there is no room.
+    /// Queues an envelope; false if the queue is full.
     fn want(&mut self, log: LogId, index: LeafIndex, header: &EnvelopeHeader) -> bool {
         let origin = self.sync.membership.snapshot().roster.hub_by_log(&log).map(|hub| hub.id);
         // The header says how long the envelope is: no peer makes this hub buffer more.
@@ -205,7 +205,7 @@ impl Envelopes {
     }
 }
 
-/// Deals with a batch; gives the leaves whose envelopes were not what their headers name.
+/// Ingests a batch, and returns the leaves whose envelopes did not match their headers.
 fn take(intake: &mut Intake<'_>, batch: Vec<Received>) -> BTreeSet<LeafPosition> {
     let leaves: Vec<_> =
         batch.iter().map(|received| LeafPosition { log: received.log, index: received.index }).collect();
@@ -239,12 +239,12 @@ pub(crate) async fn fetch_envelope(
     Ok(header.check_digested(digester).is_ok().then_some(body))
 }
 
-/// Fetches an envelope in ranges. More than a little of it never is in memory.
+/// Fetches an envelope in ranges, spooling it to disk.
 async fn fetch_large(sync: &Replicator, hub: HubId, digest: HeaderDigest, bytes: u64) -> Result<Bulk, RequestError> {
     let not_kept = |error: StoreError| RequestError::NotKept(io::Error::other(error));
     let mut body = sync.store.spool().map_err(not_kept)?;
     let fetched = sync.network.fetch_envelope(hub, digest, bytes, &mut body).await;
-    // Dropping a part of it waits for the disk, too.
+    // Dropping a partial spool blocks on the disk too.
     tokio::task::block_in_place(|| fetched.and_then(|_| body.finish().map_err(not_kept)))
 }
 

@@ -1,7 +1,7 @@
-//! Forks: what this hub does when a log signed two histories, and how the logs of others stand.
+//! Fork evidence, and the status of other hubs' logs.
 //!
-//! Evidence travels as an EVIDENCE leaf in the own log, on the URGENT lane: whoever replicates it judges it and writes one
-//! too, so that it reaches every honest hub as any other leaf does. The engine says when.
+//! Evidence is an EVIDENCE leaf in the local log, on the URGENT lane. Each hub that replicates it verifies it and
+//! writes its own, so it reaches every honest hub. The sync engine decides when.
 
 use cresset_protocol::ids::{Binding, LogId, TreeSize, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -16,20 +16,20 @@ use cresset_provenance::{NewLeaf, StoreError};
 use crate::log::LocalLog;
 use crate::log::records::LeafMaker;
 
-/// How the log of another hub stands here.
+/// The status of another hub's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStanding {
     /// It grows.
     Growing,
     /// No larger head for half an hour: its hub is down, or somebody holds its checkpoints back.
     Stale,
-    /// It signed two histories, and counts up to a size.
+    /// It forked, and is valid up to this size.
     Frozen(TreeSize),
     /// It ended with CLOSE: its hub has left.
     Closed,
 }
 
-/// Freezes again what was frozen before the engine started.
+/// Restores the frozen logs in a new engine.
 pub(crate) fn resume(local: &LocalLog, engine: &mut Engine) -> Result<(), StoreError> {
     for (_, _, bytes) in local.store.all_evidence()? {
         let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
@@ -41,7 +41,7 @@ pub(crate) fn resume(local: &LocalLog, engine: &mut Engine) -> Result<(), StoreE
     Ok(())
 }
 
-/// Keeps new evidence and tells people.
+/// Stores new evidence and logs an alarm.
 pub fn record(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(), StoreError> {
     local.store.put_evidence(&share.log, at, &codec::encode(share))?;
     let directory = local.membership.snapshot().directory.clone();
@@ -55,7 +55,7 @@ pub fn record(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(
     Ok(())
 }
 
-/// How a log stands, by what is on disk.
+/// The status of a log, from the store.
 pub fn standing(local: &LocalLog, log: &LogId, head_time: Option<UnixSeconds>) -> LogStanding {
     match local.store.frozen_at(log) {
         Ok(Some(at)) => LogStanding::Frozen(at),

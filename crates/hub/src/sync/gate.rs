@@ -1,5 +1,5 @@
-//! What peers hold of this hub's own log, for the writer's start-up gate and, once it is open, to notice a second node that
-//! signs with the same keys.
+//! The start-up check: asks peers for their head of the local log before the writer may sign, and afterwards to detect
+//! a second node with the same keys.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use crate::log::status::LogStatus;
 
 /// How often one peer is asked. Heads are compared with all of them every minute; this finds a second node sooner.
 const WATCH_PERIOD: Duration = Duration::from_secs(10);
-/// How often all are asked while the gate is closed: a peer that holds nothing yet soon has a mirror to tell of.
+/// How often all peers are asked while the gate is closed.
 const ROUND_PERIOD: Duration = Duration::from_secs(3);
-/// After a start peers connect one by one; the first of them is not to answer for all.
+/// Peers connect one by one after a start; wait, so that the first does not answer for all.
 const GATHERING: Duration = Duration::from_secs(1);
 /// A peer's subscription to announcements follows its hello at once.
 const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(2);
 const SUBSCRIPTION_PERIOD: Duration = Duration::from_millis(50);
-/// Nothing waits longer than this for a single peer.
+/// Timeout for a single peer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// While the gate is closed, asks all peers whenever one connects; once it is open, one peer after the other.
+/// Asks all peers while the gate is closed, and one peer at a time once it is open.
 pub async fn watch(sync: Arc<Replicator>) {
     // Once a peer listens to this run, no other node has all sessions.
     let mut heard = false;
@@ -50,8 +50,8 @@ pub async fn watch(sync: Arc<Replicator>) {
     }
 }
 
-/// Whether every connected peer has a session with another node that has this hub's keys. Nobody would hear what this one signs.
-/// After a power cut it may be the run before, until the peers notice that it is dead.
+/// Whether every connected peer has its session with another node that has this hub's keys, so that nobody would
+/// receive this one's announcements. After a power cut that may be the previous run, until its connections time out.
 async fn is_elsewhere(sync: &Replicator) -> bool {
     let end = Instant::now() + SUBSCRIPTION_TIMEOUT;
     loop {
@@ -88,7 +88,7 @@ fn go_on(sync: &Replicator) {
     }
 }
 
-/// Asks every peer at once. The gate hears of the end of the round after every answer, unless more peers came meanwhile.
+/// Asks every peer at once, then tells the gate that the round is complete, unless more peers connected meanwhile.
 async fn ask_all(sync: &Arc<Replicator>) {
     let connected = || -> BTreeSet<HubId> { full_peers(sync).into_iter().map(|peer| peer.hub).collect() };
     let asked = connected();
@@ -104,7 +104,7 @@ async fn ask_all(sync: &Arc<Replicator>) {
     }
 }
 
-/// Asks the peer whose turn it is. What the writer is given after this is signed only if that peer knows nothing newer.
+/// Asks the next peer in turn. Later appends are signed only if that peer knows no newer head.
 pub(crate) async fn ask_next(sync: &Arc<Replicator>) {
     let peers = full_peers(sync);
     let turn = sync.log.state.take_turn();
@@ -146,7 +146,7 @@ pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoin
     }
 }
 
-/// Asks a peer for its newest head of this log and reports the answer. No answer counts for nothing.
+/// Asks a peer for its newest head of this log and reports it. A missing response proves nothing.
 async fn ask(sync: &Replicator, hub: HubId) {
     match head_at(sync, hub).await {
         Ok(Some(head)) => tokio::task::block_in_place(|| report_head(sync, hub, &head)),
@@ -172,7 +172,7 @@ fn verified(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {
     (!is_backdated(sync, &head)).then_some(head)
 }
 
-/// More leaves under keys that this hub has changed since: somebody else has the old ones.
+/// Whether a head extends the log under keys that this hub has replaced, which means that they were stolen.
 fn is_backdated(sync: &Replicator, head: &SignedCheckpoint) -> bool {
     let directory = sync.membership.snapshot().directory.clone();
     let signed = sync.store.head(&sync.log.id).ok().flatten();

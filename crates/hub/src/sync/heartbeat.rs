@@ -27,10 +27,10 @@ use crate::log::records::{LeafMaker, record};
 use crate::sync::gate;
 use crate::sync::replicate::statement;
 
-/// How often it is asked what is due.
+/// How often to check what is due.
 const TICK: Duration = Duration::from_secs(1);
-/// What is due is written at a random moment within this time. Two nodes with the same keys see the same changes and the same
-/// clock: in step they would sign the same size in the same second, before either could hear of the other.
+/// Random delay of heartbeat leaves. Two nodes with the same keys would otherwise sign the same size in the same
+/// second, before either could learn of the other.
 const SPREAD: Duration = Duration::from_secs(15);
 /// Name of the cursor that holds the start of the last slot written.
 const LAST_SLOT: &str = "pulse/last-slot";
@@ -47,11 +47,11 @@ pub struct HeartbeatWriter {
     named: Mutex<Named>,
 }
 
-/// Heads as the first leaves of the own log have named them.
+/// The heads that a prefix of the local log has named.
 #[derive(Clone, Default)]
 struct Named {
     table: HeadsTable,
-    /// Those leaves. A log that was pulled back after a restore may have others in their place.
+    /// That prefix. A restore may replace its leaves.
     by: Frontier,
 }
 
@@ -87,13 +87,13 @@ impl Named {
 }
 
 impl HeartbeatWriter {
-    /// Takes up the heartbeat. What the own log's HEADS leaves say is read when the first one is due: it takes the whole
-    /// log, which after damage may lack a part for a while.
+    /// The earlier HEADS leaves are read only when the first is due: that needs the whole log, which may have gaps
+    /// after damage.
     pub(crate) fn resume(sync: Arc<Replicator>) -> Self {
         Self { sync, named: Mutex::default() }
     }
 
-    /// Beats for as long as the node runs.
+    /// Runs until the node stops.
     pub async fn run(self, mut noteworthy: mpsc::Receiver<()>) {
         let last_slot = self.sync.store.cursor(LAST_SLOT).ok().flatten();
         let last_slot = last_slot.and_then(|bytes| Some(UnixSeconds(u64::from_be_bytes(bytes.try_into().ok()?))));
@@ -105,7 +105,7 @@ impl HeartbeatWriter {
             tokio::select! {
                 Some(()) = noteworthy.recv() => heartbeat.noteworthy_change(self.sync.log.now()),
                 _ = tick.tick() => {
-                    // While the gate is closed nothing may be signed: what is due waits here, not in the writer's queue.
+                    // While the gate is closed, due leaves wait here and not in the writer's queue.
                     for due in heartbeat.tick(self.sync.log.now()) {
                         if !overdue.contains(&due) {
                             overdue.push_back(due);
@@ -118,7 +118,7 @@ impl HeartbeatWriter {
                     }
                     if Instant::now() >= *beat.get_or_insert_with(|| Instant::now() + some_of(SPREAD)) {
                         beat = None;
-                        // These are the leaves of a hub that nobody uses: a forgotten second node writes nothing else.
+                        // An idle second node writes only heartbeat leaves, so check for it here.
                         gate::ask_next(&self.sync).await;
                         self.write_overdue(&mut overdue);
                     }
@@ -142,20 +142,20 @@ impl HeartbeatWriter {
 
     /// Writes a HEADS leaf with the heads that moved since the last one.
     fn heads(&self) -> Result<(), HeartbeatError> {
-        // What X covers is known when the one before has its place in the log.
+        // The binding depends on the previous HEADS leaf, which must be sequenced first.
         if self.sync.log.writer.status().heads_wait {
             return Err(HeartbeatError::FormerWaits);
         }
         let snapshot = self.sync.membership.snapshot();
         let mut named = self.named.lock().unwrap_or_else(PoisonError::into_inner);
         named.catch_up(&self.sync)?;
-        // X covers what HEADS leaves name, so what is remembered moves only with the log.
+        // The binding covers what logged HEADS leaves name, so the table advances only with the log.
         let mut table = named.table.clone();
         let mut heads = Vec::new();
         for record in self.sync.store.logs()?.into_iter().filter(|record| record.id != self.sync.log.id) {
             let size = self.sync.store.log_size(&record.id)?;
             let head = self.sync.store.head(&record.id)?.filter(|head| head.head.size == size);
-            // What is frozen is confirmed no further.
+            // A frozen log is not confirmed further.
             let head = head.filter(|_| matches!(self.sync.store.frozen_at(&record.id), Ok(None)));
             heads.extend(head.map(|head| LogHead { log: record.id, size: head.head.size, root: head.head.root }));
         }
@@ -215,7 +215,7 @@ impl HeartbeatWriter {
         }
     }
 
-    /// In the lane that does not wait: what a peer has just said of this log's head grows old.
+    /// Uses the urgent lane, because a peer's report of this log's head goes stale.
     fn append(&self, leaf: NewLeaf) -> Result<(), HeartbeatError> {
         match self.sync.log.writer.append_and_wait(vec![leaf], Lane::Urgent) {
             // What is queued is written behind a flush that takes long.
@@ -225,7 +225,7 @@ impl HeartbeatWriter {
     }
 }
 
-/// A random part of a time; all of it where there is no randomness.
+/// A random fraction of a duration; the whole if there is no randomness.
 fn some_of(whole: Duration) -> Duration {
     whole * random_bytes::<1>().map_or(u32::from(u8::MAX), |[byte]| u32::from(byte)) / u32::from(u8::MAX)
 }

@@ -74,5 +74,5 @@ impl Replicator {
     }
 }
 
-/// A note that a hub showed: who, of which log, the text.
+/// A signed note with the hub that sent it and its log.
 pub type SeenNote = (HubId, LogId, String);

@@ -29,12 +29,12 @@ use crate::sync::envelopes::{Answer, Envelopes};
 use crate::sync::roster_push::RosterPushers;
 use crate::sync::{SeenNote, evidence, gate, heads};
 
-/// Results of requests that wait for the engine.
+/// Capacity of the channel for request results.
 const RESULTS_WAITING_MAX: usize = 256;
-/// Answers with envelopes that wait, each of a few megabytes at most; requests wait beyond it.
+/// Capacity of the channel for envelope responses, each at most a few megabytes.
 const ANSWERS_WAITING_MAX: usize = 4;
 const BAD_GENESIS: &str = "genesis leaf of a mirror";
-/// How often the engine and the inbox are told that time passes.
+/// The tick of the engine and the inbox.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Figures for status and metrics.
@@ -48,7 +48,7 @@ pub struct ReplicationStatus {
     pub refused: BTreeMap<String, u64>,
 }
 
-/// What requests bring back to the engine.
+/// The result of a request, for the engine.
 enum Arrived {
     Heads(HubId, Vec<LogHead>),
     Notes(HubId, Vec<(LogId, String)>),
@@ -191,7 +191,7 @@ impl Replication {
             Output::Commit(commit) => {
                 match tokio::task::block_in_place(|| self.commit(&commit)) {
                     Ok(()) => {}
-                    // Neither may make this hub start its engine anew with every leaf that its owner writes.
+                    // These errors must not restart the engine for every further leaf of that log.
                     Err(error @ (StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed)) => {
                         tracing::error!(log = %commit.log, %error, "a log breaks a rule for good; nothing more of it is taken");
                         self.engine.refuse(&commit.log);
@@ -239,7 +239,7 @@ impl Replication {
             self.observe(&commit.log, index, entry)?;
         }
         if noteworthy {
-            // A full channel means that the heartbeat knows already.
+            // A full channel means that the heartbeat is already notified.
             let _ = self.noteworthy.try_send(());
         }
         if let Err(error) = self.envelopes.committed(commit) {
@@ -264,8 +264,8 @@ impl Replication {
         }
     }
 
-    /// A HEADS leaf says which heads its hub has seen: confirmations for everybody else's leaves. A ROSTER leaf with a successor is
-    /// half of a rescue, which everybody should hear of before it is whole.
+    /// Records the confirmations in a HEADS leaf. Raises an alarm for a ROSTER leaf that consents to replacing the
+    /// officers.
     fn observe(&self, log: &LogId, index: LeafIndex, entry: &CheckedEntry) -> Result<(), StoreError> {
         let share = match entry.share() {
             Some(PublicShare::Heads(share)) => share,
@@ -404,7 +404,7 @@ fn mirror_state(sync: &Replicator, log: &LogId) -> Result<MirrorState, StoreErro
     Ok(MirrorState { frontier, head })
 }
 
-/// Encodes a statement again from the store's bytes.
+/// Decodes a stored statement.
 pub fn statement(bytes: &[u8]) -> Option<cresset_protocol::log::slot::Statement> {
     codec::decode(bytes, cresset_protocol::limits::SHARE_BYTES_MAX).ok()
 }

@@ -1,4 +1,4 @@
-//! Passes rosters and suspensions on: every connected hub has a courier, which does not rest before that hub knows what this one knows.
+//! Pushes rosters and suspensions to each connected hub until it has the same state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use tokio::task::JoinHandle;
 use super::Replicator;
 use crate::membership::portions::portions;
 
-/// How often a hub that knows everything is asked whether it still does: another hub may have told it something newer.
+/// How often a hub that is in step is checked again; it may have learnt something newer.
 const REPEAT_PERIOD: Duration = Duration::from_secs(60);
-/// Pause before what was lost, refused or answered with something else is repeated; it doubles each time.
+/// The first retry pause; it doubles.
 const RETRY_MIN: Duration = Duration::from_millis(500);
-/// The longest such pause where there was no answer at all: a hub has to act on a suspension within seconds.
+/// The longest pause after no response: a hub must act on a suspension within seconds.
 const RETRY_MAX: Duration = Duration::from_secs(4);
-/// An answer that takes longer is not waited for.
+/// Timeout of one push.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// The couriers at work, one for each connected hub.
+/// One push task per connected hub.
 pub(super) struct RosterPushers {
     sync: Arc<Replicator>,
     at_work: BTreeMap<HubId, AtWork>,
 }
 
-/// Ends with its place among the couriers.
+/// Aborts its task when dropped.
 struct AtWork(JoinHandle<()>);
 
 impl Drop for AtWork {
@@ -38,12 +38,12 @@ impl Drop for AtWork {
 }
 
 impl RosterPushers {
-    /// Nobody is connected yet.
+    /// Starts without peers.
     pub(super) fn new(sync: Arc<Replicator>) -> Self {
         Self { sync, at_work: BTreeMap::new() }
     }
 
-    /// A session begins, or becomes full or limited: the hub may have started anew, and have to be told everything.
+    /// Restarts the push when a session begins or changes: the hub may have restarted.
     pub(crate) fn peer_up(&mut self, hub: HubId) {
         let courier = RosterPusher { sync: self.sync.clone(), hub, roster: None, told: Vec::new() };
         self.at_work.insert(hub, AtWork(tokio::spawn(courier.run())));
@@ -55,13 +55,13 @@ impl RosterPushers {
     }
 }
 
-/// Keeps one hub told.
+/// Keeps one hub in step.
 struct RosterPusher {
     sync: Arc<Replicator>,
     hub: HubId,
     /// The roster that it had when it last answered.
     roster: Option<RosterDigest>,
-    /// Suspensions that it has taken in.
+    /// The suspensions that it has accepted.
     told: Vec<SignedSuspension>,
 }
 
@@ -94,7 +94,7 @@ impl RosterPusher {
         }
     }
 
-    /// Tells what the hub may lack, and takes from it the rosters that this hub lacks. Gives whether both know the same now.
+    /// Exchanges what either side lacks, and returns whether both now have the same state.
     async fn tell(&mut self) -> Result<bool, RequestError> {
         let (ours, snapshot) = (self.sync.membership.standing(), self.sync.membership.snapshot());
         self.told.retain(|one| snapshot.suspensions.contains(one));
@@ -119,7 +119,7 @@ impl RosterPusher {
         Ok(theirs == Some(self.sync.membership.standing()))
     }
 
-    /// Pushes suspensions; none asks only for what the hub knows.
+    /// Pushes suspensions; an empty list only asks for the hub's state.
     async fn push(&mut self, suspensions: Vec<SignedSuspension>) -> Result<RosterStanding, RequestError> {
         let pushed = tokio::time::timeout(ANSWER_MAX, self.sync.network.push_suspensions(self.hub, suspensions));
         let standing = pushed.await.map_err(|_| RequestError::TimedOut)??;
@@ -127,13 +127,14 @@ impl RosterPusher {
         Ok(standing)
     }
 
-    /// Gives the hub what it lacks of the roster chain, and asks it for what this hub lacks. Both begin with the last version that both should
-    /// have: if it is another one there, each hub must hear of the twin.
+    /// Exchanges missing rosters, starting at the last version that both should have, so that a conflict there is
+    /// found.
     async fn exchange_rosters(&self, theirs: RosterVersion) -> Result<(), RequestError> {
         let (network, membership) = (&self.sync.network, &self.sync.membership);
         let ours = membership.snapshot().roster.version();
         let before = RosterVersion(theirs.min(ours).0.saturating_sub(1));
-        // Unresolved twins are held above the version in force. A hub that refuses one of them has taken what comes before it.
+        // Conflicting rosters are stored above the version in force. A hub that refuses one has accepted those before
+        // it.
         if theirs <= membership.newest_version() {
             for some in portions(membership.rosters_after(before)) {
                 match network.push_roster(self.hub, some).await {

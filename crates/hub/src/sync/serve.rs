@@ -1,4 +1,4 @@
-//! What this hub answers to others, out of the store. Runs on blocking threads.
+//! Answers the requests of peers from the store, on blocking threads.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use crate::membership::portions::portions;
 use crate::policy;
 use crate::sync::{deliver, heads};
 
-/// The serving side. The parts arrive after the network has started, since they hold its handle.
+/// The server for peers. Its service is attached after the network has started, since the service holds the network
+/// handle.
 #[derive(Default)]
 pub struct StoreServer {
     sync: std::sync::OnceLock<Arc<Replicator>>,

@@ -1,4 +1,4 @@
-//! Takes in the welcome bundle. Nothing is stored before everything in it has been verified.
+//! Accepts the welcome bundle. Nothing is stored until all of it is verified.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use super::EnrolError;
 use crate::lifecycle::renewal::listing::{Holdings, LOG};
 use crate::state::data_dir::{DataDir, DataDirError};
 
-/// Why a bundle is taken in.
+/// Why a bundle is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
     /// The hub is new, or has new keys.
     Enrolment,
-    /// Its files are lost. The bundle may be as old as the hub, and the log that it lists may have ended: peers are asked for the one
-    /// that this hub writes now, and a running node raises an alarm if its keys are foreign.
+    /// The hub's files are lost. The bundle may be old and its log may have ended, so peers are asked for the current
+    /// one; the running node raises an alarm if the roster lists keys that it does not have.
     Recovery,
 }
 
@@ -78,7 +78,7 @@ pub fn finish(
     Ok(roster)
 }
 
-/// A hub that was enrolled before may know more than the bundle: nothing that it knows is forgotten.
+/// Merges the chains: a hub that was enrolled before may know newer rosters than the bundle.
 fn join(data_dir: &DataDir, arrived: RosterChain, now: UnixSeconds) -> Result<RosterChain, EnrolError> {
     let mut known = match data_dir.chain(now, &Verifier) {
         Ok(known) => known,
@@ -91,7 +91,7 @@ fn join(data_dir: &DataDir, arrived: RosterChain, now: UnixSeconds) -> Result<Ro
     Ok(known)
 }
 
-/// Judges our own certificate exactly as a peer will.
+/// Validates our own certificate as a peer will.
 fn check_certificates(
     roster: &VerifiedRoster,
     entry: &HubEntry,

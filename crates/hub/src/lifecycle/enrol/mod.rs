@@ -23,12 +23,12 @@ use crate::state::data_dir::DataDirError;
 /// Why a hub cannot be enrolled.
 #[derive(Debug, Error)]
 pub enum EnrolError {
-    /// An argument is not what it should be.
+    /// An invalid argument.
     #[error("`{value}` is not a {what}")]
     Argument {
         /// What was given.
         value: String,
-        /// What it should be.
+        /// What was expected.
         what: &'static str,
     },
     /// The data directory holds the log of another domain.
@@ -88,13 +88,13 @@ pub enum EnrolError {
     /// A roster breaks a rule.
     #[error(transparent)]
     Roster(#[from] RosterError),
-    /// The roster and the certificates do not fit.
+    /// The roster and the certificates do not match.
     #[error(transparent)]
     Membership(#[from] MembershipError),
     /// A file is not in canonical form.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The welcome does not open.
+    /// The welcome cannot be decrypted.
     #[error(transparent)]
     Hpke(#[from] HpkeError),
     /// The recovery key's file.

@@ -1,8 +1,9 @@
 //! The recovery file: made once, kept offline, never needed by the running hub.
 //!
-//! It holds what a hub could not get back from anybody after its data directory is gone: the recovery key, which opens the
-//! backups of private openings, the encryption keys, without which nothing that was sent to this hub opens, and the manifest,
-//! which names hub and log. The token has all other keys, except that a token without ML-DSA only wraps those: the file has them wrapped.
+//! It holds what nobody could give back after the data directory is lost: the recovery key, which opens the backups of
+//! private openings; the encryption keys, which open what was sent to this hub; and the manifest, which names hub and
+//! log. All other keys are on the token. A token without ML-DSA only wraps those keys, so the file has them in wrapped
+//! form.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Write};
@@ -37,7 +38,7 @@ pub struct RecoveryFile {
     pub software_keys: Option<KeySnapshot>,
 }
 
-/// Reads the key pair that an earlier run left, or makes one and writes it, readable by its owner only.
+/// Reads the key pair of an earlier run, or generates one and writes it with mode 0600.
 pub fn read_or_create(path: &Path) -> Result<EncryptionKeyPair, RecoveryError> {
     match read(path) {
         Err(RecoveryError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => create(path),
@@ -53,7 +54,7 @@ pub fn read(path: &Path) -> Result<RecoveryFile, RecoveryError> {
     parse(&text).ok_or_else(|| RecoveryError::NoKey(path.to_owned()))
 }
 
-/// Adds keys and manifest once they exist. What is there already stays as it is.
+/// Adds the keys and the manifest once they exist, without changing what the file has.
 pub fn complete(
     path: &Path,
     encryption_keys: &[(KeyPeriod, EncryptionKeyPair)],
@@ -123,7 +124,7 @@ pub enum RecoveryError {
         /// Why.
         source: io::Error,
     },
-    /// Something else is in the file.
+    /// The file is not a recovery file.
     #[error("`{}` is there and holds no recovery key", .0.display())]
     NoKey(PathBuf),
     /// No key could be made.

@@ -1,4 +1,4 @@
-//! Makes the hub's keys and the request. May be run again: what exists already is used again.
+//! Generates the hub's keys and the enrolment request. Idempotent: existing keys are reused.
 
 use aws_lc_rs::digest;
 use cresset_crypto::{EncryptionKeyPair, Verifier, random_bytes};
@@ -36,7 +36,7 @@ pub struct Order {
     pub recovery_key: EncryptionPublicKey,
 }
 
-/// Makes what is missing, signs the request with every key, and checks it as an officer will.
+/// Generates missing keys, signs the request with each key, and validates it as an officer will.
 pub fn make(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
@@ -111,7 +111,7 @@ fn check_manifest(
     if held { Ok(()) } else { Err(EnrolError::OtherLogKeys(log.origin.as_str().to_owned())) }
 }
 
-/// The key pair of the first period. It is in force since the log was made, whichever request carries it.
+/// The key pair of the first period, valid since the log was created.
 fn encryption_keys(
     data_dir: &DataDir,
     keys: &dyn KeyStore,

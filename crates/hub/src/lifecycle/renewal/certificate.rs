@@ -1,5 +1,5 @@
-//! The certificate of a running hub: a new one is taken up without a restart, and asked for in time where the configuration names
-//! an issuing desk. Without a certificate nobody can be called, and without the desk nothing else changes.
+//! The certificate of a running hub. A new one is loaded without a restart, and requested in time if the configuration
+//! names an issuing service.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,13 +18,13 @@ use crate::lifecycle::renewal::issuing_service::Desk;
 use crate::membership::revocation;
 use crate::text::{span, time};
 
-/// How often it is looked whether there is a new certificate.
+/// How often to check for a new certificate.
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
 const DAY_S: u64 = 86_400;
-/// From when on people are told that a certificate ends.
+/// How long before expiry warnings begin.
 pub const WARN_SECONDS: u64 = 30 * DAY_S;
 
-/// From when until when a certificate is good.
+/// The validity period of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Life {
     from: UnixSeconds,
@@ -33,7 +33,7 @@ pub struct Life {
 }
 
 impl Life {
-    /// Of a certificate in DER; `None` if it is none.
+    /// Reads it from a DER certificate; `None` if that is invalid.
     pub fn read(certificate: &[u8]) -> Option<Self> {
         let certificate = Certificate::from_der(certificate).ok()?;
         let validity = certificate.tbs_certificate().validity();
@@ -47,7 +47,7 @@ impl Life {
     }
 }
 
-/// Follows the hub's files, the roster and the clock for as long as the node runs.
+/// Watches the certificate files, the roster and the clock.
 pub async fn run(lifecycle: Arc<Lifecycle>, desk: Option<String>) {
     let mut changes = lifecycle.membership.changes();
     let mut shown = Shown::default();
@@ -65,12 +65,13 @@ pub async fn run(lifecycle: Arc<Lifecycle>, desk: Option<String>) {
     }
 }
 
-/// What the hub shows to its peers, as far as this task has looked.
+/// The certificate that peers currently see.
 #[derive(Default)]
 struct Shown {
-    /// Certificate, roster and number of key changes that were taken up last. What fails is tried again: it may be the token's fault.
+    /// The certificate, roster and key-change count that were loaded last. A failure is retried, since it may be the
+    /// token's.
     seen: Option<(Vec<u8>, RosterDigest, u64)>,
-    /// Why the last try failed, so that it is said once.
+    /// The last error, so that it is logged once.
     fault: Option<String>,
     leaf: Vec<u8>,
     warned: u64,
@@ -117,14 +118,14 @@ impl Shown {
     }
 }
 
-/// Judges a certificate of this hub as peers will.
+/// Validates a certificate of this hub as peers will.
 pub(super) fn judge(lifecycle: &Lifecycle, chain: &[CertificateDer<'_>]) -> Result<(), RenewalError> {
     let (leaf, issuers) = chain.split_first().ok_or(RenewalError::KeyMissing("the certificate"))?;
     let now = UnixTime::since_unix_epoch(Duration::from_secs(lifecycle.log.now().0));
     Ok(judge_certificate(lifecycle.membership.transport(), leaf, issuers, now)?)
 }
 
-/// When the certificate ends that peers are shown, which may be older than the one in the hub's files; 0 if there is none.
+/// When the certificate in use expires, or 0 if there is none. It may be older than the one on disk.
 pub fn expires(lifecycle: &Lifecycle) -> UnixSeconds {
     let shown = lifecycle.renewal.shown_until.load(Ordering::Relaxed);
     if shown != 0 {
@@ -135,7 +136,7 @@ pub fn expires(lifecycle: &Lifecycle) -> UnixSeconds {
     life.map_or(UnixSeconds(0), |life| life.until)
 }
 
-/// What people should know of certificates: this hub's own, and those that the issuing CA has revoked.
+/// Warnings about this hub's certificate and about revoked ones.
 pub fn warnings(lifecycle: &Lifecycle, now: UnixSeconds) -> Vec<String> {
     let mut warnings = Vec::new();
     match expires(lifecycle).0.checked_sub(now.0) {

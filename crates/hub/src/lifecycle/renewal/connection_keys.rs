@@ -1,7 +1,6 @@
-//! The keys of connections in the key store: TLS and authentication.
+//! The TLS and authentication keys in the key store.
 //!
-//! Of a kind, one key is in use, one may follow, and one may have had its time and still be listed. So each kind has three places,
-//! which are used again.
+//! Each kind has three reusable names: for the key in use, its successor, and a predecessor that is still listed.
 
 use std::sync::Arc;
 
@@ -20,13 +19,14 @@ use crate::lifecycle::Lifecycle;
 /// A key of this hub and its name in the key store.
 pub type Held<K> = (KeyName, K);
 
-/// The keys that connections are made with now.
+/// The keys that new connections use.
 pub struct ConnectionKeys {
-    /// The key that the certificate is for; if the roster does not list that one, another that it does.
+    /// The certified key or, if the roster does not list it, one that it does.
     pub tls: Held<P384PublicKey>,
-    /// Whether the certificate is for that key. Not after two requests that crossed, one of which ended the other's key.
+    /// Whether the certificate is for that key. False after two overlapping requests, one of which retired the other's
+    /// key.
     pub(crate) is_certified: bool,
-    /// The key that the officers listed after that one, and that waits for its certificate.
+    /// A newer listed key that waits for its certificate.
     pub(crate) next_tls: Option<Held<P384PublicKey>>,
     /// The key that the roster lists.
     pub authentication: Held<MlDsa65PublicKey>,
@@ -57,17 +57,17 @@ impl ConnectionKeys {
     }
 }
 
-/// The TLS keys that are here.
+/// The TLS keys in the key store.
 pub fn tls_keys(keys: &dyn KeyStore) -> Result<Vec<Held<P384PublicKey>>, KeyStoreError> {
     held(&HubKeyNames::standard()?.tls, |name| keys.p384(name))
 }
 
-/// The authentication keys that are here.
+/// The authentication keys in the key store.
 pub fn authentication_keys(keys: &dyn KeyStore) -> Result<Vec<Held<MlDsa65PublicKey>>, KeyStoreError> {
     held(&HubKeyNames::standard()?.authentication, |name| keys.ml_dsa_65(name))
 }
 
-/// Name of the authentication key that the roster lists; where it is not here, of one that officers will refuse.
+/// The name of the listed authentication key. If that is missing, the standard name, which officers will refuse.
 pub(crate) fn authentication_name(lifecycle: &Lifecycle, keys: &dyn KeyStore) -> Result<KeyName, KeyStoreError> {
     let snapshot = lifecycle.membership.snapshot();
     let listed = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
@@ -75,7 +75,7 @@ pub(crate) fn authentication_name(lifecycle: &Lifecycle, keys: &dyn KeyStore) ->
     held.map_or_else(|| Ok(HubKeyNames::standard()?.authentication), |(name, _)| Ok(name))
 }
 
-/// What peers recognise this hub by, with the key that the certificate is for.
+/// The identity that peers see, with the certified key.
 pub fn identity(
     hub: HubId,
     keys: &Arc<dyn KeyStore>,
@@ -84,7 +84,7 @@ pub fn identity(
     let standard = HubKeyNames::standard()?;
     let certified = chain.first().and_then(|leaf| spki_digest(leaf).ok());
     let held = tls_keys(&**keys)?.into_iter().find(|(_, key)| Some(p384_spki_digest(key)) == certified);
-    // Where nothing fits, the transport says what is wrong with the standard key.
+    // If no key matches, the transport reports what is wrong with the standard one.
     let key = held.map_or(standard.tls, |(name, _)| name);
     let mut authentication: Vec<_> = authentication_keys(&**keys)?.into_iter().map(|(name, _)| name).collect();
     if authentication.is_empty() {
@@ -94,7 +94,7 @@ pub fn identity(
     Ok(Identity { hub, tls, keys: keys.clone(), authentication_keys: authentication })
 }
 
-/// The key that is to follow the TLS key in use.
+/// The successor of the TLS key in use.
 pub(super) fn next_tls_key(lifecycle: &Lifecycle, now: &ConnectionKeys) -> Result<Held<P384PublicKey>, KeyStoreError> {
     if let Some(waiting) = &now.next_tls {
         return Ok(waiting.clone());
@@ -110,7 +110,7 @@ pub(super) fn next_tls_key(lifecycle: &Lifecycle, now: &ConnectionKeys) -> Resul
     next(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
 }
 
-/// The key that is to follow the authentication key that the roster lists.
+/// The successor of the listed authentication key.
 pub(super) fn next_authentication_key(
     lifecycle: &Lifecycle,
     now: &ConnectionKeys,
@@ -122,7 +122,7 @@ pub(super) fn next_authentication_key(
     next(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| keys.generate_ml_dsa_65(name))
 }
 
-/// The key that waits to be listed, or a new one: in a free place, else in that of a key that has had its time.
+/// The key that waits to be listed, or a new one under a free name or that of a retired key.
 fn next<K>(
     keys: &dyn KeyStore,
     standard: &KeyName,
@@ -141,7 +141,7 @@ fn next<K>(
             keys.destroy(former)?;
             former.clone()
         }
-        // The key store says that the name is taken.
+        // The key store then reports that the name is taken.
         (None, None) => standard.clone(),
     };
     let key = generate(&name)?;

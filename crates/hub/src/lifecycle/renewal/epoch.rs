@@ -1,4 +1,4 @@
-//! KEY_EPOCH leaves: the moment at which a listed key came into use, in the log of the hub that uses it.
+//! KEY_EPOCH leaves, which record when a listed key came into use.
 
 use cresset_protocol::domain;
 use cresset_protocol::ids::{Binding, KeyPeriod, UnixSeconds};
@@ -17,12 +17,12 @@ use crate::log::records::LeafMaker;
 use crate::log::{mark, set_mark};
 use crate::membership::Snapshot;
 
-/// Name of the mark that holds the number of the log-key period in use. GENESIS tells of the first.
+/// Mark with the number of the log-key period in use. GENESIS records the first.
 const LOG_KEYS: &str = "key-epoch/log";
 /// The same for the encryption key.
 const ENCRYPTION_KEY: &str = "key-epoch/encryption";
 
-/// Logs every change that has taken place since the last look.
+/// Logs the key changes since the last call.
 pub(super) fn record(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<(), RenewalError> {
     // While the gate is closed nothing is signed with any key.
     if !lifecycle.log.writer.status().gate_open {
@@ -71,7 +71,7 @@ fn note(
         urgent: false,
     };
     let leaf = maker.public(&share, Binding([0; 32]))?;
-    // A crash between leaf and mark repeats the leaf: the key keeps it from being written twice.
+    // The idempotency key prevents a duplicate leaf after a crash between leaf and mark.
     let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
     match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
         AppendAnswer::Signed { .. }

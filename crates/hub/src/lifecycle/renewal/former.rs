@@ -1,8 +1,8 @@
-//! Destroying former keys of connections.
+//! Destroys replaced connection keys.
 //!
-//! A TLS key goes when the roster lists it no more and the certificate is for another. An authentication key goes when every active
-//! hub has the roster that replaced it: until then one of them may know this hub by the old key alone. While twins are unresolved nothing
-//! goes: the version that resolves them may list either key.
+//! A TLS key is destroyed once it is neither listed nor certified. An authentication key is destroyed once every active
+//! hub has the roster that replaced it. Nothing is destroyed while rosters conflict, because the version that resolves
+//! the conflict may list either key.
 
 use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::membership::digest::p384_spki_digest;

@@ -1,7 +1,8 @@
-//! Asks the issuing desk (`cresset-pki desk`) for a certificate when one is due, and for the revocation list once a day.
+//! Asks the issuing service (`cresset-pki desk`) for a certificate when one is due, and for the revocation list once a
+//! day.
 //!
-//! Automatic only while nothing but the certificate changes: same keys, same domain, an entry in the roster that is this hub's own.
-//! A desk that is away for weeks stops nothing; it is asked less and less often.
+//! Renewal is automatic only if keys, domain and roster entry are unchanged. An unreachable service stops nothing and
+//! is retried with back-off.
 
 use std::time::Duration;
 
@@ -26,9 +27,9 @@ use crate::http::exchange;
 use crate::lifecycle::Lifecycle;
 use crate::membership::revocation;
 
-/// A call takes no longer than this.
+/// Timeout of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// Pause after a call that failed, which doubles.
+/// The first pause after a failed call; it doubles.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(6 * 3_600);
 /// How often the revocation list is fetched; a new one comes every 7 days at least.
@@ -36,7 +37,7 @@ const LIST_PERIOD: Duration = Duration::from_secs(86_400);
 /// All certificates up to the root, and the CBOR around them.
 const CERTIFICATES_BYTES_MAX: usize = CERTIFICATE_CHAIN_MAX * (CERTIFICATE_BYTES_MAX + 8);
 
-/// One desk, and when it is to be called next.
+/// The issuing service and when to call it next.
 pub(super) struct Desk {
     address: String,
     certificate: Backoff,
@@ -73,7 +74,7 @@ impl Desk {
         Self { address, certificate: Backoff::now(), list: Backoff::now() }
     }
 
-    /// Does what is due.
+    /// Makes the calls that are due.
     pub(super) async fn visit(&mut self, lifecycle: &Lifecycle) {
         if self.certificate.is_due() {
             match self.renew(lifecycle).await {
@@ -124,10 +125,9 @@ impl Desk {
     }
 }
 
-/// The request and the key that it is about, if a certificate is due: for the same key when two thirds of its life are over, for
-/// another one at once.
+/// The request and its key, if a certificate is due: after two thirds of its lifetime, or at once for a new key.
 fn due(lifecycle: &Lifecycle) -> Result<Option<(RenewalRequest, SpkiDigest)>, IssuerError> {
-    // What nobody here asked for is for people to look at.
+    // Keys that this hub did not request need an operator.
     if !lifecycle.renewal.foreign().is_empty() {
         return Ok(None);
     }
@@ -142,8 +142,8 @@ fn due(lifecycle: &Lifecycle) -> Result<Option<(RenewalRequest, SpkiDigest)>, Is
     Ok(is_due.then(|| request::certificate_for(lifecycle, &keys)).transpose()?.map(|request| (request, key)))
 }
 
-/// Keeps what the desk gave, if peers will accept it, it is for the key that was asked for, and it lasts longer than what the hub has
-/// for that key: whoever sits in between may answer with an old one.
+/// Stores the new certificate if peers will accept it, it is for the requested key, and it outlasts the current one. An
+/// attacker on the path could replay an old one.
 fn keep(lifecycle: &Lifecycle, certificates: &[CertificateDer], key: SpkiDigest) -> Result<(), IssuerError> {
     let known = lifecycle.log.data_dir.certificates().map_err(RenewalError::from)?;
     let [leaf, issuing, root] = certificates else { return Err(IssuerError::Useless) };
@@ -164,7 +164,7 @@ fn follows(leaf: &[u8], before: Option<&[u8]>, key: SpkiDigest) -> bool {
     is_for_key(leaf) && before.is_none_or(|before| !is_for_key(before) || until(leaf) > until(before))
 }
 
-/// Why the desk was of no use.
+/// Why a call to the issuing service failed.
 #[derive(Debug, Error)]
 pub(super) enum IssuerError {
     /// Nobody answers there.
@@ -173,10 +173,10 @@ pub(super) enum IssuerError {
     /// Not a HOST:PORT.
     #[error("its address in the configuration is none")]
     Address,
-    /// No answer in time.
+    /// The call timed out.
     #[error("it does not answer")]
     Silent,
-    /// The answer ends early or is too long.
+    /// The response is cut off or too long.
     #[error("its answer broke off")]
     Cut,
     /// HTTP.
@@ -185,10 +185,10 @@ pub(super) enum IssuerError {
     /// It says no.
     #[error("it refuses with status {0}")]
     Refused(u16),
-    /// No certificate for this hub, or the one that it has.
+    /// The response is not a new certificate for this hub.
     #[error("its answer is no new certificate of this hub")]
     Useless,
-    /// The answer is not canonical.
+    /// The response is not canonical.
     #[error(transparent)]
     Codec(#[from] CodecError),
     /// The revocation list.

@@ -1,5 +1,5 @@
-//! The roster's entry for this hub against what the hub holds. One key more could be somebody else's, who would then speak or
-//! read in its name.
+//! Compares this hub's roster entry with the keys that it holds. An extra key could be an attacker's, who could then
+//! speak or read in its name.
 
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::UnixSeconds;
@@ -15,12 +15,12 @@ use crate::lifecycle::Lifecycle;
 use crate::log::log_keys;
 use crate::membership::Snapshot;
 
-/// How the log and its keys are called among what is foreign.
+/// The name of the log and its keys in the list of mismatches.
 pub const LOG: &str = "log";
-/// How an encryption key is called there.
+/// The name of an encryption key in that list.
 pub(crate) const ENCRYPTION_KEY: &str = "encryption key";
 
-/// What a hub has.
+/// The keys and the manifest that a hub holds.
 pub struct Holdings<'a> {
     /// Its key store.
     pub keys: &'a dyn KeyStore,
@@ -31,7 +31,7 @@ pub struct Holdings<'a> {
 }
 
 impl Holdings<'_> {
-    /// What the entry lists from now on and this hub does not have. What has ended may be destroyed.
+    /// What the entry lists, for now or later, that this hub does not hold. Expired keys may be destroyed.
     pub fn foreign(&self, entry: &HubEntry, now: UnixSeconds) -> Result<Vec<&'static str>, KeyStoreError> {
         let tls: Vec<_> = tls_keys(self.keys)?.iter().map(|(_, key)| p384_spki_digest(key)).collect();
         let authentication = authentication_keys(self.keys)?;
@@ -68,7 +68,7 @@ impl Holdings<'_> {
     }
 }
 
-/// The same for a running node, which also remembers the recovery key that it was enrolled with.
+/// [`Holdings::foreign`] for a running node, which also checks the recovery key that it was enrolled with.
 pub(super) fn foreign_to_node(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<Vec<&'static str>, RenewalError> {
     let entry = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
     let next = entry.current_log().map(|log| lifecycle.log.data_dir.next_manifest(&log.id)).transpose()?.flatten();
@@ -88,7 +88,8 @@ pub(super) fn foreign_to_node(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Res
     Ok(foreign)
 }
 
-/// Whether post-quantum keys live as the roster says, or better: a hub that has moved from software to a token stays listed as it was.
+/// Whether post-quantum keys are protected at least as the roster says. A hub that moved them to a token keeps its old
+/// listing.
 pub(super) fn keeps(listed: PqCustody, keys: &dyn KeyStore) -> bool {
     listed == PqCustody::Software || keys.pq_custody() == PqCustody::Token
 }

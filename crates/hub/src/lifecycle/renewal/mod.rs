@@ -1,7 +1,7 @@
-//! New keys for an enrolled hub: asking the officers for them, changing over, destroying the old ones.
+//! Key rotation for an enrolled hub: requesting new keys, switching to them, destroying the old ones.
 //!
-//! All keys change through the roster alone (`protocol-spec/05-membership.md` section 13). So a change that
-//! nobody here asked for shows at once, and every hub is told of it.
+//! Keys change only through the roster (`protocol-spec/05-membership.md` section 13), so every hub sees a change, and
+//! one that this hub did not request raises an alarm.
 
 pub mod certificate;
 pub mod connection_keys;
@@ -25,23 +25,23 @@ use crate::log::log_keys;
 use crate::membership::Snapshot;
 use crate::state::data_dir::DataDirError;
 
-/// How often it is looked whether a key's time has come or gone.
+/// How often key periods are checked.
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
 
-/// Shared by the task that follows the roster and whoever asks for keys or how they stand.
+/// State shared by the rotation task and the control API.
 #[derive(Debug, Default)]
 pub struct Renewals {
     foreign: Mutex<Vec<&'static str>>,
-    /// Held while keys are made: two requests at once would overwrite each other's.
+    /// Held while keys are generated, so that two requests do not overwrite each other's.
     making: Mutex<()>,
-    /// When the certificate that peers are shown ends, in POSIX seconds; 0 until it was looked at.
+    /// When the certificate in use expires, in POSIX seconds; 0 until it is loaded.
     shown_until: AtomicU64,
-    /// Counts changes of the keys of connections in the key store, so that those who use them look again.
+    /// Counts changes of the connection keys, so that their users reload them.
     key_changes: AtomicU64,
 }
 
 impl Renewals {
-    /// What the roster lists for this hub and this hub does not have, in words.
+    /// What the roster lists for this hub that it does not hold.
     pub fn foreign(&self) -> Vec<&'static str> {
         self.foreign.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -59,7 +59,7 @@ impl Renewals {
     }
 }
 
-/// Follows the roster and the clock for as long as the node runs.
+/// Watches the roster and the clock.
 pub async fn run(lifecycle: Arc<Lifecycle>) {
     let mut changes = lifecycle.membership.changes();
     let mut retired = retire::Retired::default();
@@ -71,7 +71,7 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
             if told_of != newest && told(&lifecycle, &snapshot) {
                 told_of = newest;
             }
-            // A hub that leaves has destroyed keys that the roster lists, and begins with no others.
+            // A leaving hub has destroyed listed keys, and starts no new ones.
             if lifecycle.log.leaving.is_ordered() {
                 return;
             }
@@ -89,7 +89,8 @@ pub async fn run(lifecycle: Arc<Lifecycle>) {
     }
 }
 
-/// Gives the writer the roster's keys and raises the alarm about those that are not this hub's. False if the token failed.
+/// Gives the writer the roster's keys, and raises an alarm about any that are not this hub's. False if the token
+/// failed.
 fn told(lifecycle: &Lifecycle, snapshot: &Snapshot) -> bool {
     match tell(lifecycle, snapshot) {
         Ok(()) => true,
@@ -124,10 +125,10 @@ pub enum RenewalError {
     /// The roster does not list the hub.
     #[error("the roster does not list this hub")]
     NotListed,
-    /// The writer did not take the leaf.
+    /// The writer did not accept the leaf.
     #[error("the writer says {0}")]
     NotWritten(String),
-    /// The roster promises more than the key store gives.
+    /// The roster claims stronger key protection than the key store has.
     #[error("the roster says that this hub's post-quantum keys are on a token, and this one has no ML-DSA")]
     WeakerCustody,
     /// The key store lacks a key that is in use.
@@ -136,7 +137,7 @@ pub enum RenewalError {
     /// Peers would refuse the certificate.
     #[error("peers would refuse it: {0}")]
     Refused(#[from] rustls::Error),
-    /// Certificate and key store do not fit.
+    /// The certificate does not match the key store.
     #[error(transparent)]
     Tls(#[from] cresset_network::transport::TlsError),
     /// The token.

@@ -1,4 +1,4 @@
-//! Makes the request for new keys and a new certificate. May be made again: keys that wait for the officers are used again.
+//! Builds the request for new keys and a new certificate. Idempotent: keys that wait for the officers are reused.
 
 use std::sync::{Arc, PoisonError};
 
@@ -36,7 +36,7 @@ pub struct Order {
     pub tls: bool,
     /// Asks for new authentication keys.
     pub authentication: bool,
-    /// Let the next encryption key begin as soon as the officers list it, not when the current one's time is over.
+    /// Start the next encryption key as soon as it is listed, not when the current one expires.
     pub at_once: bool,
 }
 
@@ -44,7 +44,7 @@ pub struct Order {
 pub struct Renewal {
     /// Bytes of the request file.
     pub request: Vec<u8>,
-    /// What the officers are told over a second channel.
+    /// The digest that the officers confirm over a second channel.
     pub digest: [u8; 32],
     /// Whether it has new log keys.
     pub log_keys: bool,
@@ -67,8 +67,8 @@ struct Signers<'a> {
     next_authentication: Option<&'a KeyName>,
 }
 
-/// Makes the request for a certificate alone. It needs nothing but the token, so that a hub without its disk can make it too: of
-/// two keys it names both, and the roster says which one counts.
+/// Builds a request for a certificate only. It needs just the token, so a hub without its disk can make it. If there
+/// are two keys it names both, and the roster decides.
 pub fn certificate(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
@@ -100,7 +100,7 @@ pub fn certificate(
     sign(keys, &body, &signers)
 }
 
-/// The same for a hub that has its files: for the next TLS key if one waits, else for the one in use.
+/// [`certificate`] for a hub that has its files: for the next TLS key if one waits, else for the one in use.
 pub(super) fn certificate_for(lifecycle: &Lifecycle, keys: &ConnectionKeys) -> Result<RenewalRequest, RenewalError> {
     let body = RenewalBody {
         consortium: lifecycle.log.consortium,
@@ -200,7 +200,7 @@ fn sign(keys: &dyn KeyStore, body: &RenewalBody, signers: &Signers<'_>) -> Resul
     }))
 }
 
-/// The pair that follows those which the roster lists. None once the log has ended.
+/// The next log key pair; `None` once the log has ended.
 fn next_log_keys(lifecycle: &Lifecycle, hub: &HubEntry) -> Result<Option<(NextLogKeys, LogKeyNames)>, RenewalError> {
     let log = hub.current_log().filter(|log| log.keys.last().is_some_and(|period| period.until.is_none()));
     let Some((log, origin)) = log.and_then(|log| Some((log, Origin::parse(&log.origin).ok()?))) else {
@@ -242,7 +242,7 @@ fn periods_after(
     now: UnixSeconds,
     at_once: bool,
 ) -> impl Iterator<Item = (KeyPeriod, UnixSeconds)> {
-    // What begins at once replaces everything that is listed for later.
+    // A period that starts at once replaces those listed for later.
     let first = if at_once { now.0 } else { last_from.0.saturating_add(PERIOD_S).max(now.0) };
     let end = now.0.saturating_add(AHEAD_S);
     let numbers = last.0.saturating_add(1)..;

@@ -1,7 +1,7 @@
-//! Destroying keys whose time is over.
+//! Destroys expired keys.
 //!
-//! A log key goes once its successor has signed. An encryption key goes two weeks after every hub that may have used it was
-//! followed past the beginning of its successor: until then something that was encrypted to it may still arrive.
+//! A log key is destroyed once its successor has signed. An encryption key is destroyed two weeks after every other
+//! hub's log has been replicated past the start of its successor; until then envelopes for it may still arrive.
 
 use std::collections::BTreeSet;
 
@@ -17,10 +17,10 @@ use crate::lifecycle::Lifecycle;
 use crate::log::log_keys;
 use crate::membership::Snapshot;
 
-/// Name of the cursors that hold when all hubs were first followed past a key's successor.
+/// Prefix of the cursors that record when that point was first reached.
 const FOLLOWED: &str = "renewal/followed";
 
-/// What this run has destroyed, so that the token is not asked again and again.
+/// What this run has destroyed, to avoid repeated calls to the token.
 #[derive(Default)]
 pub(super) struct Retired {
     log_keys: BTreeSet<(LogId, usize)>,
@@ -38,7 +38,8 @@ impl Retired {
 
     fn log_keys(&mut self, lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -> Result<(), RenewalError> {
         let newest = lifecycle.store.head(&lifecycle.log.id)?;
-        // Signed with the keys of its time: a hub that hears late of a change goes on with the old ones until then.
+        // The head must be signed with the keys of its time: a hub that learns late of a change keeps using the old
+        // ones.
         let known = snapshot.directory.log(&lifecycle.log.id);
         let in_time = newest.filter(|head| known.is_some_and(|known| known.parse_note(&head.note).is_ok()));
         let Some(newest) = in_time else { return Ok(()) };
@@ -78,7 +79,7 @@ fn encryption_keys(lifecycle: &Lifecycle, snapshot: &Snapshot, hub: &HubEntry) -
 }
 
 fn destroy(lifecycle: &Lifecycle, snapshot: &Snapshot, period: KeyPeriod) -> Result<(), RenewalError> {
-    // The documents of sharing groups may be encrypted to it for as long as the roster lives.
+    // Group documents may stay encrypted to this key for the life of the roster.
     let groups: Vec<_> = snapshot.groups.values().cloned().collect();
     lifecycle.log.data_dir.set_group_documents(&*lifecycle.keys, &groups)?;
     lifecycle.log.data_dir.remove_encryption_key(period)?;
@@ -87,12 +88,12 @@ fn destroy(lifecycle: &Lifecycle, snapshot: &Snapshot, period: KeyPeriod) -> Res
     Ok(())
 }
 
-/// The time up to which this hub has followed every other hub that writes, by their clocks: one's own may be wrong.
+/// The time up to which every other writing hub is replicated, by their clocks, since ours may be wrong.
 fn followed_until(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<UnixSeconds, RenewalError> {
     let mut until = None;
     for (id, _) in snapshot.directory.logs().filter(|(id, log)| log.live && **id != lifecycle.log.id) {
         let head = match lifecycle.store.head(id) {
-            // Whoever never wrote has used no key.
+            // A hub that never wrote has used no key.
             Ok(None) | Err(StoreError::UnknownLog { .. }) => continue,
             head => head?,
         };
@@ -103,7 +104,7 @@ fn followed_until(lifecycle: &Lifecycle, snapshot: &Snapshot) -> Result<UnixSeco
     Ok(until.unwrap_or(lifecycle.log.now()))
 }
 
-/// Whether the key's successor was in force at some time.
+/// Whether the key's successor was in force at `at`.
 fn is_succeeded(hub: &HubEntry, period: KeyPeriod, at: UnixSeconds) -> bool {
     hub.encryption_keys.iter().find(|key| key.period > period).is_some_and(|next| next.active_from <= at)
 }

@@ -26,7 +26,7 @@ pub struct Supplement {
     /// Whose keys.
     #[n(1)]
     pub hub: HubId,
-    /// HPKE encapsulation and ciphertext of rows: period (8 octets, big-endian), seed (32).
+    /// HPKE encapsulation and ciphertext of rows: period (8 bytes, big-endian), seed (32).
     #[cbor(n(2), with = "minicbor::bytes")]
     pub sealed: Vec<u8>,
     /// The hub's `software_keys`, if it has any.
@@ -51,7 +51,7 @@ impl Supplement {
         Ok(Self { consortium, hub, sealed, software_keys: None })
     }
 
-    /// Gives the keys back.
+    /// Decrypts the keys.
     pub fn open(&self, recovery: &EncryptionKeyPair) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, HpkeError> {
         let rows = hpke_open(recovery, &info(&self.consortium, &self.hub), &[], &self.sealed)?;
         let mut keys = Vec::new();

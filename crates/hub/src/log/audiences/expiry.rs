@@ -1,11 +1,11 @@
-//! Destroys the audience keys, own and received, whose time is over.
+//! Destroys expired audience keys, own and received.
 
 use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_provenance::StoreError;
 
 use crate::log::LocalLog;
 
-/// One round over all logs. A log that cannot be read keeps its keys and holds up no other.
+/// One pass over all logs. An unreadable log keeps its keys and does not block the others.
 pub fn run(local: &LocalLog) {
     for (log, known) in local.membership.snapshot().directory.logs() {
         match expire(local, log, known.live) {

@@ -1,4 +1,4 @@
-//! What an operator wants every published object to say: `[publish.quality]`.
+//! The operator's requirements for published objects: `[publish.quality]`.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -11,12 +11,12 @@ use super::indicator::{is_dated, place};
 use crate::config::{Demands, Gate, Need};
 use crate::review::quality::report::Lack;
 
-/// Taxonomies that say how sure somebody is.
+/// Taxonomies that state confidence.
 const CONFIDENCE: &str =
     "estimative-language:confidence-in-analytic-judgment|misp:confidence-level|admiralty-scale:information-credibility";
 
 impl Demands {
-    /// Whether what lacks something stays here.
+    /// Whether an incomplete object is refused.
     pub(super) fn are_required(&self) -> bool {
         self.gate == Gate::Require
     }

@@ -52,10 +52,10 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Why there are no warning lists.
+/// Why the warning lists cannot be loaded.
 #[derive(Debug, Error)]
 pub enum ListsError {
-    /// A file or the folder.
+    /// A file or the folder cannot be read.
     #[error("cannot read `{}`", path.display())]
     Read {
         /// Which.
@@ -63,7 +63,7 @@ pub enum ListsError {
         /// Why.
         source: io::Error,
     },
-    /// A file that is none.
+    /// A file is not a warning list.
     #[error("`{}` is no warning list", path.display())]
     List {
         /// The file.
@@ -77,7 +77,7 @@ pub enum ListsError {
         /// The folder.
         folder: PathBuf,
     },
-    /// Too much in it.
+    /// Too many lists or bytes.
     #[error("`{}` holds more than {LISTS_MAX} lists or {BYTES_MAX} bytes", folder.display())]
     TooMany {
         /// The folder.

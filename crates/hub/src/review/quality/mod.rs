@@ -1,5 +1,4 @@
-//! What is checked before an object goes out: whether its values are likely false positives, and whether it says what its readers
-//! need. Policy decides who gets it; this says whether it is worth getting.
+//! Quality checks before a release: likely false positives, and missing fields.
 
 mod demands;
 mod indicator;
@@ -18,7 +17,7 @@ use crate::review::quality::report::{ListedValue, Quality};
 
 pub use lists::ListsError;
 
-/// Listed values that are told of one object.
+/// The most listed values reported per object.
 const LISTED_MAX: usize = 1_000;
 
 /// The checks, as `[publish]` sets them.
@@ -48,7 +47,7 @@ impl Checks {
         &self.lists
     }
 
-    /// What is to be said of an object with this plan. Values that go to nobody harm nobody.
+    /// The findings for an object. Only released units are checked against the lists.
     pub fn examine(&self, schema: &dyn Schema, object: &CtiObject, plan: &ReleasePlan) -> Quality {
         let views = plan.views.iter().filter(|_| !self.lists.is_empty());
         let mut released: Vec<u32> = views.flat_map(|view| view.units.iter().copied()).collect();
@@ -59,7 +58,7 @@ impl Checks {
         Quality { listed: listed.collect(), lacks: self.demands.lacks(schema, object) }
     }
 
-    /// Context may name what is harmless; what detection is to act on may not.
+    /// Only indicators for detection: context may well name harmless values.
     fn listed(&self, schema: &dyn Schema, position: usize, unit: &Unit) -> Vec<ListedValue> {
         if !schema.is_for_detection(unit) {
             return Vec::new();
@@ -73,18 +72,18 @@ impl Checks {
         entries.map(|(list, entry)| ListedValue { position, label: label(), list, entry }).collect()
     }
 
-    /// What every object has to say: another text means that another answer is possible.
+    /// The requirements as text, to detect that they changed.
     pub fn demands_in_words(&self) -> String {
         format!("{:?}", self.demands)
     }
 
-    /// Why an object stays here, if what it lacks is required.
+    /// What the object lacks, if that is a reason to refuse it.
     pub fn refusal(&self, quality: &Quality) -> Option<String> {
         let lacks = quality.lacks.iter().map(|lack| lack.what.as_str()).collect::<Vec<_>>();
         (self.demands.are_required() && !lacks.is_empty()).then(|| lacks.join("; "))
     }
 
-    /// For how long a publish can be taken back: longer where a value is on a list.
+    /// The hold window in seconds; longer if a value is on a list.
     pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a Quality>) -> u64 {
         if objects.any(|quality| !quality.listed.is_empty()) {
             self.hold_s.max(self.hold_listed_s)

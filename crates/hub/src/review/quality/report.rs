@@ -1,14 +1,14 @@
-//! What could be better about an object before it goes out, in wire types.
+//! Quality findings, as they are serialised for clients.
 
 use serde::{Deserialize, Serialize};
 
-/// Nothing here keeps an object from being published, unless the hub's operator says so.
+/// Findings for one object. They block a publish only if the operator requires it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quality {
     /// Values that would go out and are on a warning list: likely false positives.
     #[serde(default)]
     pub listed: Vec<ListedValue>,
-    /// What the operator wants every object to say, and this one does not.
+    /// Required fields that the object lacks.
     #[serde(default)]
     pub lacks: Vec<Lack>,
 }
@@ -22,11 +22,11 @@ pub struct ListedValue {
     pub label: String,
     /// The list.
     pub list: String,
-    /// The entry that it is on the list by.
+    /// The matching list entry.
     pub entry: String,
 }
 
-/// Something that readers would miss.
+/// A missing field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lack {
     /// What is missing.
@@ -39,7 +39,7 @@ pub struct Lack {
 }
 
 impl Quality {
-    /// Whether nothing is to be said.
+    /// Whether there are no findings.
     pub fn is_empty(&self) -> bool {
         self.listed.is_empty() && self.lacks.is_empty()
     }
