@@ -129,7 +129,10 @@ mod tests {
     async fn a_loop_is_restarted_and_a_job_runs_until_it_succeeds() {
         let mut supervisor = Supervisor::default();
         let (ran, mut runs) = mpsc::unbounded_channel();
-        supervisor.restarting("loop", move || std::future::ready(ran.send(()).unwrap()));
+        supervisor.restarting("loop", move || {
+            ran.send(()).unwrap();
+            async {}
+        });
         let (attempts, (done, mut finished)) = (Arc::new(AtomicUsize::new(0)), mpsc::unbounded_channel());
         supervisor.job("job", move || {
             let (attempt, done) = (attempts.fetch_add(1, Ordering::SeqCst), done.clone());

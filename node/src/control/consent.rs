@@ -99,8 +99,8 @@ impl Consents {
         body: Vec<u8>,
     ) -> Result<ConsentAnswer, ServiceError> {
         let uid = caller.person()?;
-        let (version, successor) = check(&self, &query.digest, &body)?;
-        let answer = say(&self, uid, version, successor);
+        let (version, successor) = check(self, &query.digest, &body)?;
+        let answer = say(self, uid, version, successor);
         let by = GateWord { uid, reason: format!("digest {successor}"), at: self.log.now().0 };
         let order = format!("agree to roster version {version} without the old quorum");
         let record = serde_json::to_vec(&OrderRecord { order, by });

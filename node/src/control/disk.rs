@@ -4,7 +4,7 @@ pub(crate) mod backup;
 pub(crate) mod inspection;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
@@ -17,6 +17,7 @@ use cresset_hub::membership::Membership;
 use cresset_provenance::fsck::{Fault, Part};
 use cresset_provenance::unreadable::Unreadable;
 use cresset_provenance::{DiskTrouble, Store};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
@@ -168,7 +169,7 @@ pub(super) struct Inspection(Arc<Mutex<FsckState>>);
 
 impl Inspection {
     fn lock(&self) -> MutexGuard<'_, FsckState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

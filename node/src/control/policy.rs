@@ -178,7 +178,7 @@ impl Policies {
     /// What is in force.
     pub(crate) fn policy(&self) -> Result<PolicyAnswer, ServiceError> {
         let engine = self.policy.current();
-        let bundles = engine.bundles().iter().map(|digest| describe(&self, digest)).collect::<Result<_, _>>()?;
+        let bundles = engine.bundles().iter().map(|digest| describe(self, digest)).collect::<Result<_, _>>()?;
         let fault = self.policy.fault().map(|fault| fault.to_string());
         Ok(PolicyAnswer { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
     }
@@ -193,7 +193,7 @@ impl Policies {
         let control = self.clone();
         let changes = in_background(move || Ok(policy::history::changes(&control.store, &control.log.id)?)).await?;
         let changes = changes.iter().map(|change| {
-            let names = change.bundles.iter().map(|digest| Ok(describe(&self, digest)?.bundle));
+            let names = change.bundles.iter().map(|digest| Ok(describe(self, digest)?.bundle));
             let bundles = names.collect::<Result<_, ServiceError>>()?;
             Ok(PolicyChange { index: change.index.map(|index| index.0), at: change.at.0, bundles, by: by(change.at) })
         });

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::{PoisonError, RwLock};
 
 use cresset_protocol::membership::snapshot::VerifiedRoster;
+use parking_lot::RwLock;
 
 /// Hexadecimal hub and log ids, with the hub's domain.
 type Names = BTreeMap<String, String>;
@@ -13,7 +13,7 @@ static NAMES: RwLock<Names> = RwLock::new(Names::new());
 
 /// Names the hubs of this roster from now on. Hubs of earlier rosters keep their names.
 pub(crate) fn learn(roster: &VerifiedRoster) {
-    let mut names = NAMES.write().unwrap_or_else(PoisonError::into_inner);
+    let mut names = NAMES.write();
     for hub in roster.hubs() {
         names.insert(hub.id.to_string(), hub.domain.clone());
         names.extend(hub.current_log().map(|log| (log.id.to_string(), hub.domain.clone())));
@@ -22,7 +22,7 @@ pub(crate) fn learn(roster: &VerifiedRoster) {
 
 /// Adds a field `FIELD_name` for each field whose value is a known id.
 pub(super) fn annotate(line: &str) -> String {
-    annotate_with(&NAMES.read().unwrap_or_else(PoisonError::into_inner), line)
+    annotate_with(&NAMES.read(), line)
 }
 
 fn annotate_with(names: &Names, line: &str) -> String {

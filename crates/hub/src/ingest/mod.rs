@@ -13,8 +13,8 @@ mod tests;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::envelope::EnvelopeHeader;
@@ -26,6 +26,7 @@ use cresset_provenance::large::{Bulk, BulkReader};
 use cresset_provenance::queues::{Awaits, InboxEntry};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{Reception, Store, StoreError};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::catalog::Catalog;
 use crate::log::LocalLog;
@@ -221,7 +222,7 @@ pub struct Intake<'a> {
 impl<'a> Intake<'a> {
     /// Waits for the turn to store envelopes.
     pub fn new(ingest: &'a Ingest) -> Self {
-        let _turn = ingest.intake.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = ingest.intake.lock();
         Self {
             ingest,
             _turn,

@@ -4,7 +4,7 @@
 //! statements.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::{Binding, LeafIndex, LogId, UnixSeconds};
@@ -71,7 +71,7 @@ pub fn own_logs(lifecycle: &Lifecycle) -> BTreeSet<LogId> {
 
 fn leave(lifecycle: &Arc<Lifecycle>, leaving: &LeavingOrder) -> Result<(), LeavingError> {
     // Wait for a running ingest batch to be stored; no new one starts.
-    drop(lifecycle.sync.ingest.intake.lock().unwrap_or_else(PoisonError::into_inner));
+    drop(lifecycle.sync.ingest.intake.lock());
     let destruction = destroy(lifecycle, leaving)?;
     if closed_at(lifecycle)?.is_some() {
         return Ok(drop_statements(lifecycle)?);

@@ -6,7 +6,6 @@
 pub mod expiry;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::{
@@ -22,6 +21,7 @@ use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::keys::{AUDIENCE_LIFE_S, AudienceKeyInfo};
 use cresset_provenance::{NewLeaf, Store, StoreError};
+use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 
 use crate::log::records::{LeafMaker, record};
@@ -70,7 +70,7 @@ impl Audiences {
         audiences: impl Iterator<Item = &'a [HubId]>,
     ) -> Option<MutexGuard<'_, ()>> {
         let in_force = self.are_in_force(snapshot, me, now, audiences);
-        (!in_force).then(|| self.granting.lock().unwrap_or_else(PoisonError::into_inner))
+        (!in_force).then(|| self.granting.lock())
     }
 
     /// Whether all these audiences have a key whose grant is in the log.
@@ -81,7 +81,7 @@ impl Audiences {
         now: UnixSeconds,
         mut audiences: impl Iterator<Item = &'a [HubId]>,
     ) -> bool {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         audiences.all(|members| {
             let name = (snapshot.roster.digest(), with(me, members));
             state.open.get(&name).is_some_and(|open| open.in_force(now))
@@ -98,7 +98,7 @@ impl Audiences {
         members: &[HubId],
     ) -> Result<Granted, AudienceError> {
         let members = with(me, members);
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let name = (snapshot.roster.digest(), members.clone());
         if let Some(open) = state.open.get_mut(&name).filter(|open| open.in_force(maker.time)) {
             open.envelopes += 1;
@@ -120,13 +120,13 @@ impl Audiences {
 
     /// Shares a key once its grant is durably logged.
     pub fn settle(&self, key: &AudienceKey) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.open.values_mut().filter(|open| open.key.id() == key.id()).for_each(|open| open.logged = true);
     }
 
     /// Forgets an audience whose grant did not reach the log, and does not count it.
     pub fn forget(&self, key: &AudienceKey) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.grants.pop();
         state.open.retain(|_, open| open.key.id() != key.id());
     }

@@ -1,7 +1,8 @@
 //! Whether this hub is leaving the consortium. From then on its log takes no releases.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::error::ServiceError;
@@ -37,7 +38,7 @@ impl Leaving {
 
     /// Why the last step failed, if it did.
     pub fn trouble(&self) -> Option<String> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.trouble.lock().clone()
     }
 
     /// Fails if the hub is leaving.
@@ -54,6 +55,6 @@ impl Leaving {
     }
 
     pub(crate) fn note(&self, trouble: Option<String>) {
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
+        *self.trouble.lock() = trouble;
     }
 }

@@ -1,9 +1,9 @@
 //! The status of the local log, and why it is not signing.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use cresset_protocol::ids::{HubId, TreeSize, UnixSeconds};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Notify;
 
@@ -73,17 +73,17 @@ pub struct LogState {
 impl LogState {
     /// The standing now.
     pub fn standing(&self) -> LogStatus {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.standing.lock().clone()
     }
 
     /// The result of the last search for envelopes of recovered leaves.
     pub(crate) fn envelopes_found(&self) -> Option<Envelopes> {
-        *self.found.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.found.lock()
     }
 
     /// Records that result.
     pub(crate) fn set_envelopes(&self, found: Envelopes) {
-        *self.found.lock().unwrap_or_else(PoisonError::into_inner) = Some(found);
+        *self.found.lock() = Some(found);
     }
 
     /// From `now` on, a signature by another node is an alarm.
@@ -103,7 +103,7 @@ impl LogState {
 
     /// Notes a change.
     pub fn set(&self, standing: LogStatus) {
-        *self.standing.lock().unwrap_or_else(PoisonError::into_inner) = standing;
+        *self.standing.lock() = standing;
     }
 }
 

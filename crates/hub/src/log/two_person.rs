@@ -4,9 +4,8 @@
 //! Signing from an old state forks the log permanently, so one person is not enough, and nobody can do it while a peer
 //! is known to be ahead.
 
-use std::sync::{Mutex, PoisonError};
-
 use cresset_protocol::ids::UnixSeconds;
+use parking_lot::Mutex;
 
 /// Seconds within which the second approval must follow.
 const WORD_LIFE_S: u64 = 600;
@@ -46,7 +45,7 @@ pub struct TwoPersonRule(Mutex<Option<OperatorApproval>>);
 impl TwoPersonRule {
     /// Records an approval. A second one by the same user only replaces the first.
     pub fn say(&self, word: OperatorApproval) -> Consent {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.0.lock();
         match held.take().filter(|first| counts(first, word.at) && first.uid != word.uid && first.about == word.about) {
             Some(first) => Consent::Both { first },
             None => {
@@ -59,7 +58,7 @@ impl TwoPersonRule {
 
     /// The first approval, if it waits for a second.
     pub fn waiting(&self, now: UnixSeconds) -> Option<OperatorApproval> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone().filter(|word| counts(word, now))
+        self.0.lock().clone().filter(|word| counts(word, now))
     }
 }
 

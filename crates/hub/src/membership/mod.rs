@@ -9,7 +9,7 @@ pub mod portions;
 pub mod revocation;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError};
+use std::sync::Arc;
 
 use cresset_crypto::group::{GroupError, open_group_document};
 use cresset_crypto::{EncryptionKeyPair, Verifier};
@@ -28,6 +28,7 @@ use cresset_protocol::membership::suspension::{
 };
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::sync::directory::Directory;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -154,18 +155,18 @@ impl Membership {
 
     /// Records that a hub has the same membership state.
     pub(crate) fn note_agreement(&self, hub: HubId) {
-        self.agreeing.lock().unwrap_or_else(PoisonError::into_inner).insert(hub);
+        self.agreeing.lock().insert(hub);
     }
 
     /// Whether a hub other than `hub` has confirmed the membership state since the start. Until then a revocation may
     /// have been missed.
     pub(crate) fn is_confirmed_beside(&self, hub: &HubId) -> bool {
-        self.agreeing.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|agreeing| agreeing != hub)
+        self.agreeing.lock().iter().any(|agreeing| agreeing != hub)
     }
 
     /// The wire version that the consortium has moved to, if this build does not speak it.
     pub fn unsupported_wire_version(&self) -> Option<u16> {
-        *self.unsupported.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.unsupported.lock()
     }
 
     /// The log that the newest roster lists for this hub.
@@ -208,22 +209,22 @@ impl Membership {
 
     /// The encryption key pair of a period.
     pub(crate) fn encryption_key(&self, period: KeyPeriod) -> Option<Arc<EncryptionKeyPair>> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).get(&period).cloned()
+        self.keys.read().get(&period).cloned()
     }
 
     /// All encryption keys that this hub holds, including those not yet listed.
     pub fn encryption_keys(&self) -> BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.keys.read().clone()
     }
 
     /// Adds keys for further periods. They must be on disk already.
     pub(crate) fn add_encryption_keys(&self, made: impl IntoIterator<Item = (KeyPeriod, Arc<EncryptionKeyPair>)>) {
-        self.keys.write().unwrap_or_else(PoisonError::into_inner).extend(made);
+        self.keys.write().extend(made);
     }
 
     /// Forgets the key of a period. It must be deleted from disk already.
     pub(crate) fn forget_encryption_key(&self, period: KeyPeriod) {
-        self.keys.write().unwrap_or_else(PoisonError::into_inner).remove(&period);
+        self.keys.write().remove(&period);
     }
 
     /// Rosters after a version, ascending.
@@ -320,7 +321,7 @@ impl Membership {
         suspensions.retain(|suspension| suspension.signed().verify(chain, LATER, &Verifier).is_ok());
         let version = next.chain.effective().version();
         let views = self.views(&next, now);
-        *self.unsupported.lock().unwrap_or_else(PoisonError::into_inner) = match views {
+        *self.unsupported.lock() = match views {
             Err(MembershipError::Transport(transport::MembershipError::NoCommonVersion { min, .. })) => Some(min),
             _ => None,
         };
@@ -378,11 +379,7 @@ impl Membership {
     /// Ends expired suspensions, and drops those that no longer need to be passed on.
     pub(crate) fn keep_time(&self, now: UnixSeconds) {
         // A slow write holds the lock. Try again on the next tick, without blocking the caller.
-        let mut state = match self.state.try_lock() {
-            Ok(state) => state,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return,
-        };
+        let Some(mut state) = self.state.try_lock() else { return };
         let (shown, news) = (self.snapshot(), state.suspensions.iter().filter(|one| one.is_news(now)).count());
         if state.barred(now) == shown.barred && news == shown.suspensions.len() {
             return;
@@ -410,7 +407,7 @@ impl Membership {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

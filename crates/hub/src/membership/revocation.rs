@@ -3,7 +3,6 @@
 //! If the file is lost or edited, no entry applies until the next list arrives.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 
 use cresset_network::transport::{ListError, RevocationList, Revocations, SIGNATURES, Serial};
 use cresset_protocol::codec::{self, CodecError};
@@ -73,7 +72,7 @@ pub fn next_update(data_dir: &DataDir, now: UnixSeconds) -> Option<UnixSeconds> 
 /// Imports a list, PEM or DER. An entry applies until a newer roster lists the hub's key again; entries older than the
 /// newest roster are already overruled.
 pub fn take_in(membership: &Membership, bytes: &[u8], now: UnixSeconds) -> Result<TakenIn, RevocationError> {
-    let _alone = membership.importing.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = membership.importing.lock();
     let der = match <CertificateList>::from_pem(bytes) {
         Ok(list) => list.to_der().map_err(|_| ListError::Encoding)?,
         Err(_) => bytes.to_vec(),

@@ -16,11 +16,12 @@ pub mod national;
 mod outdated;
 mod selection;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use cresset_policy::{Engine, EngineError};
 use cresset_protocol::ids::PolicyDigest;
 use cresset_provenance::Store;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::log::LocalLog;
 use crate::log::two_person::TwoPersonRule;
@@ -117,24 +118,24 @@ impl Policy {
 
     /// Keeps the policy from changing until the guard is dropped.
     pub fn turn(&self) -> Turn<'_> {
-        Turn { policy: self, _held: self.turn.read().unwrap_or_else(PoisonError::into_inner) }
+        Turn { policy: self, _held: self.turn.read() }
     }
 
     /// Waits until every decision is with the writer, and blocks new ones.
     fn alone(&self) -> Alone<'_> {
-        Alone { _held: self.turn.write().unwrap_or_else(PoisonError::into_inner) }
+        Alone { _held: self.turn.write() }
     }
 
     fn read(&self) -> RwLockReadGuard<'_, InForce> {
-        self.in_force.read().unwrap_or_else(PoisonError::into_inner)
+        self.in_force.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, InForce> {
-        self.in_force.write().unwrap_or_else(PoisonError::into_inner)
+        self.in_force.write()
     }
 
     fn changing(&self) -> MutexGuard<'_, ()> {
-        self.change.lock().unwrap_or_else(PoisonError::into_inner)
+        self.change.lock()
     }
 }
 

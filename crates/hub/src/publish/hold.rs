@@ -4,7 +4,7 @@
 //! listed with the reason.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_policy::plan::approval::Approver;
@@ -16,6 +16,7 @@ use cresset_provenance::desk::{Desk, NewEntry};
 use cresset_provenance::large::NewPayload;
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
+use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use tokio::sync::Notify;
 
@@ -117,11 +118,7 @@ pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, Hold
 
 /// Cancels a publish before it is released.
 pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
-    let _turn = match service.holds.turn.try_lock() {
-        Ok(turn) => turn,
-        Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-        Err(TryLockError::WouldBlock) => return Err(HoldError::GoingOut),
-    };
+    let Some(_turn) = service.holds.turn.try_lock() else { return Err(HoldError::GoingOut) };
     let entry = service.store.desk_entry(Desk::Hold, number)?.ok_or(HoldError::Gone(number.0))?;
     let held: HeldPublish = codec::decode(&entry, ENTRY_BYTES_MAX)?;
     let writer = service.log.writer.status();
@@ -179,7 +176,7 @@ pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
 
 /// Releases one publish, and returns the time of a retry if it needs one.
 fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
-    let _turn: MutexGuard<'_, ()> = service.holds.turn.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn: MutexGuard<'_, ()> = service.holds.turn.lock();
     if service.store.desk_entry(Desk::Hold, number)?.is_none() {
         // It was cancelled meanwhile.
         return Ok(None);

@@ -1,8 +1,6 @@
 //! Turns a submitted file into the document that is planned: decoded, normalised, and amended by the operator's
 //! options.
 
-use std::sync::{Mutex, PoisonError};
-
 use cresset_crypto::random_bytes;
 use cresset_interop::intake::{Amendment, Context, Normalised, StatedLabel, Summary, decode};
 use cresset_interop::{Format, Warning};
@@ -12,6 +10,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
+use parking_lot::Mutex;
 
 use super::{PublishError, Publisher};
 use crate::catalog::ownership::own_versions;
@@ -145,7 +144,7 @@ fn version_of_content(service: &Publisher, uuid: &ObjectUuid, digest: [u8; 32]) 
 /// The secret that UUIDs are derived with. It is in the database, so a restored hub derives the same ones.
 fn secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
     static FIRST_USE: Mutex<()> = Mutex::new(());
-    let _only_one = FIRST_USE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _only_one = FIRST_USE.lock();
     if let Some(secret) = service.store.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
         return Ok(secret);
     }

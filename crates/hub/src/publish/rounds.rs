@@ -2,7 +2,6 @@
 //! signatures.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::MutexGuard;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use cresset_policy::plan::Carriage;
@@ -10,6 +9,7 @@ use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 use cresset_provenance::AppendAnswer;
 use cresset_provenance::log_writer::{Append, Lane};
+use parking_lot::MutexGuard;
 
 use super::make::{Made, add_notice, make, publish_key};
 use super::respelled::adopt_stored_digest;

@@ -1,9 +1,9 @@
 //! Locks the objects that are being published, so that no version gets two contents.
 
 use std::collections::BTreeSet;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use cresset_protocol::ids::ObjectUuid;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// The locked objects.
 #[derive(Debug, Default)]
@@ -22,14 +22,15 @@ impl UnderWay {
     /// Waits until all of these are free, and locks them at once to avoid deadlock.
     pub(super) fn enter(&self, objects: BTreeSet<ObjectUuid>) -> Passage<'_> {
         let is_busy = |taken: &mut BTreeSet<ObjectUuid>| !taken.is_disjoint(&objects);
-        let mut taken = self.ended.wait_while(self.lock(), is_busy).unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.lock();
+        self.ended.wait_while(&mut taken, is_busy);
         taken.extend(&objects);
         drop(taken);
         Passage { under_way: self, objects }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<ObjectUuid>> {
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
+        self.objects.lock()
     }
 }
 

@@ -5,7 +5,7 @@
 //! policy decides on each sighting under the marking of its attribute. TLP:AMBER+STRICT and TLP:RED stay where they are.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::Parsed;
@@ -17,6 +17,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
+use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use super::{Reported, Reporter, Sightings, find};
@@ -43,7 +44,7 @@ pub async fn run(service: Arc<Sightings>) {
     loop {
         tick.tick().await;
         let (work, circles) = (service.clone(), circles.clone());
-        let told = move || tell(&work, &mut circles.lock().unwrap_or_else(PoisonError::into_inner));
+        let told = move || tell(&work, &mut circles.lock());
         match tokio::task::spawn_blocking(told).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "sightings wait, and are tried again"),

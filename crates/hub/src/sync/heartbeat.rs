@@ -1,7 +1,7 @@
 //! The heartbeat's leaves: HEADS over all other logs, and the slot leaf with this hub's statements.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_crypto::random_bytes;
@@ -19,6 +19,7 @@ use cresset_protocol::sync::heartbeat::{Due, Heartbeat};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::queues::{Delivery, QueueNumber};
 use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::Replicator;
@@ -147,7 +148,7 @@ impl HeartbeatWriter {
             return Err(HeartbeatError::FormerWaits);
         }
         let snapshot = self.sync.membership.snapshot();
-        let mut named = self.named.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut named = self.named.lock();
         named.catch_up(&self.sync)?;
         // The binding covers what logged HEADS leaves name, so the table advances only with the log.
         let mut table = named.table.clone();

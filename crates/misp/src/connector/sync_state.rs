@@ -167,7 +167,14 @@ impl SyncState {
             Ok(events)
         };
         let shards = (0..SHARDS).map(read).collect::<Result<_, StoreError>>()?;
-        let state = Self { stored, shards, mark: mark.unwrap_or_default(), changed: BTreeSet::new(), sightings: 0, backlog: None };
+        let state = Self {
+            stored,
+            shards,
+            mark: mark.unwrap_or_default(),
+            changed: BTreeSet::new(),
+            sightings: 0,
+            backlog: None,
+        };
         // Earlier releases stored the details with the rest.
         state.save(&in_the_clear)?;
         Ok(state)

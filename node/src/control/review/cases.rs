@@ -1,7 +1,5 @@
 //! Listing review cases, and releasing or dropping them.
 
-use std::sync::PoisonError;
-
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{contradiction, format_error, refusal};
@@ -66,7 +64,7 @@ impl Reviews {
             ReviewOrder::Drop { id, reason } => (id, reason_of(reason)?, Ruling::Drop),
         };
         // Meanwhile nobody else decides about it, and nothing of the same object comes in.
-        let _turn = self.ingest.intake.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.ingest.intake.lock();
         let (number, case) = self.find_case(id)?;
         match (&case, ruling) {
             (Case::Received(received), ruling) => self.rule_on(number, received, ruling)?,

@@ -13,11 +13,12 @@ pub mod request;
 mod retire;
 pub mod supplement;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cresset_token::KeyStoreError;
+use parking_lot::Mutex;
 use thiserror::Error;
 
 use crate::lifecycle::Lifecycle;
@@ -43,7 +44,7 @@ pub struct Renewals {
 impl Renewals {
     /// What the roster lists for this hub that it does not hold.
     pub fn foreign(&self) -> Vec<&'static str> {
-        self.foreign.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.foreign.lock().clone()
     }
 
     fn key_changes(&self) -> u64 {
@@ -55,7 +56,7 @@ impl Renewals {
     }
 
     fn set_foreign(&self, names: Vec<&'static str>) {
-        *self.foreign.lock().unwrap_or_else(PoisonError::into_inner) = names;
+        *self.foreign.lock() = names;
     }
 }
 

@@ -1,6 +1,6 @@
 //! Builds the request for new keys and a new certificate. Idempotent: keys that wait for the officers are reused.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, UnixSeconds};
@@ -124,7 +124,7 @@ pub(super) fn certificate_for(lifecycle: &Lifecycle, keys: &ConnectionKeys) -> R
 
 /// Makes keys and request. Blocks on the token.
 pub fn make(lifecycle: &Lifecycle, order: &Order) -> Result<Renewal, RenewalError> {
-    let _alone = lifecycle.renewal.making.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = lifecycle.renewal.making.lock();
     let snapshot = lifecycle.membership.snapshot();
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
     if !keeps(hub.pq, &*lifecycle.keys) {
