@@ -148,6 +148,7 @@ async fn live(
     };
     tracing::info!(socket = %config.api.socket.display(), metrics = %config.metrics.listen, "the hub runs");
 
+    running.send_replace(Some(node.control.status.clone()));
     let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
 
@@ -169,7 +170,6 @@ async fn live(
     servers.spawn(
         stop.clone().run_until_cancelled_owned(follow_names(node.services.log.membership.changes())).map(|_| Ok(())),
     );
-    running.send_replace(Some(node.control.status.clone()));
     notify("READY=1");
     let end = tokio::select! {
         next = signals.next(config, &domain) => next.map_or(End::Asked, |next| End::Reload(Box::new(next))),
