@@ -130,5 +130,5 @@ fn the_table_of_constants_is_the_codes() {
         ("FORK_PAUSE_S_MAX", engine::FORK_PAUSE_S_MAX),
     ]);
     assert_eq!(table, code.into_iter().map(|(name, value)| (name.to_owned(), value)).collect());
-    assert!(text("node/src/config.rs").contains("relay_retention_days: 7"));
+    assert!(text("crates/hub/src/config.rs").contains("relay_retention_days: 7"));
 }
