@@ -24,7 +24,9 @@ impl Schema for MispSchema {
         }
         let is_leaf = matches!(path.last(), Some(PathStep::Key(_)));
         // A tag may be a plain string in its list.
-        if let (UnitKind::Tag, [holder @ .., _, PathStep::Tag(_)]) = (unit.kind, path) {
+        if let (UnitKind::Tag, [holder @ .., PathStep::Key(list), PathStep::Ordinal(_)]) = (unit.kind, path)
+            && list == "Tag"
+        {
             let is_of_event = holder.iter().all(|step| matches!(step, PathStep::Key(key) if key == WRAPPER));
             roles = roles | FieldRoles::LABEL | FieldRoles::OBJECT_LABEL.when(is_of_event);
         }
