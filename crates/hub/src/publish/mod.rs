@@ -132,7 +132,7 @@ pub struct Planned {
     pub(crate) obstacle: Option<Obstacle>,
     /// Store it even if it releases nothing and follows no stored version.
     pub keep_at_home: bool,
-    /// Hubs that hold an earlier version and get nothing of this one. Known after [`preview`] or [`execute`].
+    /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
     pub earlier: Vec<Holders>,
 }
 
