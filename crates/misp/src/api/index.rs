@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::http::header::{ETAG, IF_NONE_MATCH};
+use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::{ObjectHandle, Visibility};
@@ -188,7 +188,8 @@ pub(super) fn known_etags(headers: HeaderMap) -> impl Fn(&str) -> bool + Send {
 
 /// A list with its entity tag, or 304 if the client has it.
 pub(super) fn conditional<T, R: IntoResponse>(tagged: Tagged<T>, respond: impl FnOnce(T) -> R) -> Response {
-    let response =
-        tagged.list.map_or_else(|| StatusCode::NOT_MODIFIED.into_response(), |list| respond(list).into_response());
+    // MISP names the content type in a 304 too.
+    let unchanged = || (StatusCode::NOT_MODIFIED, [(CONTENT_TYPE, "application/json; charset=UTF-8")]).into_response();
+    let response = tagged.list.map_or_else(unchanged, |list| respond(list).into_response());
     ([(ETAG, tagged.etag)], response).into_response()
 }
