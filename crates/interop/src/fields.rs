@@ -54,12 +54,17 @@ pub fn states_pap_amber(schema: &dyn Schema, units: &Units) -> bool {
 ///
 /// Not every producer raises the version along with the time of an element, and a poll for elements compares their own.
 pub fn last_modified(schema: &dyn Schema, version: ObjectVersion, units: &Units) -> u64 {
-    let seconds = |text: Cow<'_, str>| match text.parse() {
-        Ok(number) => Some(moment::in_seconds(number)),
-        Err(_) => moment::timestamp(&text.as_ref().into()),
-    };
-    let times = units.iter().filter_map(|unit| texts(schema, &unit, FieldRoles::MODIFIED).filter_map(seconds).max());
+    let latest = |unit: &Unit| texts(schema, unit, FieldRoles::MODIFIED).filter_map(|text| seconds(&text)).max();
+    let times = units.iter().filter_map(|unit| latest(&unit));
     times.fold(moment::in_seconds(version.0), u64::max)
+}
+
+/// The text of a time field in POSIX seconds.
+pub(crate) fn seconds(text: &str) -> Option<u64> {
+    match text.parse() {
+        Ok(number) => Some(moment::in_seconds(number)),
+        Err(_) => moment::timestamp(&text.into()),
+    }
 }
 
 #[cfg(test)]

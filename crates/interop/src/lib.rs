@@ -18,6 +18,7 @@ pub mod csaf;
 pub mod fields;
 mod format;
 pub mod iep;
+pub mod indicator;
 pub mod intake;
 pub mod intelmq;
 pub mod json;

@@ -1,24 +1,15 @@
-//! Path steps for the members of an array.
+//! Path steps for the members of MISP's arrays.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cresset_protocol::codec::encode;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::PathStep;
 use cresset_protocol::object::marking::Marking;
-use sha2::{Digest, Sha256};
 
-use crate::json::{Kind, Value};
+use crate::json::{self, Kind, Value};
 use crate::misp::labels::tag_name;
 
 /// Names the members of one array without showing gaps.
 #[derive(Default)]
-pub(super) struct Steps {
-    used: BTreeSet<PathStep>,
-    plain: u32,
-    /// The next ordinal of each class that is not the container's, by its first.
-    of_class: BTreeMap<u32, u32>,
-}
+pub(super) struct Steps(json::Steps);
 
 impl Steps {
     /// By UUID or tag name where that is distinct, else by ordinal within the marking class.
@@ -30,33 +21,6 @@ impl Steps {
             None if is_tag => tag_name(member).map(|name| PathStep::Tag(name.into())),
             None => None,
         };
-        let mut step = match named.filter(|step| !self.used.contains(step)) {
-            Some(step) => step,
-            None if outer.is_none_or(|outer| outer == marking) => {
-                self.plain += 1;
-                PathStep::Ordinal(self.plain - 1)
-            }
-            None => {
-                let first = class_base(marking);
-                let mut next = self.of_class.get(&first).copied().unwrap_or(first);
-                while self.used.contains(&PathStep::Ordinal(next)) {
-                    next = next.wrapping_add(1);
-                }
-                self.of_class.insert(first, next.wrapping_add(1));
-                PathStep::Ordinal(next)
-            }
-        };
-        while let (true, PathStep::Ordinal(ordinal)) = (self.used.contains(&step), &mut step) {
-            *ordinal = ordinal.wrapping_add(1);
-        }
-        self.used.insert(step.clone());
-        step
+        self.0.next(named, marking, outer)
     }
-}
-
-/// First ordinal of a class that is not its container's: far apart, so that one class says nothing about another's size.
-fn class_base(marking: &Marking) -> u32 {
-    let digest: [u8; 32] = Sha256::digest(encode(marking)).into();
-    let [a, b, c, d, ..] = digest;
-    u32::from_be_bytes([a, b, c, d]) >> 1 | 1 << 31
 }

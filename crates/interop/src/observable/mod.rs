@@ -44,8 +44,8 @@ pub use plain::plain_value;
 pub(crate) use plain::refanged;
 pub use sought::{KeyRange, Sought};
 pub use text::{in_text, mentioned_in};
-pub(crate) use unit::split_composite;
 pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, values, values_in};
+pub(crate) use unit::{split_composite, stated};
 pub use web::WebAddress;
 
 /// Longer texts are texts and nothing else.

@@ -93,7 +93,7 @@ fn split_pair(first: ValueKind, value: &str) -> Option<(&str, &str)> {
 }
 
 /// What a value states, without what is merely inside it, such as the host of a URL.
-fn stated(ValueType { kind, second, .. }: ValueType, value: &str) -> Vec<Observable> {
+pub(crate) fn stated(ValueType { kind, second, .. }: ValueType, value: &str) -> Vec<Observable> {
     match second.map(|second| (second, split_pair(kind, value))) {
         None => vec![of_kind(kind, value)],
         Some((_, None)) => vec![Observable::read_value(value)],

@@ -1,0 +1,116 @@
+//! Rebuilds a document that was [`cut`](super::cut), or members of one of its arrays, from any subset of its units.
+
+use std::collections::{BTreeSet, HashMap};
+
+use cresset_protocol::object::coarser::CoarserForm;
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::units::Units;
+
+use crate::format::{Loss, RebuildError};
+use crate::json::document::DocumentBuilder;
+use crate::json::units::is_derived;
+
+/// What is shown of one member of an array.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// Its name in the array.
+    pub step: PathStep,
+    /// Its text, without generalised values; `{}` if it has nothing else.
+    pub json: String,
+    /// The strictest of its units.
+    pub marking: Marking,
+    /// Values that are shown in a generalised form only: the path inside the member, the finest form, and its token.
+    pub generalised: Vec<(Path, CoarserForm, String)>,
+}
+
+/// Places all fields but derived and generalised ones. The format adds what a redacted document still needs.
+///
+/// # Errors
+/// Fields that make no JSON document.
+pub fn rebuild(units: &Units) -> Result<DocumentBuilder, RebuildError> {
+    let mut document = DocumentBuilder::default();
+    for unit in units.iter() {
+        stated(&unit).try_for_each(|field| document.insert(&field.path, &field.value))?;
+    }
+    Ok(document)
+}
+
+/// Rebuilds the members of the array under some keys, one at a time and ignoring everything else. A complete copy gives them in
+/// document order.
+///
+/// # Errors
+/// As [`rebuild`], a unit with fields of several members, and the visitor's.
+pub fn each_member(
+    units: &Units,
+    list: &[&str],
+    mut visit: impl FnMut(Member) -> Result<(), RebuildError>,
+) -> Result<(), RebuildError> {
+    let list: Path = list.iter().map(|key| PathStep::Key((*key).into())).collect();
+    // A redacted copy is in order of markings, so the units of one member can be far apart.
+    let mut last_units = HashMap::new();
+    for (number, unit) in units.iter().enumerate() {
+        last_units.extend(member_of(&unit, &list)?.map(|step| (step.clone(), number)));
+    }
+    let mut open = HashMap::new();
+    for (number, unit) in units.iter().enumerate() {
+        let Some(step) = member_of(&unit, &list)? else { continue };
+        let (mut document, mut member) = open.remove(step).unwrap_or_else(|| {
+            let (step, marking) = (step.clone(), unit.marking.clone());
+            (DocumentBuilder::default(), Member { step, json: String::new(), marking, generalised: Vec::new() })
+        });
+        let depth = list.len() + 1;
+        for field in stated(&unit) {
+            document.insert(field.path.get(depth..).unwrap_or_default(), &field.value)?;
+        }
+        member.marking = member.marking.merge(&unit.marking);
+        for (path, form, field) in generalised(&unit) {
+            member.generalised.push((path.get(depth..).unwrap_or_default().to_vec(), form, field.value.clone()));
+        }
+        if last_units.get(step) == Some(&number) {
+            let json = document.finish().and_then(|bytes| String::from_utf8(bytes).ok());
+            visit(Member { json: json.unwrap_or_else(|| "{}".to_owned()), ..member })?;
+        } else {
+            open.insert(step.clone(), (document, member));
+        }
+    }
+    Ok(())
+}
+
+/// The values that [`rebuild`] leaves out because only a generalised form is shown, once for each field, type and form.
+pub fn generalised_losses(units: &Units) -> Vec<Loss> {
+    let mut losses = BTreeSet::new();
+    for unit in units.iter() {
+        for (_, form, field) in generalised(&unit) {
+            let key = super::keys(field).next_back().unwrap_or("value");
+            losses.insert(format!("`{key}` of `{}`: only its {}", unit.type_name, form.name()));
+        }
+    }
+    losses.into_iter().map(|what| Loss { what }).collect()
+}
+
+fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
+    unit.attributes.iter().filter(|field| !is_derived(field))
+}
+
+/// The finest form of each value that is missing. Forms follow their value directly, the finest first.
+fn generalised(unit: &Unit) -> impl Iterator<Item = (&[PathStep], CoarserForm, &Attribute)> {
+    let mut before: Option<&[PathStep]> = None;
+    stated(unit).filter_map(move |field| {
+        let Some((path, form)) = field.coarser_of() else {
+            before = Some(&field.path);
+            return None;
+        };
+        (before.replace(path) != Some(path)).then_some((path, form, field))
+    })
+}
+
+/// The member of a list that a unit is in.
+fn member_of<'u>(unit: &'u Unit, list: &[PathStep]) -> Result<Option<&'u PathStep>, RebuildError> {
+    let mut steps = stated(unit).map(|field| {
+        let step = field.path.strip_prefix(list)?.first()?;
+        matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)).then_some(step)
+    });
+    let first = steps.next().flatten();
+    if steps.all(|step| step == first) { Ok(first) } else { Err(RebuildError::Astride) }
+}

@@ -1,0 +1,281 @@
+//! Cuts any JSON document into units, by a format's rule (`protocol-spec/04-object.md`, 4.2).
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::limits::{OBJECT_PATHS_BYTES_MAX, UNIT_ATTRIBUTES_MAX};
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_octets};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::units::Units;
+
+use crate::format::ParseError;
+use crate::json::parser::{Kind, Value};
+use crate::json::steps::Steps;
+
+/// Units inside one outermost unit, which is in memory as a whole.
+const OPEN_UNITS_MAX: usize = 1 << 17;
+/// Bytes of their paths.
+const OPEN_PATHS_BYTES_MAX: u64 = 128 << 20;
+/// The name of the path step under which derived units stand. No member of a JSON object has such a step.
+const DERIVED: &str = "derived";
+/// The type of a unit that the rule did not ask for: a sibling of one that it did.
+const SIBLING: &str = "member";
+
+/// One step from the root of a document to a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step<'a> {
+    /// A member of an object.
+    Key(&'a str),
+    /// A member of an array, from 0. Only the rule sees it: paths have no positions.
+    Index(usize),
+}
+
+/// A unit that opens at a value.
+#[derive(Clone, Debug)]
+pub struct Part {
+    /// What it is.
+    pub kind: UnitKind,
+    /// Its type in the format's words; never a value.
+    pub type_name: String,
+    /// Names it in its array. Unlike an ordinal, that leaves no gap when detectors restrict a sibling later.
+    pub uuid: Option<ObjectUuid>,
+    /// Its own marking; that of the unit around it is merged in.
+    pub marking: Marking,
+    /// Units that follow from it.
+    pub derived: Vec<Derived>,
+}
+
+/// A unit that is not in the text, such as a value out of a pattern. It is indexed and decided on like any other, and never rebuilt.
+#[derive(Clone, Debug)]
+pub struct Derived {
+    /// What it is.
+    pub kind: UnitKind,
+    /// Its type.
+    pub type_name: String,
+    /// Its identity.
+    pub uuid: Option<ObjectUuid>,
+    /// Its own marking; that of the unit that it follows from is merged in.
+    pub marking: Marking,
+    /// Distinct keys, each with the token of a JSON scalar.
+    pub fields: Vec<(&'static str, String)>,
+}
+
+impl Part {
+    /// A unit without a UUID or derived units.
+    pub fn new(kind: UnitKind, type_name: impl Into<String>, marking: Marking) -> Self {
+        Self { kind, type_name: type_name.into(), uuid: None, marking, derived: Vec::new() }
+    }
+
+    /// The same with a UUID.
+    #[must_use]
+    pub fn with_uuid(self, uuid: ObjectUuid) -> Self {
+        Self { uuid: Some(uuid), ..self }
+    }
+}
+
+/// Cuts a document into units, the container first.
+///
+/// `rule` is asked about every value below the root, about some more than once. Where it names a part, that value and everything
+/// below it is a unit, until it names another. If a unit opens anywhere in an array, each member of the array is a unit, so that
+/// the order of units is the order of members.
+///
+/// # Errors
+/// The rule's, and [`ParseError::Overfull`] beyond the limits of a unit or an object.
+pub fn cut(
+    document: &Value<'_>,
+    container: Part,
+    mut rule: impl FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<Part>, ParseError>,
+) -> Result<Units, ParseError> {
+    let mut cutter =
+        Cutter { rule: &mut rule, path: Path::new(), open: Vec::new(), done: Units::default(), paths: 0, flushed: 0 };
+    let marking = container.marking.clone();
+    cutter.unit(container, document, &[], &marking)?;
+    cutter.flush();
+    Ok(match cutter.open.pop() {
+        Some(container) => cutter.done.behind(container),
+        None => cutter.done,
+    })
+}
+
+/// Whether a field belongs to a [`Derived`] unit.
+pub fn is_derived(field: &Attribute) -> bool {
+    field.path.iter().any(|step| matches!(step, PathStep::Tag(name) if name == DERIVED))
+}
+
+/// The keys in the path of a field, outermost first.
+pub fn keys(field: &Attribute) -> impl DoubleEndedIterator<Item = &str> {
+    field.path.iter().filter_map(|step| match step {
+        PathStep::Key(key) => Some(key.as_str()),
+        _ => None,
+    })
+}
+
+type Rule<'r> = &'r mut dyn FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<Part>, ParseError>;
+
+struct Cutter<'r> {
+    rule: Rule<'r>,
+    path: Path,
+    /// The container, and behind it the units whose fields may still come.
+    open: Vec<Unit>,
+    done: Units,
+    /// Bytes of all paths, and of those before the open units.
+    paths: u64,
+    flushed: u64,
+}
+
+/// The unit that takes the fields at some place.
+#[derive(Clone, Copy)]
+struct Around<'m> {
+    unit: usize,
+    marking: &'m Marking,
+}
+
+impl Cutter<'_> {
+    /// Opens a unit at the current path; `marking` is its effective one.
+    fn unit(&mut self, part: Part, value: &Value<'_>, place: &[Step<'_>], marking: &Marking) -> Result<(), ParseError> {
+        let unit = self.open(part.kind, part.type_name, part.uuid, marking.clone());
+        self.inside(value, place, Around { unit, marking })?;
+        let mut steps = Steps::default();
+        for Derived { kind, type_name, uuid, marking: own, fields } in part.derived {
+            let own = own.merge(marking);
+            let step = steps.next(uuid.map(|uuid| PathStep::Uuid(uuid.0)), &own, Some(marking));
+            let unit = self.open(kind, type_name, uuid, own);
+            self.path.extend([PathStep::Tag(DERIVED.into()), step]);
+            for (key, token) in fields {
+                self.path.push(PathStep::Key(key.into()));
+                self.put(unit, token)?;
+                self.path.pop();
+            }
+            self.path.truncate(self.path.len() - 2);
+        }
+        Ok(())
+    }
+
+    /// Distributes what is in a value, which opens no further unit itself.
+    fn inside(&mut self, value: &Value<'_>, place: &[Step<'_>], around: Around<'_>) -> Result<(), ParseError> {
+        match &value.kind {
+            Kind::Object(members) if !members.is_empty() => {
+                let mut place = place.to_vec();
+                for (key, member) in members {
+                    place.push(Step::Key(key));
+                    self.path.push(PathStep::Key(key.as_ref().into()));
+                    match (self.rule)(&place, member)? {
+                        Some(part) => {
+                            let marking = merged(&part.marking, around.marking)?;
+                            self.unit(part, member, &place, &marking)?;
+                        }
+                        None => self.inside(member, &place, around)?,
+                    }
+                    self.leave(around);
+                    place.pop();
+                }
+                Ok(())
+            }
+            Kind::Array(_) | Kind::Long(_) if self.opens_any(value, place)? => self.list(value, place, around),
+            _ => self.keep(value, around),
+        }
+    }
+
+    /// An array in which every member is a unit.
+    fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], around: Around<'_>) -> Result<(), ParseError> {
+        let (mut place, mut steps) = (place.to_vec(), Steps::default());
+        for (index, member) in list.members().enumerate() {
+            place.push(Step::Index(index));
+            let part = (self.rule)(&place, &member)?;
+            let part = part.unwrap_or_else(|| Part::new(UnitKind::Other, SIBLING, around.marking.clone()));
+            let marking = merged(&part.marking, around.marking)?;
+            self.path.push(steps.next(part.uuid.map(|uuid| PathStep::Uuid(uuid.0)), &marking, Some(around.marking)));
+            self.unit(part, &member, &place, &marking)?;
+            self.leave(around);
+            place.pop();
+        }
+        Ok(())
+    }
+
+    /// Whether the rule opens a unit anywhere below a value.
+    fn opens_any(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
+        if value.kind == Kind::Scalar {
+            return Ok(false);
+        }
+        let mut place = place.to_vec();
+        let mut opens = |step, member: &Value<'_>| {
+            place.push(step);
+            let opens = (self.rule)(&place, member)?.is_some() || self.opens_any(member, &place)?;
+            place.pop();
+            Ok::<_, ParseError>(opens)
+        };
+        if let Kind::Object(members) = &value.kind {
+            for (key, member) in members {
+                if opens(Step::Key(key), member)? {
+                    return Ok(true);
+                }
+            }
+        }
+        for (index, member) in value.members().enumerate() {
+            if opens(Step::Index(index), &member)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Puts a value and everything below it into one unit.
+    fn keep(&mut self, value: &Value<'_>, around: Around<'_>) -> Result<(), ParseError> {
+        match &value.kind {
+            Kind::Scalar => self.put(around.unit, value.raw.to_owned()),
+            Kind::Object(members) if members.is_empty() => self.put(around.unit, "{}".to_owned()),
+            Kind::Array(members) if members.is_empty() => self.put(around.unit, "[]".to_owned()),
+            Kind::Object(members) => members
+                .iter()
+                .try_for_each(|(key, member)| self.keep_at(PathStep::Key(key.as_ref().into()), member, around)),
+            Kind::Array(_) | Kind::Long(_) => (0..)
+                .zip(value.members())
+                .try_for_each(|(ordinal, member)| self.keep_at(PathStep::Ordinal(ordinal), &member, around)),
+        }
+    }
+
+    fn keep_at(&mut self, step: PathStep, value: &Value<'_>, around: Around<'_>) -> Result<(), ParseError> {
+        self.path.push(step);
+        self.keep(value, around)?;
+        self.path.pop();
+        Ok(())
+    }
+
+    fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: Marking) -> usize {
+        self.open.push(Unit { kind, type_name, uuid, marking, attributes: Vec::new() });
+        self.open.len() - 1
+    }
+
+    fn put(&mut self, unit: usize, value: String) -> Result<(), ParseError> {
+        let Some(unit) = self.open.get_mut(unit) else { return Ok(()) };
+        unit.attributes.push(Attribute { path: self.path.clone(), value });
+        self.paths += path_octets(&self.path);
+        let is_overfull = unit.attributes.len() > UNIT_ATTRIBUTES_MAX
+            || self.open.len() > OPEN_UNITS_MAX
+            || self.paths - self.flushed > OPEN_PATHS_BYTES_MAX
+            || self.paths > OBJECT_PATHS_BYTES_MAX;
+        if is_overfull { Err(ParseError::Overfull) } else { Ok(()) }
+    }
+
+    /// Steps out of a member. Back in the container, the units that it opened are complete.
+    fn leave(&mut self, around: Around<'_>) {
+        self.path.pop();
+        if around.unit == 0 {
+            self.flush();
+        }
+    }
+
+    fn flush(&mut self) {
+        self.done.extend(self.open.drain(1..).filter(|unit| !unit.attributes.is_empty()));
+        self.flushed = self.paths;
+    }
+}
+
+fn merged(own: &Marking, around: &Marking) -> Result<Marking, ParseError> {
+    let marking = own.merge(around);
+    if marking != *own {
+        marking.check_limits()?;
+    }
+    Ok(marking)
+}
+
+#[cfg(test)]
+mod tests;
