@@ -66,6 +66,16 @@ impl KeyValues {
         self.store.cursor_names(&format!("{}{prefix}", self.prefix))
     }
 
+    /// Up to `limit` values whose names begin with `prefix`, in order, starting at the name `from`. Names are without the prefix.
+    pub fn range(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+        self.store.cursors_from(&format!("{}{prefix}", self.prefix), from, limit)
+    }
+
+    /// Writes values, and removes the names without one: durably, and all or none.
+    pub fn apply(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<(), StoreError> {
+        self.store.change_cursors(changes.into_iter().map(|(name, value)| (format!("{}{name}", self.prefix), value)))
+    }
+
     /// Writes a value.
     pub fn set(&self, name: &str, value: &[u8]) -> Result<(), StoreError> {
         self.store.set_cursor(&format!("{}{name}", self.prefix), value)

@@ -239,6 +239,35 @@ impl Store {
             .collect()
     }
 
+    /// Up to `limit` progress marks that begin with a prefix, in the order of their names, starting at `from`. Names are without the prefix.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn cursors_from(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>> {
+        let open = |(key, value): crate::db::Row| {
+            let name = String::from_utf8_lossy(key.get(prefix.len()..).unwrap_or_default()).into_owned();
+            Ok(self.open_row(Cf::Cursor, &key, value.into_vec())?.map(|value| (name, value)))
+        };
+        let start = format!("{prefix}{from}");
+        let rows = self.db.scan(Cf::Cursor, prefix.as_bytes(), Some(start.as_bytes()));
+        rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
+    }
+
+    /// Sets progress marks, and removes those without a value, in one synced batch.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
+        let mut batch = self.db.batch();
+        for (name, value) in changes {
+            match value {
+                Some(value) => batch.put(Cf::Cursor, &name, self.seal_row(Cf::Cursor, &name, &value)?),
+                None => batch.delete(Cf::Cursor, &name),
+            }
+        }
+        batch.commit()
+    }
+
     pub(crate) fn numbered_bytes(&self, cf: Cf, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
         let rows = self.db.scan(cf, &[], None).take(limit);
         rows.map(|row| row.map(|(key, value)| (QueueNumber(last_number(&key).unwrap_or_default()), value.into_vec())))

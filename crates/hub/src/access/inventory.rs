@@ -1,0 +1,53 @@
+//! What is stored, whoever may see it: for gateways that keep an index of their own. None of it is content, and none of it may be served.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+
+use super::handle::ObjectHandle;
+use super::service::Access;
+use crate::catalog::{Cursor, Term};
+
+/// A part of the change feed, hidden objects included.
+pub struct ChangedObjects {
+    /// Objects of which a version was stored, withdrawn or erased, oldest change first.
+    pub objects: Vec<ObjectUuid>,
+    /// Where to continue.
+    pub cursor: String,
+    /// Whether there are more.
+    pub more: bool,
+}
+
+/// The current version of an object.
+pub struct LiveVersion {
+    /// The version.
+    pub handle: ObjectHandle,
+    /// Its format.
+    pub media_type: String,
+    /// When the next embargo on a part of it ends, which the change feed does not report.
+    pub embargo_ends: Option<UnixSeconds>,
+}
+
+impl Access {
+    /// Up to `limit` changes after a cursor; from the beginning if it is empty, or no longer valid after a restore.
+    pub fn changed_objects(&self, cursor: &str, limit: usize) -> Result<ChangedObjects, StoreError> {
+        let page = self.catalog.changes(self.catalog.decode_cursor(cursor)?.unwrap_or(Cursor::START), limit)?;
+        let objects = page.items.iter().map(|change| change.record.object.uuid).collect();
+        Ok(ChangedObjects { objects, cursor: self.catalog.encode_cursor(page.next)?, more: page.more })
+    }
+
+    /// `None` if the object is absent or withdrawn.
+    pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
+        let Some(record) = self.catalog.current(id)?.live() else { return Ok(None) };
+        let (classes, now) = (self.catalog.summary(&record)?.map(|summary| summary.classes), self.log.now());
+        let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);
+        let embargo_ends = embargoes.filter(|end| *end > now).min();
+        Ok(Some(LiveVersion { media_type: record.format.to_string(), handle: record.into(), embargo_ends }))
+    }
+
+    /// For each term, the objects of which some version may have it; `None` if there are too many to hold in memory.
+    pub fn candidates_each(&self, terms: &[Term]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
+        self.catalog.candidates_each(terms)
+    }
+}
