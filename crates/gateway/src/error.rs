@@ -1,7 +1,9 @@
-//! Error responses: a JSON object with the same fields for every route and status.
+//! Error responses: a JSON object with the same fields for every route and status, unless a gateway has an [`ErrorFormat`].
+
+use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
@@ -10,6 +12,31 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_provenance::StoreError;
 use serde::Serialize;
 use utoipa::ToSchema;
+
+const UNAUTHENTICATED: &str = "Authentication failed. Please make sure you pass the API key of an API enabled user along in the Authorization header.";
+
+/// How a protocol writes its errors, including those of authentication, limits and unknown routes.
+#[derive(Clone, Copy)]
+pub struct ErrorFormat {
+    /// The paths that it applies to begin with this.
+    pub prefix: &'static str,
+    /// Makes the response.
+    pub render: fn(&HttpError) -> Response,
+}
+
+/// The formats of all gateways.
+#[derive(Clone)]
+pub(crate) struct ErrorFormats(pub(crate) Arc<[ErrorFormat]>);
+
+impl ErrorFormats {
+    /// The response to a request for `path`.
+    pub(crate) fn render(&self, error: &HttpError, path: &str) -> Response {
+        match self.0.iter().find(|format| path.starts_with(format.prefix)) {
+            Some(format) => (format.render)(error),
+            None => error.render(path),
+        }
+    }
+}
 
 /// Why a request fails.
 #[derive(Clone, Debug)]
@@ -72,9 +99,22 @@ impl HttpError {
 
     /// The same whether a credential is unknown, expired or disabled.
     pub(crate) fn unauthenticated() -> Self {
-        Self::forbidden(
-            "Authentication failed. Please make sure you pass the API key of an API enabled user along in the Authorization header.",
-        )
+        Self::forbidden(UNAUTHENTICATED)
+    }
+
+    /// Whether the caller is unknown. The status is 403, which some protocols replace with 401.
+    pub fn is_unauthenticated(&self) -> bool {
+        self.message == UNAUTHENTICATED
+    }
+
+    /// The HTTP status.
+    pub fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    /// What the client reads.
+    pub fn message(&self) -> &str {
+        &self.message
     }
 
     /// The response to a request for `path`.
@@ -127,11 +167,11 @@ impl IntoResponse for HttpError {
 }
 
 /// Middleware that writes the body of a handler's error: handlers do not know the path that it repeats.
-pub(crate) async fn render_errors(request: Request, next: Next) -> Response {
+pub(crate) async fn render_errors(State(formats): State<ErrorFormats>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let response = next.run(request).await;
     match response.extensions().get::<HttpError>() {
-        Some(error) => error.render(&path),
+        Some(error) => formats.render(error, &path),
         None => response,
     }
 }

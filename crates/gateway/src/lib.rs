@@ -1,5 +1,5 @@
-//! The HTTPS side of a hub, for its own organisation and its constituents. Hubs never talk to each other over it, and no caller is
-//! anonymous.
+//! The HTTPS side of a hub, for its own organisation and its constituents. Hubs never talk to each other over it, and a caller is
+//! anonymous only on the routes that a gateway declares public.
 //!
 //! This crate has what every protocol needs: the [`listener`], [`accounts`], authentication, [`limits`], the OpenAPI description and
 //! [`outbound`] HTTP. A protocol is a [`Gateway`] in a crate of its own, built from [`GatewayContext`].
@@ -15,6 +15,9 @@ pub mod body;
 mod caller;
 pub mod config;
 mod error;
+#[cfg(any(test, feature = "test-util"))]
+#[allow(clippy::unwrap_used, clippy::panic)]
+pub mod fixture;
 mod hub_info;
 pub mod limits;
 pub mod listener;
@@ -28,7 +31,7 @@ pub mod storage;
 
 pub use auth::RouteScopes;
 pub use caller::Caller;
-pub use error::{HttpError, status_of};
+pub use error::{ErrorFormat, HttpError, status_of};
 pub use hub_info::HubInfo;
 pub use router::{describe, router};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};

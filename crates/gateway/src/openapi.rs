@@ -143,13 +143,14 @@ fn error_response(text: &str) -> Response {
 }
 
 /// The ways to authenticate; one is enough.
-fn security_schemes() -> [(&'static str, SecurityScheme); 4] {
+fn security_schemes() -> [(&'static str, SecurityScheme); 5] {
     let key = |header: &str| SecurityScheme::ApiKey(ApiKey::Header(ApiKeyValue::new(header)));
     let token = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).bearer_format("JWT").build();
     let certificate = SecurityScheme::MutualTls { description: None, deprecated: None, extensions: None };
     [
         ("key", key("Authorization")),
         ("key-beside-a-proxy", key(ALTERNATE_KEY_HEADER)),
+        ("key-as-password", SecurityScheme::Http(HttpBuilder::new().scheme(HttpAuthScheme::Basic).build())),
         ("token", SecurityScheme::Http(token)),
         ("certificate", certificate),
     ]

@@ -14,9 +14,9 @@ use tower_http::timeout::TimeoutLayer;
 use utoipa::openapi::OpenApi;
 
 use crate::accounts::AccountAdmin;
-use crate::auth::{Authenticator, RouteScopes, authenticate, close_connection};
+use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate, close_connection, limit_anonymous};
 use crate::body::drain_body;
-use crate::error::{HttpError, render_errors};
+use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::oidc::TokenVerifier;
 use crate::routes::BuiltIn;
 use crate::services::{Gateway, GatewayContext};
@@ -34,21 +34,31 @@ pub fn describe(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
 /// Everything that the listener serves.
 pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways: &[Arc<dyn Gateway>]) -> Router {
     let GatewayContext { hub, access, accounts, .. } = context;
+    let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
+    let (public, public_descriptions): (Vec<Router>, Vec<OpenApi>) =
+        gateways.iter().map(|gateway| gateway.clone().public_routes().split_for_parts()).unzip();
     let (gateways, descriptions): (Vec<Router>, Vec<OpenApi>) =
         gateways.iter().map(|gateway| gateway.clone().routes().split_for_parts()).unzip();
-    let description = describe(descriptions);
-    let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), RouteScopes::of(&description));
+    let description = describe(descriptions.into_iter().chain(public_descriptions));
+    let scopes = RouteScopes::of(&description);
+    let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), scopes, errors.clone());
+    let anonymous = public
+        .into_iter()
+        .fold(Router::new(), Router::merge)
+        .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous))
+        .layer(from_fn_with_state(errors.clone(), render_errors));
     let state = Arc::new(BuiltIn::new(AccountAdmin::new(accounts.clone(), hub.clone()), access.clone(), description));
     let authenticated = gateways
         .into_iter()
         .fold(Router::from(routes::authenticated()).with_state(state), Router::merge)
         .fallback(no_such_route)
         .method_not_allowed_fallback(no_such_route)
-        .layer(from_fn(render_errors))
+        .layer(from_fn_with_state(errors, render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
     Router::from(routes::public())
         .with_state(access.clone())
+        .merge(anonymous)
         .layer(map_response(close_connection))
         .merge(authenticated)
         .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))

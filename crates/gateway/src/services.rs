@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::accounts::Accounts;
+use crate::error::ErrorFormat;
 use crate::hub_info::HubInfo;
 use crate::storage::Storage;
 
@@ -18,6 +19,16 @@ pub trait Gateway: Send + Sync {
     /// Its HTTPS routes with their description. They are mounted behind authentication and limits, and get the
     /// [`Caller`](crate::Caller) as an extractor. The description decides who may call a route: see [`RouteScopes`](crate::RouteScopes).
     fn routes(self: Arc<Self>) -> OpenApiRouter;
+
+    /// Routes for anybody, described with `security(())`. They get no [`Caller`](crate::Caller) and are limited by client address.
+    fn public_routes(self: Arc<Self>) -> OpenApiRouter {
+        OpenApiRouter::new()
+    }
+
+    /// How errors under its paths are written, if its protocol prescribes that.
+    fn error_format(&self) -> Option<ErrorFormat> {
+        None
+    }
 
     /// Its background work; ends when `stop` is cancelled. It also runs on a hub without an HTTPS listener.
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()>;

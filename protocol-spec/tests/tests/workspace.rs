@@ -20,7 +20,7 @@ const DIRECTION: [(&str, &[&str]); 18] = [
     // Its tests send a policy bundle.
     ("crates/network", &["protocol", "crypto", "token", "policy"]),
     ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network"]),
-    ("crates/gateway", &["protocol", "crypto", "policy", "provenance", "network", "hub"]),
+    ("crates/gateway", &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub"]),
     ("crates/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     (
         "node",

@@ -1,5 +1,6 @@
 //! Identifies the caller by API key, bearer token or client certificate before any handler sees the request.
 
+mod anonymous;
 mod scopes;
 
 use std::net::SocketAddr;
@@ -14,18 +15,21 @@ use axum_server::tls::TlsInfo;
 use cresset_hub::access::{AccountId, READERS_MAX};
 use cresset_network::transport::spki_digest;
 use cresset_protocol::ids::SpkiDigest;
+use data_encoding::BASE64;
 use governor::Quota;
 use ipnet::IpNet;
 use rustls::pki_types::CertificateDer;
+use zeroize::Zeroizing;
 
 use crate::accounts::{Account, Accounts, KeyDigest, KeyScope};
 use crate::caller::Caller;
-use crate::error::HttpError;
+use crate::error::{ErrorFormats, HttpError};
 use crate::hub_info::HubInfo;
 use crate::limits::{KeyedSemaphore, RateLimit, ResponseLimit, client_prefix, quota};
 use crate::oidc::{TokenError, TokenVerifier};
 use crate::openapi::ALTERNATE_KEY_HEADER;
 
+pub(crate) use anonymous::{AnonymousLimits, limit_anonymous};
 pub use scopes::RouteScopes;
 
 /// Names a request in its response and in the log.
@@ -47,6 +51,7 @@ pub(crate) struct Authenticator {
     failures: RateLimit<IpNet>,
     permits: KeyedSemaphore<AccountId>,
     responses: ResponseLimit,
+    errors: ErrorFormats,
 }
 
 /// What a request presents.
@@ -71,10 +76,11 @@ impl Authenticator {
         tokens: Option<TokenVerifier>,
         hub: HubInfo,
         scopes: RouteScopes,
+        errors: ErrorFormats,
     ) -> Self {
         let (requests, failures) = (RateLimit::new(REQUESTS), RateLimit::new(FAILURES));
         let (permits, responses) = (KeyedSemaphore::new(CONCURRENT_REQUESTS), ResponseLimit::new());
-        Self { accounts, tokens, hub, scopes, requests, failures, permits, responses }
+        Self { accounts, tokens, hub, scopes, requests, failures, permits, responses, errors }
     }
 
     async fn admit(&self, info: &RequestInfo) -> Result<Arc<Account>, HttpError> {
@@ -137,7 +143,14 @@ impl Credential {
     fn of(headers: &HeaderMap, certificate: Option<&Vec<u8>>) -> Option<Self> {
         let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         if let Some(value) = text(ALTERNATE_KEY_HEADER).or_else(|| text(header::AUTHORIZATION.as_str())) {
-            let value = value.strip_prefix("Bearer ").unwrap_or(value).trim();
+            let (scheme, value) = value.trim().split_once(' ').unwrap_or(("Bearer", value));
+            let value = value.trim();
+            if scheme.eq_ignore_ascii_case("Basic") {
+                return basic_key(value).map(Self::Key);
+            }
+            if !scheme.eq_ignore_ascii_case("Bearer") {
+                return None;
+            }
             // Keys are alphanumeric; tokens have three parts with dots between them.
             return match value.contains('.') {
                 true => Some(Self::Token(value.to_owned())),
@@ -147,6 +160,16 @@ impl Credential {
         let key = spki_digest(&CertificateDer::from(certificate?.as_slice())).ok()?;
         Some(Self::Certificate(key))
     }
+}
+
+/// The key in a `Basic` header: the token itself, the password of any user, or the user name if there is no password.
+fn basic_key(token: &str) -> Option<KeyDigest> {
+    KeyDigest::of(token).or_else(|| {
+        let decoded = Zeroizing::new(BASE64.decode(token.as_bytes()).ok()?);
+        let pair = str::from_utf8(&decoded).ok()?;
+        let (user, password) = pair.split_once(':').unwrap_or((pair, ""));
+        KeyDigest::of(if password.is_empty() { user } else { password })
+    })
 }
 
 /// Middleware that passes a request on with its [`Caller`] or rejects it, and logs it.
@@ -159,9 +182,9 @@ pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut req
             let caller = Caller::new(account, auth.permits.of(id).acquire_owned().await.ok());
             request.extensions_mut().insert(caller.clone());
             let response = auth.responses.send(next.run(request).await, caller).await;
-            (id.to_string(), response.unwrap_or_else(|| too_much_unread().render(&path)))
+            (id.to_string(), response.unwrap_or_else(|| auth.errors.render(&too_much_unread(), &path)))
         }
-        Err(error) => ("-".to_owned(), close_connection(error.render(&path)).await),
+        Err(error) => ("-".to_owned(), close_connection(auth.errors.render(&error, &path)).await),
     };
     let (status, ms) = (response.status().as_u16(), started.elapsed().as_millis() as u64);
     let RequestInfo { method, route, .. } = info;
@@ -211,6 +234,14 @@ mod tests {
         };
         assert_eq!(found("authorization", key.reveal(), 99), Some(analyst.id));
         assert_eq!(found("authorization", &format!("Bearer {}", key.reveal()), 99), Some(analyst.id));
+        let basic = |pair: String| format!("Basic {}", BASE64.encode(pair.as_bytes()));
+        let text = key.reveal();
+        for value in [basic(format!("siem:{text}")), basic(format!("{text}:")), format!("basic {text}")] {
+            assert_eq!(found("authorization", &value, 99), Some(analyst.id), "{value}");
+        }
+        for value in [basic(format!("{text}:wrong")), format!("Digest {text}"), "Basic !".to_owned()] {
+            assert_eq!(found("authorization", &value, 99), None, "{value}");
+        }
         assert_eq!(found("x-misp-auth", key.reveal(), 99), Some(analyst.id));
         assert_eq!(found("authorization", key.reveal(), 100), None);
         assert_eq!(found("authorization", ApiKey::generate().unwrap().reveal(), 99), None);

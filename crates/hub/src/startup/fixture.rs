@@ -12,7 +12,9 @@ use cresset_network::transport::Clock;
 use cresset_network::transport::fixture::{Consortium, NOW, hub_params, name};
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Country, ObjectUuid, PolicyDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::envelope::EnvelopeHeader;
+use cresset_protocol::ids::{Country, HeaderDigest, LeafIndex, ObjectUuid, PolicyDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
 use cresset_protocol::membership::digest::{consortium_id, roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::roster::{HubEntry, Officer, RosterBody, RosterSignature, SignedRoster};
@@ -27,6 +29,7 @@ use zeroize::Zeroizing;
 use super::{Services, Setup};
 use crate::catalog::stored_view;
 use crate::config::HubConfig;
+use crate::ingest::{Arrival, Disposition, Received, take};
 use crate::lifecycle::enrol::request::{Order, designation, make};
 use crate::log::LocalLog;
 use crate::membership::MembershipError;
@@ -187,6 +190,23 @@ impl Drafts for NoDrafts {
     fn may_have(&self, _: &ObjectUuid) -> bool {
         false
     }
+}
+
+/// Hands a hub the grants and views of another one's log, as replication does. Gives what became of those with an object.
+pub fn replicate(from: &Services, to: &Services) -> Vec<Disposition> {
+    let (log, store) = (from.log.id, &from.log.store);
+    to.log.store.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
+    let mut dispositions = Vec::new();
+    for (index, entry) in (0..).map(LeafIndex).zip(store.entries(&log, 0..u64::MAX).unwrap()) {
+        let (Some(wire), LeafKind::Publish | LeafKind::KeyGrant) = (entry.header, entry.leaf.kind) else { continue };
+        let leaf = entry.leaf;
+        let header = EnvelopeHeader::from_wire(&wire, &from.log.consortium, &log).unwrap();
+        let Some(body) = store.envelope(&HeaderDigest(leaf.binding.0)).unwrap() else { continue };
+        let is_object = leaf.kind == LeafKind::Publish;
+        let received = Received { log, index, leaf, header, body: body.into(), arrival: Arrival::Fetched };
+        dispositions.extend(Some(take(&to.ingest, received).unwrap()).filter(|_| is_object));
+    }
+    dispositions
 }
 
 /// Waits until the log has its first signature and takes leaves.

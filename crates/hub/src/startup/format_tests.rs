@@ -8,15 +8,13 @@ use cresset_interop::Formats;
 use cresset_interop::observable::Sought;
 use cresset_policy::detectors::NationalSources;
 use cresset_policy::{Client, Surface};
-use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{HeaderDigest, LeafIndex, ObjectUuid};
-use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::Services;
-use super::fixture::TestHub;
+use super::fixture::{TestHub, replicate};
 use crate::access::{Access, AccountId, DefaultPap, Principal, Query, Reader, Term};
-use crate::ingest::{Arrival, Disposition, Received, take};
+use crate::ingest::Disposition;
 use crate::publish::hold;
 use crate::publish::request::PublishQuery;
 use bulletin::{Bulletin, MEDIA_TYPE};
@@ -52,23 +50,6 @@ async fn publish(hub: &TestHub, document: &Value) {
     tokio::task::block_in_place(|| hold::pass(publisher)).unwrap();
     let held = hold::list(publisher).unwrap();
     assert!(held.is_empty(), "{held:?}");
-}
-
-/// Hands a hub the grants and views of another one's log, as replication does. Gives what became of those with an object.
-fn replicate(from: &Services, to: &Services) -> Vec<Disposition> {
-    let (log, store) = (from.log.id, &from.log.store);
-    to.log.store.register_log(&log, from.log.origin.as_str(), b"manifest").unwrap();
-    let mut dispositions = Vec::new();
-    for (index, entry) in (0..).map(LeafIndex).zip(store.entries(&log, 0..u64::MAX).unwrap()) {
-        let (Some(wire), LeafKind::Publish | LeafKind::KeyGrant) = (entry.header, entry.leaf.kind) else { continue };
-        let leaf = entry.leaf;
-        let header = EnvelopeHeader::from_wire(&wire, &from.log.consortium, &log).unwrap();
-        let Some(body) = store.envelope(&HeaderDigest(leaf.binding.0)).unwrap() else { continue };
-        let is_object = leaf.kind == LeafKind::Publish;
-        let received = Received { log, index, leaf, header, body: body.into(), arrival: Arrival::Fetched };
-        dispositions.extend(Some(take(&to.ingest, received).unwrap()).filter(|_| is_object));
-    }
-    dispositions
 }
 
 fn access(hub: &Services) -> Access {

@@ -1,0 +1,224 @@
+//! A hub with accounts and the real router, for testing a gateway in its own crate. It needs a multi-threaded runtime.
+
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::http::request::Builder;
+use axum::http::{HeaderMap, Request, StatusCode, header};
+use cresset_hub::access::DefaultPap;
+use cresset_hub::config::HubConfig;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::startup::Services;
+use cresset_hub::startup::fixture::{TestHub, replicate};
+use cresset_interop::Formats;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tower::ServiceExt;
+
+use crate::accounts::{AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts};
+use crate::services::{Gateway, GatewayContext};
+
+/// The Unix user of the operator.
+const OPERATOR: u32 = 1_001;
+
+/// A right of a test account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Right {
+    /// Reads TLP:RED, if it is a person.
+    Cleared,
+    /// Reads TLP:AMBER.
+    NeedToKnow,
+    /// Publishes without review.
+    Publishes,
+    /// Submits for review.
+    Contributes,
+    /// Its key is read-only.
+    ReadOnly,
+}
+
+/// A complete response.
+#[derive(Debug)]
+pub struct Reply {
+    /// Its status.
+    pub status: StatusCode,
+    /// Its headers.
+    pub headers: HeaderMap,
+    /// Its body.
+    pub body: Bytes,
+}
+
+impl Reply {
+    /// The body as text.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// The body, which must be JSON.
+    pub fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
+    }
+
+    /// A header, which must be there.
+    pub fn header(&self, name: &str) -> &str {
+        self.headers.get(name).unwrap_or_else(|| panic!("no header {name}: {self:?}")).to_str().unwrap()
+    }
+}
+
+/// Hub AT in a roster of AT, EE and LU.
+pub struct TestGateway {
+    /// What gateways are built from.
+    pub context: GatewayContext,
+    router: Router,
+    gateways: Vec<Arc<dyn Gateway>>,
+    peers: Mutex<Vec<Services>>,
+    /// The hub's services and its clock.
+    pub hub: TestHub,
+    directory: PathBuf,
+}
+
+impl TestGateway {
+    /// With the default configuration and formats.
+    pub async fn start() -> Self {
+        Self::configured(|_| ()).await
+    }
+
+    /// With another configuration.
+    pub async fn configured(configure: impl FnOnce(&mut HubConfig)) -> Self {
+        Self::of(TestHub::start(configure).await)
+    }
+
+    /// With other formats.
+    pub async fn start_with(formats: Formats) -> Self {
+        Self::of(TestHub::start_with(formats).await)
+    }
+
+    /// Starts the hub again on the same files. Gateways must be dropped before, and mounted again.
+    pub async fn restart(self) -> Self {
+        let Self { context, router, gateways, hub, .. } = self;
+        drop((context, router, gateways));
+        Self::of(hub.restart().await)
+    }
+
+    fn of(hub: TestHub) -> Self {
+        let directory = hub.config.data_dir.join("national");
+        let accounts = Arc::new(Accounts::open(&directory).unwrap());
+        let context = GatewayContext::new(&hub.services, accounts, DefaultPap::default());
+        let router = crate::router(&context, None, &[]);
+        Self { context, router, gateways: Vec::new(), peers: Mutex::default(), hub, directory }
+    }
+
+    /// Adds a gateway's routes. Its background work is not started.
+    pub fn mount(&mut self, gateway: Arc<dyn Gateway>) {
+        self.gateways.push(gateway);
+        self.router = crate::router(&self.context, None, &self.gateways);
+    }
+
+    /// The directory for the files of gateways, inside the data directory.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// The hub's data directory.
+    pub fn data_dir(&self) -> PathBuf {
+        self.hub.config.data_dir.clone()
+    }
+
+    /// The files of the data directory that contain a text.
+    pub fn files_containing(&self, text: &str) -> Vec<PathBuf> {
+        let (mut found, mut pending) = (Vec::new(), vec![self.data_dir()]);
+        let has_text = |bytes: Vec<u8>| bytes.windows(text.len()).any(|window| window == text.as_bytes());
+        while let Some(path) = pending.pop() {
+            match std::fs::read_dir(&path) {
+                Ok(entries) => pending.extend(entries.flatten().map(|entry| entry.path())),
+                Err(_) if std::fs::read(&path).is_ok_and(has_text) => found.push(path),
+                Err(_) => {}
+            }
+        }
+        found
+    }
+
+    /// Adds an account of `CERT Example`; returns its key.
+    pub fn account(&self, kind: AccountKind, rights: &[Right]) -> String {
+        self.account_of("CERT Example", kind, rights)
+    }
+
+    /// Adds an account of an organisation; returns its key.
+    pub fn account_of(&self, organisation: &str, kind: AccountKind, rights: &[Right]) -> String {
+        let request = AccountRequest::Add {
+            name: "a client".into(),
+            kind,
+            organisation: AccountOrganisation {
+                name: organisation.into(),
+                uuid: None,
+                sector: None,
+                public_body: false,
+            },
+            cleared: rights.contains(&Right::Cleared),
+            need_to_know: rights.contains(&Right::NeedToKnow),
+            groups: Vec::new(),
+            certificate: None,
+            publishes: rights.contains(&Right::Publishes),
+            contributes: rights.contains(&Right::Contributes),
+            administers: false,
+            subject: None,
+            read_only: rights.contains(&Right::ReadOnly),
+            days: 365,
+        };
+        let admin = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone());
+        admin.apply(OPERATOR, request).unwrap().key.unwrap()
+    }
+
+    /// Publishes as the operator, at once and addressed to LU.
+    pub async fn publish(&self, media_type: &str, document: impl Into<Vec<u8>>) -> PublishAnswer {
+        let (media_type, to) = (Some(media_type.to_owned()), Some("LU".to_owned()));
+        let query = PublishQuery { media_type, to, hold_s: Some(0), ..PublishQuery::default() };
+        self.publish_with(document, query).await.unwrap()
+    }
+
+    /// Publishes as the operator.
+    pub async fn publish_with(
+        &self,
+        document: impl Into<Vec<u8>>,
+        query: PublishQuery,
+    ) -> Result<PublishAnswer, ServiceError> {
+        self.context.publisher.publish(Some(OPERATOR), document.into(), query).await
+    }
+
+    /// Starts EE or LU, once each, and gives it what this hub has released so far.
+    pub async fn peer(&self, country: &str) -> GatewayContext {
+        let peer = self.hub.start_peer(country, self.hub.services.catalog.formats.clone()).await;
+        tokio::task::block_in_place(|| replicate(&self.hub.services, &peer));
+        let context = GatewayContext::new(&peer, self.context.accounts.clone(), DefaultPap::default());
+        self.peers.lock().push(peer);
+        context
+    }
+
+    /// `GET` with a key; an empty key is no credential.
+    pub async fn get(&self, key: &str, target: &str) -> Reply {
+        self.send(with_key(Request::get(target), key).body(Body::empty()).unwrap()).await
+    }
+
+    /// `POST` with a key.
+    pub async fn post(&self, key: &str, target: &str, content_type: &str, body: impl Into<Body>) -> Reply {
+        let request = with_key(Request::post(target), key).header(header::CONTENT_TYPE, content_type);
+        self.send(request.body(body.into()).unwrap()).await
+    }
+
+    /// Any request.
+    pub async fn send(&self, request: Request<Body>) -> Reply {
+        let (parts, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
+        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+        Reply { status: parts.status, headers: parts.headers, body }
+    }
+}
+
+fn with_key(request: Builder, key: &str) -> Builder {
+    if key.is_empty() { request } else { request.header(header::AUTHORIZATION, key) }
+}
