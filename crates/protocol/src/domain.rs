@@ -100,6 +100,8 @@ domains! {
     PLAN_FILE = "plan-file";
     /// Digest of one file of an audit bundle.
     BUNDLE = "bundle";
+    /// The exporting hub's signatures over an audit bundle.
+    BUNDLE_SIGNATURE = "bundle-signature";
     /// A data key wrapped at rest.
     AT_REST = "at-rest";
     /// A private encryption key wrapped by a token key.

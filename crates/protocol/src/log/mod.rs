@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod bundle;
+pub mod bundle_signature;
 pub mod checkpoint;
 pub mod entry;
 pub mod evidence;
