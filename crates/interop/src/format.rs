@@ -11,13 +11,28 @@ use cresset_protocol::object::view::VerifiedView;
 use thiserror::Error;
 
 use crate::correction::{CorrectError, Corrected, Correction};
-use crate::intake::{Amendment, Context, IntakeError, Normalised, StatedLabel, Summary};
+use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
 use crate::json::JsonError;
 
 /// A native format. Register it with [`Formats::with`](crate::Formats::with).
 pub trait Format {
     /// Media type of its documents, as a PUBLISH names it.
     fn media_type(&self) -> &'static str;
+
+    /// The name that `--format` takes. By default the [`short_name`] of its media type.
+    fn name(&self) -> &'static str {
+        short_name(self.media_type())
+    }
+
+    /// Whether a file is meant to be of this format. Judge by shape, not validity: an invalid file then gets this format's error.
+    fn recognises(&self, _sample: &Sample<'_>) -> bool {
+        false
+    }
+
+    /// Whether [`Format::normalise`] takes several documents that follow each other, so that many files fit in one request.
+    fn takes_sequence(&self) -> bool {
+        false
+    }
 
     /// Parses a document that may hold several objects.
     ///
@@ -148,6 +163,12 @@ pub trait Format {
             (None, _) => Err(ParseError::Several(0)),
         }
     }
+}
+
+/// `misp` for `application/vnd.misp.event+json`, `stix` for `application/stix+json`.
+pub fn short_name(media_type: &str) -> &str {
+    let subtype = media_type.split_once('/').map_or(media_type, |(_, subtype)| subtype);
+    subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype)
 }
 
 const AT_THE_SOURCE: &str = "correct it at the source and export it again";

@@ -30,6 +30,6 @@ pub mod sightings;
 pub mod stix;
 
 pub use correction::{CorrectError, Corrected, Correction};
-pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
+pub use format::{Format, Loss, ParseError, Parsed, RebuildError, Warning, short_name};
 pub use misp::warninglist;
 pub use registry::{Formats, check, rebuild};

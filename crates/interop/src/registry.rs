@@ -7,6 +7,7 @@ use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{Format, RebuildError};
+use crate::intake::Sample;
 use crate::misp::MispFormat;
 use crate::sightings::SightingsFormat;
 
@@ -33,6 +34,23 @@ impl Formats {
     /// The media types of all formats.
     pub fn media_types(&self) -> impl Iterator<Item = &'static str> {
         self.0.iter().map(|format| format.media_type())
+    }
+
+    /// The names of all formats.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.0.iter().map(|format| format.name())
+    }
+
+    /// The format with this name or media type, in any case.
+    pub fn named(&self, name: &str) -> Option<&(dyn Format + Send + Sync)> {
+        let is_it = |known: &str| known.eq_ignore_ascii_case(name);
+        self.0.iter().find(|format| is_it(format.name()) || is_it(format.media_type())).map(Arc::as_ref)
+    }
+
+    /// The first format that recognises a decoded file.
+    pub fn recognise(&self, text: &[u8]) -> Option<&(dyn Format + Send + Sync)> {
+        let sample = Sample::of(text);
+        self.0.iter().find(|format| format.recognises(&sample)).map(Arc::as_ref)
     }
 
     /// The format of an object, by the media type that its share names.
@@ -109,6 +127,17 @@ mod tests {
         }
         let stated = "Application/vnd.cresset.sightings+JSON ; charset=utf-8";
         assert_eq!(formats.for_document(Some(stated)).media_type(), SIGHTINGS_MEDIA_TYPE);
+    }
+
+    #[test]
+    fn a_format_is_found_by_name_and_by_content() {
+        let formats = Formats::default();
+        assert_eq!(formats.named("MISP").map(|format| format.media_type()), Some(MISP_MEDIA_TYPE));
+        let recognised = |text: &str| formats.recognise(text.as_bytes()).map(|format| format.name());
+        for text in [r#"{"Event":{}}"#, r#"[{"info":"a"}]"#, r#"{"response":[]}"#, "{\"info\":\"a\"}\n{"] {
+            assert_eq!(recognised(text), Some("misp"), "{text}");
+        }
+        assert_eq!(recognised(r#"{"colour":"blue"}"#), None);
     }
 
     #[test]

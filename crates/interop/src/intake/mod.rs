@@ -3,12 +3,14 @@
 
 mod encoding;
 mod error;
+mod sample;
 mod summary;
 
 use cresset_protocol::ids::GroupId;
 
 pub use encoding::decode;
 pub use error::{IntakeError, Position};
+pub use sample::Sample;
 pub use summary::{Amendment, StatedLabel, Summary};
 
 /// A document that the parser takes: one object or several.

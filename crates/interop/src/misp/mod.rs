@@ -34,7 +34,7 @@ use cresset_protocol::object::units::{UnitRef, Units};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
-use crate::intake::{Amendment, Context, IntakeError, Normalised, Summary};
+use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
 use crate::json::{self, DocumentBuilder, Kind, Value};
 use crate::labels::{MarkedDocument, MarkedElement};
 use crate::misp::generalised::Generalised;
@@ -59,6 +59,16 @@ pub struct MispFormat;
 impl Format for MispFormat {
     fn media_type(&self) -> &'static str {
         MISP_MEDIA_TYPE
+    }
+
+    fn recognises(&self, sample: &Sample<'_>) -> bool {
+        // STIX objects have a `type`, and custom properties of any name.
+        let is_bare_event = !sample.has("type") && EVENT_FIELDS.iter().any(|field| sample.has(field));
+        sample.has(WRAPPER) || sample.has("response") || is_bare_event
+    }
+
+    fn takes_sequence(&self) -> bool {
+        true
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {

@@ -1,0 +1,43 @@
+//! What formats are shown of a file to [recognise](crate::Format::recognises) it.
+
+use std::borrow::Cow;
+
+use crate::json::{self, Kind, Value};
+
+/// A decoded file, parsed once for all formats.
+pub struct Sample<'a> {
+    /// The whole file.
+    pub text: &'a [u8],
+    json: Option<Value<'a>>,
+    first_member: Option<Value<'a>>,
+}
+
+impl<'a> Sample<'a> {
+    /// Looks at a decoded file.
+    pub fn of(text: &'a [u8]) -> Self {
+        let json = json::parse_sequence(text).ok().and_then(|mut values| values.next()?.ok());
+        let json = json.filter(|value| !matches!(value.kind, Kind::Scalar));
+        let first_member = json.as_ref().and_then(|value| value.members().next().map(Cow::into_owned));
+        Self { text, json, first_member }
+    }
+
+    /// The JSON object or array that the file begins with.
+    pub fn json(&self) -> Option<&Value<'a>> {
+        self.json.as_ref()
+    }
+
+    /// The JSON object that the file begins with, or that its array begins with.
+    pub fn object(&self) -> Option<&Value<'a>> {
+        self.first_member.as_ref().or(self.json()).filter(|value| matches!(value.kind, Kind::Object(_)))
+    }
+
+    /// Whether [that object](Self::object) has a member.
+    pub fn has(&self, key: &str) -> bool {
+        self.object().is_some_and(|object| object.get(key).is_some())
+    }
+
+    /// A string member of [that object](Self::object).
+    pub fn text_of(&self, key: &str) -> Option<Cow<'a, str>> {
+        self.object()?.get(key)?.text()
+    }
+}
