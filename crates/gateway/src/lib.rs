@@ -28,6 +28,7 @@ mod router;
 mod routes;
 mod services;
 pub mod storage;
+pub mod submissions;
 
 pub use auth::RouteScopes;
 pub use caller::Caller;

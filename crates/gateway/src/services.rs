@@ -13,6 +13,7 @@ use crate::accounts::Accounts;
 use crate::error::ErrorFormat;
 use crate::hub_info::HubInfo;
 use crate::storage::Storage;
+use crate::submissions::SubmissionQueue;
 
 /// A protocol that the hub speaks to its own organisation and its constituents.
 pub trait Gateway: Send + Sync {
@@ -47,6 +48,8 @@ pub struct GatewayContext {
     pub sightings: Arc<Sightings>,
     /// Who may call.
     pub accounts: Arc<Accounts>,
+    /// Where documents wait for an operator.
+    pub submissions: Arc<SubmissionQueue>,
     /// Handles for a gateway's private state.
     pub storage: Storage,
 }
@@ -67,6 +70,7 @@ impl GatewayContext {
             publisher: hub.publisher.clone(),
             sightings: hub.sightings.clone(),
             accounts,
+            submissions: Arc::new(SubmissionQueue::new(hub)),
             storage: Storage::new(hub.log.store.clone()),
         }
     }

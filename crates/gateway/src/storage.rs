@@ -23,7 +23,12 @@ pub struct KeyValues {
 pub struct DocumentQueue {
     store: Arc<Store>,
     queue: Desk,
+    /// Begins each stored entry of a named queue; empty for the MISP contributions.
+    prefix: Vec<u8>,
 }
+
+/// First byte of the entries of named queues. They share their rows with the MISP contributions, which begin with a CBOR map.
+const NAMED: u8 = 0;
 
 /// Gives UUIDs unique 32-bit numbers.
 pub struct IdRegistry(Arc<Store>);
@@ -41,7 +46,12 @@ impl Storage {
 
     /// The queue of what accounts draft and submit.
     pub fn contributions(&self) -> DocumentQueue {
-        DocumentQueue { store: self.0.clone(), queue: Desk::Contribution }
+        DocumentQueue { store: self.0.clone(), queue: Desk::Contribution, prefix: Vec::new() }
+    }
+
+    /// A queue of a gateway's own. No two entries have the same number, whichever queue they are in.
+    pub fn queue(&self, name: &str) -> DocumentQueue {
+        DocumentQueue { prefix: [&[NAMED], name.as_bytes(), &[NAMED]].concat(), ..self.contributions() }
     }
 
     /// The hub's numeric ids.
@@ -85,19 +95,30 @@ impl KeyValues {
 impl DocumentQueue {
     /// Appends an entry with a document.
     pub fn push(&self, entry: Vec<u8>, document: Vec<u8>) -> Result<QueueNumber, StoreError> {
-        let new = NewEntry { entry, document: Zeroizing::new(document).into() };
-        let numbers = self.store.put_on_desk(self.queue, vec![new])?;
-        numbers.first().copied().ok_or(StoreError::Inconsistent { what: "contribution" })
+        self.push_all([(entry, document)])?.first().copied().ok_or(StoreError::Inconsistent { what: "contribution" })
+    }
+
+    /// Appends entries with their documents in one synced write: all or none.
+    pub fn push_all(&self, new: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<Vec<QueueNumber>, StoreError> {
+        let new = new.into_iter().map(|(entry, document)| NewEntry {
+            entry: self.stored(&entry),
+            document: Zeroizing::new(document).into(),
+        });
+        self.store.put_on_desk(self.queue, new.collect())
     }
 
     /// Appends an entry without a document.
     pub fn push_entry(&self, entry: &[u8]) -> Result<QueueNumber, StoreError> {
-        self.store.note_on_desk(self.queue, entry)
+        self.store.note_on_desk(self.queue, &self.stored(entry))
     }
 
     /// All entries, oldest first.
     pub fn entries(&self) -> Result<Vec<(QueueNumber, Vec<u8>)>, StoreError> {
-        self.store.on_desk(self.queue, usize::MAX)
+        let own = |(number, stored): (QueueNumber, Vec<u8>)| {
+            let is_same_kind = (stored.first() == Some(&NAMED)) != self.prefix.is_empty();
+            Some((number, stored.strip_prefix(self.prefix.as_slice()).filter(|_| is_same_kind)?.to_vec()))
+        };
+        Ok(self.store.on_desk(self.queue, usize::MAX)?.into_iter().filter_map(own).collect())
     }
 
     /// The document of an entry; `None` if it has none, or if its key is destroyed or lost.
@@ -111,17 +132,21 @@ impl DocumentQueue {
 
     /// Replaces an entry and keeps its document.
     pub fn update(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
-        self.store.change_desk_entry(self.queue, number, entry)
+        self.store.change_desk_entry(self.queue, number, &self.stored(entry))
     }
 
     /// Replaces an entry and destroys its document.
     pub fn close(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
-        self.store.close_desk_entry(self.queue, number, entry)
+        self.store.close_desk_entry(self.queue, number, &self.stored(entry))
     }
 
     /// Destroys entries with their documents.
     pub fn remove(&self, numbers: &[QueueNumber]) -> Result<(), StoreError> {
         self.store.clear_desk(self.queue, numbers)
+    }
+
+    fn stored(&self, entry: &[u8]) -> Vec<u8> {
+        [&self.prefix, entry].concat()
     }
 }
 

@@ -81,6 +81,33 @@ impl Reader<'_> {
         Ok(Some(VisibleChanges { changes, cursor: prefix + &catalog.encode_cursor(last)?, more }))
     }
 
+    /// The visible objects in the order in which their current versions were stored, each with the cursor after it. `None` if the
+    /// cursor is invalid.
+    ///
+    /// For streams that take nothing back, these cursors outlast changes of policy and roster. What such a change makes visible before
+    /// the cursor is not reported.
+    pub fn stored_after(
+        &self,
+        cursor: Option<&str>,
+    ) -> Result<Option<impl Iterator<Item = Result<(String, Listed), StoreError>>>, StoreError> {
+        let catalog = &self.access.catalog;
+        let start = cursor.map_or(Ok(Some(Cursor::START)), |text| catalog.decode_cursor(text))?;
+        let (mut next, mut rows) = (start, Vec::<Change>::new().into_iter());
+        let mut advance = move || -> Result<Option<(String, Listed)>, StoreError> {
+            loop {
+                for change in rows.by_ref().filter(|change| self.covers(&change.record)) {
+                    if let Some(VisibleChange::Stored(listed)) = self.visible_change(&change)? {
+                        return Ok(Some((catalog.encode_cursor(change.cursor)?, listed)));
+                    }
+                }
+                let Some(after) = next.take().filter(|_| !self.is_cancelled()) else { return Ok(None) };
+                let page = catalog.changes(after, FEED_PAGE)?;
+                (next, rows) = (page.more.then_some(page.next), page.items.into_iter());
+            }
+        };
+        Ok(start.map(|_| std::iter::from_fn(move || advance().transpose())))
+    }
+
     /// Marks the present. Take it before reading what it is to cover, and with the same reader.
     pub fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
         let (log, expires) = (&self.access.log, self.decider.expires.clone());

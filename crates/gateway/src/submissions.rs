@@ -1,0 +1,263 @@
+//! Documents in any format that wait for an operator, from accounts that may contribute but not publish.
+//!
+//! MISP events, which their authors go on editing, have a queue of their own. The two share their numbers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_hub::access::AccountId;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::Publisher;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::PublishAnswer;
+use cresset_hub::startup::Services;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::StoreError;
+use cresset_provenance::queues::QueueNumber;
+use minicbor::{Decode, Encode};
+
+use crate::accounts::Account;
+use crate::hub_info::HubInfo;
+use crate::storage::{DocumentQueue, KeyValues, Storage};
+
+/// Waiting documents of one organisation, and their bytes.
+const PER_ORGANISATION_MAX: usize = 1_000;
+const BYTES_PER_ORGANISATION_MAX: u64 = 128 << 20;
+/// The same for the whole hub.
+const ENTRIES_MAX: usize = 10_000;
+const BYTES_MAX: u64 = 1 << 30;
+const TITLE_CHARS_MAX: usize = 300;
+const ENTRY_BYTES_MAX: usize = 1 << 16;
+
+/// What a gateway says about a document of one object.
+#[derive(Clone, Debug)]
+pub struct NewSubmission {
+    /// Its format.
+    pub media_type: &'static str,
+    /// The object.
+    pub object: ObjectUuid,
+    /// Its version.
+    pub version: ObjectVersion,
+    /// For the operator's list.
+    pub title: String,
+}
+
+/// A document that waits.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Submission {
+    /// Its format.
+    #[n(0)]
+    pub media_type: String,
+    /// The object.
+    #[n(1)]
+    pub object: ObjectUuid,
+    /// Its version.
+    #[n(2)]
+    pub version: ObjectVersion,
+    /// Its title.
+    #[n(3)]
+    pub title: String,
+    /// The organisation that submitted it.
+    #[n(4)]
+    pub organisation: ObjectUuid,
+    /// The account that did.
+    #[n(5)]
+    pub account: AccountId,
+    /// Size of the document.
+    #[n(6)]
+    pub bytes: u64,
+    /// When it was submitted.
+    #[n(7)]
+    pub since: UnixSeconds,
+}
+
+type Index = BTreeMap<QueueNumber, Submission>;
+
+/// The submissions of a hub. It indexes them in memory, so a process must use only one. All calls but `publish` block.
+pub struct SubmissionQueue {
+    hub: HubInfo,
+    publisher: Arc<Publisher>,
+    stored: DocumentQueue,
+    /// The organisation behind each object that was published from here.
+    owners: KeyValues,
+    /// Loaded on first use.
+    index: parking_lot::Mutex<Option<Index>>,
+    /// Operators decide one at a time, so that nothing is both refused and published.
+    deciding: tokio::sync::Mutex<()>,
+}
+
+impl SubmissionQueue {
+    /// The queue of a running hub.
+    pub fn new(hub: &Services) -> Self {
+        let storage = Storage::new(hub.log.store.clone());
+        Self {
+            hub: HubInfo::new(&hub.log),
+            publisher: hub.publisher.clone(),
+            stored: storage.queue("submissions"),
+            owners: storage.key_values("submission-owner/"),
+            index: parking_lot::Mutex::default(),
+            deciding: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Stores a document durably, in place of one that the organisation submitted for the same version.
+    pub fn submit(&self, by: &Account, new: NewSubmission, document: Vec<u8>) -> Result<QueueNumber, ServiceError> {
+        let new = Submission {
+            media_type: new.media_type.to_owned(),
+            object: new.object,
+            version: new.version,
+            title: new.title.chars().take(TITLE_CHARS_MAX).collect(),
+            organisation: by.organisation.uuid,
+            account: by.id,
+            bytes: document.len() as u64,
+            since: self.hub.now(),
+        };
+        self.with_index(|index| {
+            let key = |one: &Submission| (one.object, one.version, one.organisation);
+            let (replaced, others): (Vec<_>, Vec<_>) = index.iter().partition(|(_, one)| key(one) == key(&new));
+            check_quota(others.into_iter().map(|(_, one)| one), &new)?;
+            let replaced: Vec<QueueNumber> = replaced.into_iter().map(|(number, _)| *number).collect();
+            let number = self.stored.push(codec::encode(&new), document)?;
+            index.insert(number, new);
+            if !replaced.is_empty() {
+                self.stored.remove(&replaced)?;
+                index.retain(|number, _| !replaced.contains(number));
+            }
+            Ok(number)
+        })
+    }
+
+    /// Everything that waits, oldest first.
+    pub fn waiting(&self) -> Result<Vec<(QueueNumber, Submission)>, ServiceError> {
+        self.with_index(|index| Ok(index.iter().map(|(number, one)| (*number, one.clone())).collect()))
+    }
+
+    /// `None` if nothing with this number waits.
+    pub fn get(&self, number: QueueNumber) -> Result<Option<Submission>, ServiceError> {
+        self.with_index(|index| Ok(index.get(&number).cloned()))
+    }
+
+    /// The unfiltered document of a submission, for an operator.
+    pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
+        self.require(number)?;
+        self.stored.document(number)?.ok_or_else(|| ServiceError::not_found("its document"))
+    }
+
+    /// Whether its UUID belongs to another hub, to the operator or to another organisation.
+    pub fn is_taken(&self, submission: &Submission) -> Result<bool, StoreError> {
+        let known = self.publisher.known_versions(&submission.object)?;
+        let is_own = self.owner(&submission.object)? == Some(submission.organisation);
+        Ok(known.iter().any(|version| !is_own || version.origin() != self.hub.id()))
+    }
+
+    /// The organisation for which an operator published an object from this queue.
+    pub fn owner(&self, object: &ObjectUuid) -> Result<Option<ObjectUuid>, StoreError> {
+        Ok(self.owners.get(&object.hyphenated())?.and_then(|bytes| bytes.try_into().ok()).map(ObjectUuid))
+    }
+
+    /// Publishes one like any other document: policy, second person and hold window apply. It leaves the queue, and its object is
+    /// returned, if it was stored or put on hold.
+    pub async fn publish(
+        &self,
+        operator: Option<u32>,
+        number: QueueNumber,
+        query: PublishQuery,
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
+        let _deciding = self.deciding.lock().await;
+        let submission = self.require(number)?;
+        let document = tokio::task::block_in_place(|| self.document(number))?;
+        if !query.dry_run && self.is_taken(&submission)? {
+            let hint = format!("`cresset contribution refuse {}`", number.0);
+            return Err(ServiceError::usage("somebody else publishes this object already").hint(hint));
+        }
+        let query = PublishQuery { media_type: Some(submission.media_type), ..query };
+        let answer = self.publisher.publish(operator, document, query).await?;
+        if answer.hold.is_none() && answer.objects.iter().all(|object| object.release.is_none()) {
+            return Ok((answer, None));
+        }
+        self.owners.set(&submission.object.hyphenated(), &submission.organisation.0)?;
+        tokio::task::block_in_place(|| self.remove(number))?;
+        Ok((answer, Some(submission.object)))
+    }
+
+    /// Destroys one.
+    pub fn refuse(&self, number: QueueNumber) -> Result<(), ServiceError> {
+        let busy = |_| ServiceError::not_yet("a contribution is being published").hint("try again in a moment");
+        let _deciding = self.deciding.try_lock().map_err(busy)?;
+        self.require(number)?;
+        self.remove(number)
+    }
+
+    fn require(&self, number: QueueNumber) -> Result<Submission, ServiceError> {
+        self.get(number)?.ok_or_else(|| ServiceError::not_found_text(format!("no contribution {} waits", number.0)))
+    }
+
+    fn remove(&self, number: QueueNumber) -> Result<(), ServiceError> {
+        self.with_index(|index| {
+            self.stored.remove(&[number])?;
+            index.remove(&number);
+            Ok(())
+        })
+    }
+
+    fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
+        match &mut *self.index.lock() {
+            Some(index) => work(index),
+            unloaded => work(unloaded.insert(self.load()?)),
+        }
+    }
+
+    /// A damaged entry does not hide the others.
+    fn load(&self) -> Result<Index, StoreError> {
+        let decode = |(number, bytes): (QueueNumber, Vec<u8>)| {
+            let log = |error: &_| tracing::error!(number = number.0, %error, "a submission cannot be read");
+            Some((number, codec::decode(&bytes, ENTRY_BYTES_MAX).inspect_err(log).ok()?))
+        };
+        Ok(self.stored.entries()?.into_iter().filter_map(decode).collect())
+    }
+}
+
+fn check_quota<'a>(others: impl Iterator<Item = &'a Submission>, new: &'a Submission) -> Result<(), ServiceError> {
+    let all: Vec<&Submission> = others.chain([new]).collect();
+    let own: Vec<&Submission> = all.iter().copied().filter(|one| one.organisation == new.organisation).collect();
+    let bytes = |some: &[&Submission]| some.iter().map(|one| one.bytes).sum::<u64>();
+    if own.len() > PER_ORGANISATION_MAX || bytes(&own) > BYTES_PER_ORGANISATION_MAX {
+        return Err(ServiceError::not_yet("1000 contributions or 128 MiB of this organisation wait for an operator"));
+    }
+    if all.len() > ENTRIES_MAX || bytes(&all) > BYTES_MAX {
+        return Err(ServiceError::not_yet(
+            "this hub has no room for more contributions until an operator reviews some",
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(organisation: u8, bytes: u64) -> Submission {
+        Submission {
+            media_type: String::new(),
+            object: ObjectUuid([0; 16]),
+            version: ObjectVersion(1),
+            title: String::new(),
+            organisation: ObjectUuid([organisation; 16]),
+            account: AccountId::of_connector("a client"),
+            bytes,
+            since: UnixSeconds(1),
+        }
+    }
+
+    #[test]
+    fn no_organisation_fills_the_queue() {
+        for waiting in [vec![of(1, 1); PER_ORGANISATION_MAX], vec![of(1, BYTES_PER_ORGANISATION_MAX)]] {
+            assert!(check_quota(waiting.iter(), &of(1, 1)).is_err());
+            assert!(check_quota(waiting.iter(), &of(2, 1)).is_ok());
+        }
+        let waiting: Vec<_> = (1..=8).map(|organisation| of(organisation, BYTES_PER_ORGANISATION_MAX)).collect();
+        assert!(check_quota(waiting.iter(), &of(9, 1)).is_err());
+    }
+}
