@@ -6,7 +6,6 @@ mod prefix;
 mod rate;
 mod responses;
 mod semaphores;
-mod throughput;
 
 pub(crate) use connections::ConnectionLimit;
 pub use padding::{pad_latency, pad_search};
@@ -14,4 +13,5 @@ pub(crate) use prefix::client_prefix;
 pub(crate) use rate::{RateLimit, quota};
 pub(crate) use responses::ResponseLimit;
 pub use semaphores::KeyedSemaphore;
-pub use throughput::MinThroughput;
+
+pub use crate::body::MinThroughput;

@@ -57,6 +57,12 @@ impl ApiError {
     }
 }
 
+impl From<HttpError> for ApiError {
+    fn from(error: HttpError) -> Self {
+        Self(error)
+    }
+}
+
 pub(super) fn forbidden(message: impl Into<String>) -> ApiError {
     ApiError(HttpError::forbidden(message))
 }

@@ -1,21 +1,14 @@
 //! Request parameters. MISP's clients put the same ones into the path, the query string or a JSON body.
 
-use std::io::Write;
-use std::time::Duration;
-
 use axum::RequestPartsExt;
 use axum::body::Body;
 use axum::extract::{FromRequest, MatchedPath, Query, RawPathParams, Request};
 use axum::http::StatusCode;
-use cresset_gateway::body::BoundedBuffer;
-use cresset_gateway::limits::MinThroughput;
 use cresset_interop::json::marks;
 use cresset_interop::misp::server::Fields;
-use futures::StreamExt;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout_at};
 
 use super::error::ApiError;
 
@@ -23,8 +16,6 @@ use super::error::ApiError;
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// JSON values of a search. In memory each takes up to a hundred times its text.
 const VALUES_MAX: usize = 100_000;
-/// A slower sender is cut off.
-const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs(10), bytes_per_s: 512 << 10 };
 
 /// The subject of a route, if it has one, and all parameters.
 pub(super) struct Params {
@@ -100,25 +91,7 @@ impl Params {
 
 /// Reads a body within limits of size and time.
 pub(super) async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
-    read_body_at(MIN_THROUGHPUT, body, bytes_max).await
-}
-
-async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
-    let too_large = || {
-        let message = format!("The body cannot be unpacked, or has more than {bytes_max} bytes.");
-        ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
-    };
-    let too_slow = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "The body comes too slowly.");
-    let (began, mut pieces, mut text) = (Instant::now(), body.into_data_stream(), BoundedBuffer::with_limit(bytes_max));
-    loop {
-        let Some(piece) =
-            timeout_at(began + throughput.time_for(text.written()), pieces.next()).await.map_err(too_slow)?
-        else {
-            return Ok(text.finish());
-        };
-        let piece = piece.map_err(|_| too_large())?;
-        text.write_all(&piece).map_err(|_| too_large())?;
-    }
+    Ok(cresset_gateway::body::read_body(body, bytes_max).await?)
 }
 
 /// Parses JSON, unless it has so many values that its tree would exhaust memory.
@@ -160,7 +133,6 @@ fn unreadable(part: &str) -> ApiError {
 mod tests {
     use axum::routing::any;
     use axum::{Json, Router};
-    use tokio::time::timeout;
     use tower::ServiceExt;
 
     use super::*;
@@ -203,13 +175,5 @@ mod tests {
         let text = r#""[[{{,,\",,"#.to_owned() + &",".repeat(VALUES_MAX) + "\"";
         assert_eq!(values(list(&text, 3).as_bytes()), 4);
         assert!(parse::<Vec<String>>(list(&text, 3).as_bytes()).is_ok());
-    }
-
-    #[tokio::test]
-    async fn a_stalled_body_times_out() {
-        let begun = futures::stream::iter([Ok::<_, std::io::Error>("{")]);
-        let body = Body::from_stream(begun.chain(futures::stream::pending()));
-        let throughput = MinThroughput { grace: Duration::from_millis(50), ..MIN_THROUGHPUT };
-        assert!(timeout(MIN_THROUGHPUT.grace, read_body_at(throughput, body, 9)).await.unwrap().is_err());
     }
 }

@@ -1,0 +1,53 @@
+//! Reads the body of a request.
+
+use std::io::Write;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use futures::StreamExt;
+use tokio::time::{Instant, timeout_at};
+
+use super::{BoundedBuffer, MinThroughput};
+use crate::error::HttpError;
+
+/// A slower sender is cut off.
+const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs(10), bytes_per_s: 512 << 10 };
+
+/// Reads a body within limits of size and time.
+pub async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
+    read_body_at(MIN_THROUGHPUT, body, bytes_max).await
+}
+
+async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
+    let too_large = || {
+        let message = format!("The body cannot be unpacked, or has more than {bytes_max} bytes.");
+        HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+    };
+    let too_slow = |_| HttpError::new(StatusCode::REQUEST_TIMEOUT, "The body comes too slowly.");
+    let (began, mut pieces, mut text) = (Instant::now(), body.into_data_stream(), BoundedBuffer::with_limit(bytes_max));
+    loop {
+        let Some(piece) =
+            timeout_at(began + throughput.time_for(text.written()), pieces.next()).await.map_err(too_slow)?
+        else {
+            return Ok(text.finish());
+        };
+        let piece = piece.map_err(|_| too_large())?;
+        text.write_all(&piece).map_err(|_| too_large())?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stalled_body_times_out() {
+        let begun = futures::stream::iter([Ok::<_, std::io::Error>("{")]);
+        let body = Body::from_stream(begun.chain(futures::stream::pending()));
+        let throughput = MinThroughput { grace: Duration::from_millis(50), ..MIN_THROUGHPUT };
+        assert!(timeout(MIN_THROUGHPUT.grace, read_body_at(throughput, body, 9)).await.unwrap().is_err());
+    }
+}
