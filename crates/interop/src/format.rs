@@ -336,6 +336,14 @@ pub enum Warning {
         /// The event's.
         stated: Tlp,
     },
+    /// An invalid event in a file of several.
+    #[error("the event in line {line} is not published: {cause}")]
+    InvalidEvent {
+        /// Where it begins.
+        line: usize,
+        /// What is wrong, control characters escaped.
+        cause: String,
+    },
     /// No usable version.
     #[error("event has no usable `timestamp`: version 0")]
     NoVersion,

@@ -8,6 +8,7 @@ use cresset_protocol::object::view::VerifiedView;
 
 use crate::format::{Format, RebuildError};
 use crate::intake::Sample;
+use crate::intelmq::IntelMqFormat;
 use crate::misp::MispFormat;
 use crate::sightings::SightingsFormat;
 
@@ -17,7 +18,7 @@ pub struct Formats(Arc<[Arc<dyn Format + Send + Sync>]>);
 
 impl Default for Formats {
     fn default() -> Self {
-        Self(Arc::new([])).with(MispFormat).with(SightingsFormat)
+        Self(Arc::new([])).with(MispFormat).with(SightingsFormat).with(IntelMqFormat)
     }
 }
 

@@ -30,19 +30,28 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     let level = event.get("threat_level_id").and_then(Value::as_str).and_then(|level| level.parse::<u8>().ok());
     let priority = level.filter(|level| (1..=4).contains(level)).unwrap_or(4);
     let number: u64 = event.get("id").and_then(Value::as_str).and_then(|id| id.parse().ok()).unwrap_or_default();
-    let shown = shown(&value);
-    let (group, first) = identity(&uuid);
-    let mut rules = String::new();
+    let (event, attribute) = (event_uuid.hyphenated(), uuid.hyphenated());
+    let details = format!("priority:{priority}; metadata:misp_event {event}, misp_attribute {attribute}; ");
+    Some(write_rules(signatures, &format!("MISP e{number}"), &value, &details, &uuid))
+}
+
+/// The rules for a plain value of a MISP type. They are the same whoever reports it.
+pub(crate) fn rules_for_value(type_name: &str, value: &str) -> Option<String> {
+    let signatures = signatures(type_name, value)?;
+    let id = derived_uuid(&[type_name.as_bytes(), value.as_bytes()]);
+    Some(write_rules(signatures, "Cresset", value, "", &id))
+}
+
+fn write_rules(signatures: Vec<Signature>, source: &str, value: &str, details: &str, id: &ObjectUuid) -> String {
+    let (shown, (group, first), mut rules) = (shown(value), identity(id), String::new());
     for (sid, Signature { traffic, what, options }) in (first..).zip(signatures) {
-        let (event, attribute) = (event_uuid.hyphenated(), uuid.hyphenated());
         // Writing to a string cannot fail.
         let _ = writeln!(
             rules,
-            "alert {traffic} (msg:\"MISP e{number} {what} {shown}\"; {options}classtype:trojan-activity; priority:{priority}; \
-             metadata:misp_event {event}, misp_attribute {attribute}; gid:{group}; sid:{sid}; rev:1;)"
+            "alert {traffic} (msg:\"{source} {what} {shown}\"; {options}classtype:trojan-activity; {details}gid:{group}; sid:{sid}; rev:1;)"
         );
     }
-    Some(rules)
+    rules
 }
 
 /// One thing to look for.
@@ -113,13 +122,13 @@ fn from_address(value: &str, port: &str) -> Option<Signature> {
 }
 
 /// Wider networks are nobody's alone: a rule for one would speak of half the internet.
-const PREFIX_MIN: (u8, u8) = (8, 16);
+pub(crate) const RULES_PREFIX_MIN: (u8, u8) = (8, 16);
 
 /// An address or a network, written anew.
 fn network(value: &str) -> Option<String> {
     let (address, prefix) = value.split_once('/').map_or((value, None), |(address, prefix)| (address, Some(prefix)));
     let address: IpAddr = address.parse().ok()?;
-    let (narrowest, widest) = if address.is_ipv4() { (32, PREFIX_MIN.0) } else { (128, PREFIX_MIN.1) };
+    let (narrowest, widest) = if address.is_ipv4() { (32, RULES_PREFIX_MIN.0) } else { (128, RULES_PREFIX_MIN.1) };
     match prefix {
         None => Some(address.to_string()),
         Some(prefix) => {

@@ -1,12 +1,14 @@
-//! IntelMQ: flat events with a field `tlp` of four colours.
+//! The labels of IntelMQ events, read and written.
 
 use cresset_protocol::limits::ATTRIBUTES_MAX;
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
+use super::harmonization::{TAGS, is_empty};
 use crate::format::{ParseError, Warning};
 use crate::json::{self, JsonError, JsonFault, Kind, Value};
 use crate::labels::{
-    Label, MarkedDocument, MarkedElement, Part, Reading, Written, colour_loss, four_colours, losses, narrowest_tlp,
+    Label, MarkedDocument, MarkedElement, Part, Reading, Stated, Written, colour_loss, four_colours, losses,
+    narrowest_tlp, without_case_and_spaces,
 };
 
 /// Reads the labels of one event, of a list of events, or of events in lines (ND-JSON).
@@ -34,7 +36,7 @@ pub(crate) fn is_intelmq(document: &Value<'_>) -> bool {
 }
 
 /// Keys of IntelMQ's harmonisation, flat and nested, that no other format has at its top.
-fn is_event(value: &Value<'_>) -> bool {
+pub(super) fn is_event(value: &Value<'_>) -> bool {
     const GROUPS: [&str; 4] = ["feed", "source", "destination", "classification"];
     let Kind::Object(fields) = &value.kind else { return false };
     fields.iter().any(|(key, member)| match key.split_once('.') {
@@ -85,12 +87,17 @@ fn list(markings: Vec<Marking>, warnings: Vec<Warning>) -> MarkedDocument {
     }
 }
 
-const FORMAT: &str = "IntelMQ";
+pub(super) const FORMAT: &str = "IntelMQ";
 
 fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking, ParseError> {
     if !is_event(event) {
         return Err(ParseError::NotThisFormat { format: FORMAT, reason: "no field of an event" });
     }
+    Ok(stated_by(event, warnings).marking()?)
+}
+
+/// What an event states: its `tlp`, its tags, and restrictions that the feed wrote elsewhere.
+pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     let mut reading = Reading::new("event", warnings);
     match event.get("tlp").filter(|tlp| tlp.raw != "null") {
         None => {}
@@ -99,7 +106,30 @@ fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking,
             None => reading.malformed("tlp"),
         },
     }
-    Ok(reading.finish().marking()?)
+    match event.get(TAGS).filter(|tags| !is_empty(tags)) {
+        None => {}
+        Some(tags) if tags.raw.starts_with('[') => tags.members().for_each(|tag| read_tag(&mut reading, &tag)),
+        Some(_) => reading.malformed(TAGS),
+    }
+    if let Some(colour) = event.get("extra.tlp").and_then(Value::text) {
+        reading.mentions(&format!("tlp {colour}"));
+    }
+    let feed_tags = event.get("extra.tags").into_iter().flat_map(Value::members).filter_map(|tag| tag.text());
+    let texts = ["comment", "event_description.text", "extra.tags"].map(|key| event.get(key).and_then(Value::text));
+    texts.into_iter().flatten().chain(feed_tags).for_each(|text| reading.mentions(&text));
+    reading.finish()
+}
+
+fn read_tag(reading: &mut Reading<'_>, tag: &Value<'_>) {
+    let Some(name) = tag.text() else { return reading.malformed(TAGS) };
+    reading.tag(&name);
+    reading.add(&Stated { role: IdentifierRole::of_tag(&without_case_and_spaces(&name)), ..Stated::default() });
+}
+
+/// Whether an event may go to a hub that a program names. For TLP:RED it takes a person.
+pub(super) fn is_routable(event: &Value<'_>) -> bool {
+    let stated = stated_by(event, &mut Vec::new());
+    stated.held.is_none() && stated.role.is_none() && stated.tlp.max(stated.floor) <= Some(Tlp::Amber)
 }
 
 /// What IntelMQ can say beside TLP.

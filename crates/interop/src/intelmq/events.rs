@@ -1,0 +1,204 @@
+//! Reads events as bots and files have them: one, an array or ND-JSON, flat or nested. An invalid event fails alone.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use cresset_protocol::ids::Country;
+
+use super::harmonization::{FEED, FieldType, OBJECT, Source};
+use super::labels::{is_event, is_routable};
+use crate::intake::IntakeError;
+use crate::json::{self, JsonError, Kind, Value, write_key};
+use crate::labels::printable;
+
+/// Largest event. `raw` can hold a whole mail.
+pub const EVENT_BYTES_MAX: usize = 1 << 20;
+/// Fields of one event, after flattening. IntelMQ has 82, and `extra.*`.
+const FIELDS_MAX: usize = 1_000;
+const FEED_BYTES_MAX: usize = 500;
+
+/// A valid event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// With flat keys, on one line.
+    pub json: String,
+    /// Its `feed.name`.
+    pub feed: Option<String>,
+    /// The country of its victim, if it names one and its label lets it go to a hub that is addressed.
+    pub victim_country: Option<Country>,
+    /// Whether a hub served it. Publishing it again would drop its origin and markings.
+    pub is_served: bool,
+}
+
+/// Calls `visit` with the line on which each event begins, and with the event or the reason why it is invalid.
+///
+/// # Errors
+/// Invalid JSON, unless the text has one event per line.
+pub fn read_events(text: &[u8], mut visit: impl FnMut(usize, Result<Event, String>)) -> Result<(), IntakeError> {
+    if has_lines(text) {
+        for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
+            if let Err(error) = each_value(line, |value| visit(number, Event::read(value))) {
+                visit(number, Err(format!("invalid JSON: {}", error.fault)));
+            }
+        }
+        return Ok(());
+    }
+    let (mut line, mut counted) = (1, 0);
+    let read = each_value(text, |value| {
+        let offset = value.raw.as_ptr().addr().saturating_sub(text.as_ptr().addr());
+        line += text.get(counted..offset).unwrap_or_default().iter().filter(|byte| **byte == b'\n').count();
+        counted = offset;
+        visit(line, Event::read(value));
+    });
+    read.map_err(|error| invalid_json(text, error))
+}
+
+pub(super) fn invalid_json(text: &[u8], error: JsonError) -> IntakeError {
+    let hint = "write one event, an array of events, or one event per line";
+    IntakeError::new(format!("invalid JSON: {}", error.fault), hint).at(text, error.offset)
+}
+
+/// Whether one of the first two lines is a whole object, which no line of an indented document is before the second.
+fn has_lines(text: &[u8]) -> bool {
+    let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+    let first: Vec<&[u8]> = lines.take(2).collect();
+    let is_object = |line: &&[u8]| line.starts_with(b"{") && line.len() <= EVENT_BYTES_MAX && json::parse(line).is_ok();
+    first.len() == 2 && !text.trim_ascii_start().starts_with(b"[") && first.iter().any(is_object)
+}
+
+fn each_value(text: &[u8], mut visit: impl FnMut(&Value<'_>)) -> Result<(), JsonError> {
+    for value in json::parse_sequence(text)? {
+        let value = value?;
+        match value.kind {
+            Kind::Array(_) | Kind::Long(_) => value.members().for_each(|member| visit(&member)),
+            _ => visit(&value),
+        }
+    }
+    Ok(())
+}
+
+impl Event {
+    fn read(value: &Value<'_>) -> Result<Self, String> {
+        if value.raw.len() > EVENT_BYTES_MAX {
+            return Err(format!("the event has more than {EVENT_BYTES_MAX} bytes"));
+        }
+        let Kind::Object(fields) = &value.kind else { return Err("an event must be a JSON object".to_owned()) };
+        if !is_event(value) {
+            return Err("it has no field of an IntelMQ event".to_owned());
+        }
+        if !fields.iter().any(|(key, member)| is_group(key, member)) {
+            return Self::of_flat(value);
+        }
+        let mut flat = ObjectWriter::default();
+        flatten("", fields, &mut flat)?;
+        let flat = flat.finish();
+        Self::of_flat(&json::parse(flat.as_bytes()).map_err(|error| format!("with flat keys: {}", error.fault))?)
+    }
+
+    fn of_flat(event: &Value<'_>) -> Result<Self, String> {
+        check(event)?;
+        let feed = feed_of(event).map(Cow::into_owned);
+        let victim_country = victim_country(event).filter(|_| is_routable(event));
+        // Strings have their line breaks escaped, so these are white space.
+        let json = event.raw.replace(['\n', '\r'], "");
+        Ok(Self { json, feed, victim_country, is_served: event.get(OBJECT).is_some() })
+    }
+}
+
+/// Why a flat event is invalid.
+pub(super) fn check(event: &Value<'_>) -> Result<(), String> {
+    let fields = fields_of(event);
+    if fields.is_empty() || fields.len() > FIELDS_MAX {
+        return Err(format!("an event must have 1 to {FIELDS_MAX} fields"));
+    }
+    if event.get("__type").is_some_and(|name| name.raw != "\"Event\"") {
+        return Err("`__type` must be `Event`; send a report through its parser first".to_owned());
+    }
+    if feed_of(event).is_some_and(|name| name.len() > FEED_BYTES_MAX) {
+        return Err(format!("`{FEED}` has more than {FEED_BYTES_MAX} bytes"));
+    }
+    for (key, value) in fields {
+        // Nested, a victim's address or a label would not be seen for what it is.
+        let checked = if is_group(key, value) { Err("written with flat keys") } else { Ok(()) };
+        let checked = checked.and_then(|()| FieldType::of(key).map_or(Ok(()), |of_key| of_key.check(value)));
+        checked.map_err(|expected| format!("`{}` must be {expected}", printable(key)))?;
+    }
+    Ok(())
+}
+
+pub(super) fn fields_of<'v, 'a>(event: &'v Value<'a>) -> &'v [(Cow<'a, str>, Value<'a>)] {
+    if let Kind::Object(fields) = &event.kind { fields } else { &[] }
+}
+
+pub(super) fn feed_of<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
+    event.get(FEED)?.text_or_number().filter(|name| !name.is_empty())
+}
+
+/// The country of the source, if that is a victim.
+pub(super) fn victim_country(event: &Value<'_>) -> Option<Country> {
+    let code = event.get("source.geolocation.cc").filter(|_| Source::of_event(event) == Source::Victim)?.text()?;
+    Country::parse(&code.to_ascii_uppercase()).ok()
+}
+
+/// Whether a member holds fields: `"source": {"ip": ...}`, or all of `extra` in one string.
+fn is_group(key: &str, member: &Value<'_>) -> bool {
+    const GROUPS: [&str; 9] =
+        ["classification", "destination", "event_description", "feed", "malware", "misp", "protocol", "source", "time"];
+    let is_object = matches!(member.kind, Kind::Object(_));
+    let is_in_group = || GROUPS.contains(&key.split('.').next().unwrap_or_default()) && FieldType::of(key).is_none();
+    if key == "extra" { is_object || member.raw.starts_with("\"{") } else { is_object && is_in_group() }
+}
+
+fn flatten(prefix: &str, fields: &[(Cow<'_, str>, Value<'_>)], flat: &mut ObjectWriter) -> Result<(), String> {
+    for (key, member) in fields {
+        let key = format!("{prefix}{key}");
+        match (is_group(&key, member), member.text()) {
+            (false, _) => flat.put(&key, member.raw),
+            (true, None) => flatten(&format!("{key}."), fields_of(member), flat)?,
+            (true, Some(text)) => {
+                let extra = json::parse(text.as_bytes()).map_err(|error| format!("`extra`: {}", error.fault))?;
+                flatten("extra.", fields_of(&extra), flat)?;
+            }
+        }
+        // Long keys are repeated for each field below them.
+        if flat.text.len() > 2 * EVENT_BYTES_MAX {
+            return Err(format!("the event has more than {EVENT_BYTES_MAX} bytes"));
+        }
+    }
+    Ok(())
+}
+
+/// Writes a JSON object from keys and JSON texts.
+#[derive(Default)]
+pub(super) struct ObjectWriter {
+    text: String,
+    added: HashSet<String>,
+}
+
+impl ObjectWriter {
+    pub(super) fn put(&mut self, key: &str, json: &str) {
+        self.text.push(if self.text.is_empty() { '{' } else { ',' });
+        write_key(key, &mut self.text);
+        self.text.extend([":", json]);
+    }
+
+    pub(super) fn put_text(&mut self, key: &str, text: &str) {
+        self.put(key, &quoted(text));
+    }
+
+    /// Like [`Self::put`], unless this key was added in the same way before.
+    pub(super) fn put_once(&mut self, key: String, json: &str) {
+        if !self.added.contains(&key) {
+            self.put(&key, json);
+            self.added.insert(key);
+        }
+    }
+
+    pub(super) fn finish(self) -> String {
+        if self.text.is_empty() { "{}".to_owned() } else { self.text + "}" }
+    }
+}
+
+pub(super) fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}

@@ -1,0 +1,166 @@
+//! Any object as IntelMQ events: its own if it is a batch, else one for each indicator.
+//!
+//! IntelMQ's JSON parser gives up on a whole download at the first field that it does not know, so such fields move to `extra`.
+
+use cresset_protocol::object::coarser::CoarserForm;
+use cresset_protocol::object::cti::{PathStep, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::view::VerifiedView;
+use jiff::Timestamp;
+
+use super::batch::EVENTS;
+use super::events::{ObjectWriter, fields_of, quoted};
+use super::harmonization::{FEED, FieldType, HUB, OBJECT, Source, TAGS, TYPE};
+use super::labels::write_labels;
+use super::schema::INTELMQ_MEDIA_TYPE;
+use crate::fields::texts;
+use crate::format::RebuildError;
+use crate::indicator::{Indicator, indicators};
+use crate::json::{self, Member, Value};
+use crate::labels::{condition_tags, four_colours};
+use crate::observable::Observable;
+use crate::registry::Formats;
+
+/// Gives each event of a view as one line of JSON, in the same order each time. `hub` is its origin, if that may be named.
+///
+/// Returns how many indicators have no event: those that are not for detection, and types for which IntelMQ has no field.
+///
+/// # Errors
+/// A batch whose fields make no events.
+pub fn export(
+    formats: &Formats,
+    view: &VerifiedView,
+    hub: Option<&str>,
+    mut emit: impl FnMut(String),
+) -> Result<usize, RebuildError> {
+    let mut finish = |mut event: ObjectWriter| {
+        event.put_text(OBJECT, &view.share().uuid.hyphenated());
+        hub.inspect(|hub| event.put_text(HUB, hub));
+        emit(event.finish());
+    };
+    let (schema, container) =
+        (formats.schema(&view.share().media_type), view.units().of_kind(UnitKind::Container).next());
+    if view.share().media_type == INTELMQ_MEDIA_TYPE {
+        let notify = [PathStep::Key("notify".into())];
+        let is_notification = container.is_some_and(|unit| unit.attributes.iter().any(|field| field.path == notify));
+        let visit = |member| of_member(&member, is_notification).map(&mut finish);
+        return json::each_member(view.units(), &[EVENTS], visit).map(|()| 0);
+    }
+    // Only the container's: a title in a unit of its own can be stricter than the label that an event gets.
+    let of_container = |schema: &dyn Schema, role| Some(texts(schema, container.as_ref()?, role).next()?.into_owned());
+    let (title, creator) = (of_container(schema, FieldRoles::TITLE), of_container(schema, FieldRoles::CREATOR_NAME));
+    let mut skipped = 0;
+    for indicator in indicators(schema, view) {
+        let Some(mut event) = of_indicator(&indicator) else {
+            skipped += 1;
+            continue;
+        };
+        title.as_ref().inspect(|title| event.put_text("event_description.text", title));
+        creator.as_ref().inspect(|creator| event.put_text(FEED, creator));
+        finish(event);
+    }
+    Ok(skipped)
+}
+
+fn of_member(member: &Member, is_notification: bool) -> Result<ObjectWriter, RebuildError> {
+    let (stored, mut event) =
+        (json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?, ObjectWriter::default());
+    for (key, value) in fields_of(&stored) {
+        let served = if is_readable(key, value) { None } else { Some(extra_key(key)) };
+        match served.as_deref().unwrap_or(key) {
+            "tlp" | OBJECT | HUB => {}
+            key if key.starts_with("extra.") => event.put_once(key.to_owned(), value.raw),
+            key => event.put(key, value.raw),
+        }
+    }
+    for (path, form, token) in &member.generalised {
+        let Some(PathStep::Key(key)) = path.first() else { continue };
+        let (key, token) = generalised(key, *form, token);
+        if stored.get(&key).is_none() {
+            event.put_once(key, &token);
+        }
+    }
+    event.put_text("tlp", colour(&member.marking, is_notification));
+    Ok(event)
+}
+
+/// A notification is limited to its victims' country, where it has to reach them: that alone does not make it RED.
+fn colour(marking: &Marking, is_notification: bool) -> &'static str {
+    let is_plain = marking.tlp == Tlp::Amber && marking.groups.is_none() && marking.releasable_to_hubs.is_none();
+    if is_notification && is_plain { four_colours(marking.tlp) } else { write_labels(marking).labels }
+}
+
+/// Whether IntelMQ takes a field as it is.
+fn is_readable(key: &str, value: &Value<'_>) -> bool {
+    match key {
+        "__type" => value.raw == "\"Event\"",
+        TYPE => value.text().is_some_and(|name| Source::of(&name).is_some()),
+        _ if key.starts_with("extra.") => extra_key(key) == key,
+        _ => FieldType::of(key).is_some_and(|of_key| of_key.check(value).is_ok()),
+    }
+}
+
+/// A key below `extra` in the characters that IntelMQ allows.
+fn extra_key(key: &str) -> String {
+    let allowed = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
+    let parts = key.strip_prefix("extra.").unwrap_or(key).split('.');
+    let parts = parts.map(|part| if part.is_empty() { "_".to_owned() } else { part.chars().map(allowed).collect() });
+    parts.fold("extra".to_owned(), |key, part| key + "." + &part)
+}
+
+/// The field for a value of which only a coarser form is shown.
+fn generalised(key: &str, form: CoarserForm, token: &str) -> (String, String) {
+    match (key.strip_suffix(".ip").filter(|side| ["source", "destination"].contains(side)), form) {
+        (Some(side), CoarserForm::Network) => (format!("{side}.network"), token.to_owned()),
+        (Some(side), CoarserForm::AutonomousSystem) => (format!("{side}.asn"), token.replacen("AS", "", 1)),
+        (Some(side), CoarserForm::Country) => (format!("{side}.geolocation.cc"), token.to_owned()),
+        _ => (extra_key(&format!("generalised.{key}")), token.to_owned()),
+    }
+}
+
+fn of_indicator(indicator: &Indicator) -> Option<ObjectWriter> {
+    let fields: Vec<_> = indicator.observables.iter().flat_map(fields_for).collect();
+    if fields.is_empty() || !indicator.to_detect {
+        return None;
+    }
+    let (marking, mut event) = (&indicator.marking, ObjectWriter::default());
+    let classification = match fields.iter().all(|(key, _)| key.starts_with("malware.")) {
+        _ if marking.exercise => "test",
+        true => "malware",
+        false => "blacklist",
+    };
+    event.put_text("__type", "Event");
+    event.put_text(TYPE, classification);
+    fields.into_iter().for_each(|(key, json)| event.put_once(key.to_owned(), &json));
+    let seen = i64::try_from(indicator.first_seen.unwrap_or(indicator.modified)).ok();
+    let seen = seen.and_then(|seconds| Timestamp::from_second(seconds).ok());
+    seen.inspect(|time| event.put_text("time.source", &time.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string()));
+    indicator.comment.as_ref().inspect(|comment| event.put_text("comment", comment));
+    event.put_text("tlp", write_labels(marking).labels);
+    let tags = [marking.pap.label().to_owned()].into_iter().chain(condition_tags(marking));
+    event.put(TAGS, &serde_json::Value::from_iter(tags).to_string());
+    Some(event)
+}
+
+/// Keys with JSON texts.
+fn fields_for(observable: &Observable) -> Vec<(&'static str, String)> {
+    let written = observable.to_string();
+    let key = match observable {
+        Observable::Address(address) if !address.is_unspecified() => "source.ip",
+        Observable::Network(_) => "source.network",
+        Observable::Domain(_) => "source.fqdn",
+        Observable::Url(url) if url.host().is_some() => "source.url",
+        Observable::Mailbox(_) => "source.account",
+        Observable::Digest(_) if written.len() == 32 => "malware.hash.md5",
+        Observable::Digest(_) if written.len() == 40 => "malware.hash.sha1",
+        Observable::Digest(_) if written.len() == 64 => "malware.hash.sha256",
+        Observable::Service(host, port) => {
+            let mut fields = fields_for(&host.clone().into());
+            fields.extend((!fields.is_empty()).then(|| ("source.port", port.to_string())));
+            return fields;
+        }
+        _ => return Vec::new(),
+    };
+    vec![(key, quoted(&written))]
+}

@@ -1,0 +1,187 @@
+//! IntelMQ as a [`Format`].
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::object::cti::PathStep;
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::view::VerifiedView;
+
+use super::batch::{Batch, EVENTS, SKIPPED, batches_of_file, inside, is_batch};
+use super::events::{ObjectWriter, check, fields_of, invalid_json, quoted};
+use super::harmonization::TAGS;
+use super::labels::{is_intelmq, stated_by};
+use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
+use super::units::{Marker, object_of};
+use crate::correction::{CorrectError, Corrected, Correction};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
+use crate::json::{self, Value};
+use crate::labels::four_colours;
+
+/// Batches of IntelMQ events.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct IntelMqFormat;
+
+impl Format for IntelMqFormat {
+    fn media_type(&self) -> &'static str {
+        INTELMQ_MEDIA_TYPE
+    }
+
+    fn recognises(&self, sample: &Sample<'_>) -> bool {
+        sample.object().is_some_and(is_intelmq)
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        &IntelMqSchema
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+        json::parse_sequence(native)?.map(|batch| object_of(&batch?)).collect()
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        let (mut document, events) = (json::rebuild(view.units())?, [PathStep::Key(EVENTS.into())]);
+        if !document.contains(&events) {
+            document.insert(&events, "[]")?;
+        }
+        Ok(document.finish().unwrap_or_default())
+    }
+
+    fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
+        json::generalised_losses(view.units())
+    }
+
+    fn normalise(&self, text: Vec<u8>, hub: &Context<'_>) -> Result<Normalised, IntakeError> {
+        // Parsing the start of a large array would mean parsing all of it.
+        let is_object = text.trim_ascii_start().starts_with(b"{");
+        let first = json::parse_sequence(&text).ok().filter(|_| is_object).and_then(|mut values| values.next()?.ok());
+        if !first.is_some_and(|first| is_batch(&first)) {
+            return Ok(Normalised { document: batches_of_file(&text, hub.secret)?.into(), lacks_timestamp: true });
+        }
+        let mut lacks_timestamp = false;
+        each_batch(&text, |_, batch, events| {
+            lacks_timestamp |= batch.timestamp.is_none();
+            events.members().try_for_each(|event| check(&event).map_err(|cause| invalid(&text, &event, cause)))
+        })?;
+        Ok(Normalised { document: text, lacks_timestamp })
+    }
+
+    fn summarise(&self, document: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+        let mut summaries = Vec::new();
+        each_batch(document, |whole, batch, events| {
+            let digest = batch.timestamp.is_none().then(|| NATIVE.digest(&[whole.raw.as_bytes()]));
+            let label = label_of(&batch, events);
+            summaries.push(Summary {
+                uuid: Some(batch.uuid),
+                timestamp: batch.timestamp,
+                digest,
+                label,
+                distribution: None,
+            });
+            Ok(())
+        })?;
+        Ok(summaries)
+    }
+
+    fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+        let (mut amended, mut amendments) = (String::with_capacity(document.len()), amendments.iter());
+        each_batch(&document, |whole, batch, events| {
+            let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
+            let (default_tlp, timestamp) = (batch.default_tlp.or(label), timestamp.or(batch.timestamp));
+            let batch = Batch { default_tlp, timestamp, ..batch };
+            amended.extend([batch.write_with(inside(events), whole.get(SKIPPED).map(|list| list.raw)).as_str(), "\n"]);
+            Ok(())
+        })?;
+        Ok(amended.into())
+    }
+
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+        let document = json::parse_large(native)?;
+        let (batch, events) = Batch::read(&document).map_err(|_| CorrectError::Unsupported)?;
+        let timestamp = batch.timestamp.and_then(|version| version.checked_add(1)).ok_or(CorrectError::NoVersion)?;
+        let (corrected, at_the_source) = match correction {
+            Correction::Label(tlp) => {
+                let unreadable = |event: &Value<'_>| stated_by(event, &mut Vec::new()).tlp.is_none();
+                let label = quoted(tlp.label().trim_start_matches("TLP:"));
+                let corrected = rewrite(events, |event| Ok(unreadable(event).then(|| ("tlp", label.clone()))))?;
+                (corrected.ok_or(CorrectError::Labelled)?, format!("set `tlp` to {}", four_colours(*tlp)))
+            }
+            Correction::Role { elements, role } => {
+                let tag = IdentifierRole::tag(*role).ok_or(CorrectError::NoRole)?;
+                let mut marker = Marker::new(&batch).map_err(|_| CorrectError::Unsupported)?;
+                let corrected = rewrite(events, |event| {
+                    let (uuid, _) = marker.next(event).map_err(|_| CorrectError::Unsupported)?;
+                    Ok(elements.contains(&uuid).then(|| (TAGS, with_tag(event, tag))))
+                })?;
+                let advice = format!("set `classification.type`, or add `{tag}` to `{TAGS}`");
+                (corrected.ok_or(CorrectError::NoElement)?, advice)
+            }
+        };
+        Ok(Corrected { native: Batch { timestamp: Some(timestamp), ..batch }.write(&corrected).into(), at_the_source })
+    }
+
+    fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
+        let by_digest = |batch: Value<'n>| (NATIVE.digest(&[batch.raw.as_bytes()]), batch.raw.as_bytes());
+        Ok(json::parse_sequence(native)?.map(|batch| batch.map(by_digest)).collect::<Result<_, _>>()?)
+    }
+}
+
+/// Visits each batch of a document: all of it, its own fields and its events.
+fn each_batch(
+    text: &[u8],
+    mut visit: impl FnMut(&Value<'_>, Batch, &Value<'_>) -> Result<(), IntakeError>,
+) -> Result<(), IntakeError> {
+    for whole in json::parse_sequence(text).map_err(|error| invalid_json(text, error))? {
+        let whole = whole.map_err(|error| invalid_json(text, error))?;
+        let (batch, events) = Batch::read(&whole).map_err(|error| invalid(text, &whole, error.to_string()))?;
+        visit(&whole, batch, events)?;
+    }
+    Ok(())
+}
+
+fn invalid(text: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
+    let offset = value.raw.as_ptr().addr().saturating_sub(text.as_ptr().addr());
+    IntakeError::new(cause, "correct it there, or publish the events without their batch").at(text, offset)
+}
+
+/// A label can be added as long as any event has none.
+fn label_of(batch: &Batch, events: &Value<'_>) -> StatedLabel {
+    let mut widest = None;
+    for event in events.members() {
+        let stated = stated_by(&event, &mut Vec::new());
+        match stated.tlp.or(batch.default_tlp).filter(|_| stated.held.is_none()) {
+            None if stated.held.is_none() => return StatedLabel::Absent,
+            tlp => widest = widest.into_iter().chain(tlp).min(),
+        }
+    }
+    widest.map_or(StatedLabel::Unreadable, StatedLabel::Tag)
+}
+
+/// The events with commas between them, each with the field that `change` gives for it; `None` if it gives none.
+fn rewrite(
+    events: &Value<'_>,
+    mut change: impl FnMut(&Value<'_>) -> Result<Option<(&'static str, String)>, CorrectError>,
+) -> Result<Option<String>, CorrectError> {
+    let (mut written, mut is_changed) = (Vec::new(), false);
+    for event in events.members() {
+        let Some((changed, json)) = change(&event)? else {
+            written.push(Cow::Borrowed(event.raw));
+            continue;
+        };
+        let mut writer = ObjectWriter::default();
+        let kept = fields_of(&event).iter().filter(|(key, _)| key != changed);
+        kept.for_each(|(key, value)| writer.put(key, value.raw));
+        writer.put(changed, &json);
+        written.push(writer.finish().into());
+        is_changed = true;
+    }
+    Ok(is_changed.then(|| written.join(",")))
+}
+
+fn with_tag(event: &Value<'_>, tag: &str) -> String {
+    let tags = event.get(TAGS).into_iter().flat_map(Value::members).map(|known| known.raw.to_owned());
+    format!("[{}]", tags.chain([quoted(tag)]).collect::<Vec<_>>().join(","))
+}

@@ -1,0 +1,167 @@
+//! The fields of IntelMQ 3 and their types, and what a classification says about the source of an event.
+
+use std::net::IpAddr;
+
+use cresset_protocol::object::marking::IdentifierRole;
+use ipnet::IpNet;
+
+use crate::fields::seconds;
+use crate::json::{Kind, Value};
+use crate::observable::DomainName;
+
+/// Machine tags of an event, as MISP has them: `PAP:GREEN`, `cresset:identifier="victim"`.
+pub(super) const TAGS: &str = "extra.cresset_tags";
+/// In a served event: the object that it comes from.
+pub(super) const OBJECT: &str = "extra.cresset_object";
+/// In a served event: the hub that published it.
+pub(super) const HUB: &str = "extra.cresset_hub";
+pub(super) const TYPE: &str = "classification.type";
+pub(super) const FEED: &str = "feed.name";
+
+/// The type of a harmonised field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FieldType {
+    Text,
+    Address,
+    Network,
+    Domain,
+    Url,
+    Country,
+    Time,
+    Integer,
+    Number,
+    Boolean,
+    /// `extra.*`, and `tlp`, whose invalid values hold the event for review.
+    Any,
+}
+
+impl FieldType {
+    /// `None` for a key that IntelMQ does not have.
+    pub(super) fn of(key: &str) -> Option<Self> {
+        let (group, name) = key.split_once('.').unwrap_or(("", key));
+        Some(match (group, name) {
+            ("source" | "destination", name) => return Self::of_endpoint(name),
+            ("extra", _) | ("", "tlp" | "output") => Self::Any,
+            ("time", "source" | "observation") => Self::Time,
+            ("feed" | "event_description", "url") | ("", "screenshot_url") => Self::Url,
+            ("feed", "accuracy") => Self::Number,
+            ("", "rtir_id") => Self::Integer,
+            ("", "__type" | "comment" | "event_hash" | "raw" | "status")
+            | ("classification", "identifier" | "taxonomy" | "type")
+            | ("event_description", "target" | "text")
+            | ("feed", "code" | "documentation" | "name" | "provider")
+            | ("malware", "hash.md5" | "hash.sha1" | "hash.sha256" | "name" | "version")
+            | ("misp", "attribute_uuid" | "event_uuid")
+            | ("protocol", "application" | "transport") => Self::Text,
+            _ => return None,
+        })
+    }
+
+    fn of_endpoint(name: &str) -> Option<Self> {
+        Some(match name {
+            "ip" | "local_ip" => Self::Address,
+            "network" => Self::Network,
+            "fqdn" | "reverse_dns" => Self::Domain,
+            "url" => Self::Url,
+            "allocated" => Self::Time,
+            "asn" | "port" => Self::Integer,
+            "tor_node" => Self::Boolean,
+            "geolocation.cc" | "geolocation.cymru_cc" | "geolocation.geoip_cc" => Self::Country,
+            "geolocation.latitude" | "geolocation.longitude" => Self::Number,
+            "abuse_contact" | "account" | "as_name" | "domain_suffix" | "local_hostname" | "registry" | "urlpath" => {
+                Self::Text
+            }
+            "geolocation.city" | "geolocation.country" | "geolocation.region" | "geolocation.state" => Self::Text,
+            _ => return None,
+        })
+    }
+
+    /// What a value should have been, if it is not of this type. Like IntelMQ, it takes numbers in quotes and ignores empty values.
+    pub(super) fn check(self, value: &Value<'_>) -> Result<(), &'static str> {
+        if self == Self::Any || is_empty(value) {
+            return Ok(());
+        }
+        let text = value.text_or_number();
+        let is = |accepts: fn(&str) -> bool| text.as_deref().is_some_and(accepts);
+        let (is_valid, expected) = match self {
+            Self::Any | Self::Text => (text.is_some(), "a string"),
+            Self::Address => (is(|text| text.parse::<IpAddr>().is_ok()), "an IP address"),
+            Self::Network => (is(|text| text.parse::<IpNet>().is_ok() || text.parse::<IpAddr>().is_ok()), "a network"),
+            Self::Domain => (is(is_host_name), "a domain name"),
+            Self::Url => (is(|text| text.split_once("://").is_some_and(|(_, rest)| !rest.is_empty())), "a URL"),
+            Self::Country => (is(|text| text.len() == 2 && text.is_ascii()), "a country code of two letters"),
+            Self::Time => (is(|text| seconds(text).is_some() || text.starts_with("19")), "a time in ISO 8601"),
+            Self::Integer => (is(|text| text.parse::<i64>().is_ok()), "an integer"),
+            Self::Number => (is(|text| text.parse::<f64>().is_ok()), "a number"),
+            Self::Boolean => (matches!(value.raw, "true" | "false" | "0" | "1"), "true or false"),
+        };
+        if is_valid { Ok(()) } else { Err(expected) }
+    }
+}
+
+/// IntelMQ also takes names of one label, such as `localhost`.
+fn is_host_name(text: &str) -> bool {
+    let is_plain = |label: &str| (1..64).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_plain = text.trim_matches('.').split('.').all(is_plain) && !text.contains([':', '/', '?', '#']);
+    if text.is_ascii() { is_plain && text.parse::<IpAddr>().is_err() } else { DomainName::read(text).is_some() }
+}
+
+/// Values that IntelMQ drops.
+pub(super) fn is_empty(value: &Value<'_>) -> bool {
+    value.kind == Kind::Scalar && matches!(value.raw, "null" | "\"\"" | "\"-\"" | "\"N/A\"")
+}
+
+/// What `source.*` is, by `classification.type` (Reference Security Incident Taxonomy).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// A machine that attacks others.
+    Attacker,
+    /// A server or name that victims are led to.
+    Infrastructure,
+    /// Public infrastructure and unlawful content: shared, but no reason to block.
+    Informational,
+    /// A system that is infected, compromised or vulnerable.
+    Victim,
+    /// The classification does not say.
+    Unknown,
+}
+
+impl Source {
+    /// `None` for a type that IntelMQ does not have.
+    pub(super) fn of(classification: &str) -> Option<Self> {
+        Some(match classification {
+            "brute-force" | "ddos" | "dos" | "exploit" | "ids-alert" | "sabotage" | "scanner" | "sniffing" | "spam" => {
+                Self::Attacker
+            }
+            "blacklist" | "c2-server" | "dga-domain" | "malware" | "malware-configuration" => Self::Infrastructure,
+            "malware-distribution" | "masquerade" | "phishing" | "social-engineering" => Self::Infrastructure,
+            "copyright" | "harmful-speech" | "proxy" | "tor" | "violence" => Self::Informational,
+            "application-compromise" | "burglary" | "data-leak" | "data-loss" | "ddos-amplifier" => Self::Victim,
+            "infected-system" | "information-disclosure" | "misconfiguration" | "outage" => Self::Victim,
+            "potentially-unwanted-accessible" | "privileged-account-compromise" | "system-compromise" => Self::Victim,
+            "unauthorised-information-access" | "unauthorised-information-modification" => Self::Victim,
+            "unauthorized-use-of-resources" | "unprivileged-account-compromise" => Self::Victim,
+            "vulnerable-system" | "weak-crypto" => Self::Victim,
+            "other" | "test" | "undetermined" => Self::Unknown,
+            // The names of IntelMQ 2, which IntelMQ 3 still reads.
+            "c&c" | "c2server" | "dga domain" | "malware configuration" => Self::Infrastructure,
+            "ids alert" => Self::Attacker,
+            "backdoor" | "botnet drone" | "compromised" | "defacement" | "infected system" | "leak" => Self::Victim,
+            "ransomware" | "vulnerable client" | "vulnerable service" => Self::Victim,
+            "unknown" => Self::Unknown,
+            _ => return None,
+        })
+    }
+
+    pub(super) fn of_event(event: &Value<'_>) -> Self {
+        event.get(TYPE).and_then(Value::text).and_then(|name| Self::of(&name)).unwrap_or(Self::Unknown)
+    }
+
+    pub(super) const fn role(self) -> IdentifierRole {
+        match self {
+            Self::Attacker | Self::Infrastructure | Self::Informational => IdentifierRole::Attacker,
+            Self::Victim => IdentifierRole::Victim,
+            Self::Unknown => IdentifierRole::Unknown,
+        }
+    }
+}

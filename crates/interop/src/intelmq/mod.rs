@@ -1,0 +1,20 @@
+//! IntelMQ: flat events with a field `tlp` of four colours. A batch of them is one object.
+
+mod batch;
+mod events;
+mod export;
+mod format;
+mod harmonization;
+mod labels;
+mod schema;
+#[cfg(test)]
+mod tests;
+mod units;
+
+pub use batch::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, Batch};
+pub use events::{EVENT_BYTES_MAX, Event, read_events};
+pub use export::export;
+pub use format::IntelMqFormat;
+pub use labels::{SAYABLE, read_labels, write_labels};
+pub(crate) use labels::{is_intelmq, is_lines, read_document, read_lines};
+pub use schema::INTELMQ_MEDIA_TYPE;

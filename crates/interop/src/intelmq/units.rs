@@ -1,0 +1,236 @@
+//! Cuts a batch into units: one for each event, and further ones for its parts that are handled differently.
+//!
+//! The keys of an event are flat, so a unit is a group of sibling fields rather than a subtree.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::codec;
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::limits::UNIT_ATTRIBUTES_MAX;
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, Path, PathStep, Unit, UnitKind, path_octets};
+use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::units::Units;
+use uuid::Uuid;
+
+use super::batch::{Batch, EVENTS, SKIPPED};
+use super::events::{check, feed_of, fields_of, victim_country};
+use super::harmonization::{FieldType, Source, TAGS, is_empty};
+use super::labels::{FORMAT, stated_by};
+use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
+use crate::format::{ParseError, Parsed, Warning};
+use crate::json::{Kind, Value};
+use crate::labels::printable;
+
+/// Warnings about the labels of one batch.
+const WARNINGS_MAX: usize = 20;
+/// Bytes of the keys of one event, counted for each value below them.
+const KEY_BYTES_MAX: usize = 4 << 20;
+
+/// Gives each event of a batch its marking and its UUID.
+pub(super) struct Marker<'b> {
+    batch: &'b Batch,
+    /// For each marking, a namespace and the events so far. Counting by marking leaves no gap where an event is withheld.
+    classes: BTreeMap<Marking, (Uuid, u32)>,
+    /// What holds for everything in a victims' notification.
+    notification: Option<Marking>,
+    pub(super) warnings: Vec<Warning>,
+}
+
+impl<'b> Marker<'b> {
+    pub(super) fn new(batch: &'b Batch) -> Result<Self, ParseError> {
+        // In place of the victim's role, which no policy releases: the same readers at the other hub, and no block list.
+        let to =
+            |country| Handling { pap: Pap::Red, releasable_to: Some([country].into()), ..Handling::new(Tlp::Amber) };
+        let notification = batch.notify.map(|country| Marking::stated(to(country))).transpose()?;
+        Ok(Self { batch, classes: BTreeMap::new(), notification, warnings: Vec::new() })
+    }
+
+    pub(super) fn next(&mut self, event: &Value<'_>) -> Result<(ObjectUuid, Marking), ParseError> {
+        let mut stated = stated_by(event, &mut self.warnings);
+        self.warnings.dedup();
+        self.warnings.truncate(WARNINGS_MAX);
+        stated.tlp = stated.tlp.or(self.batch.default_tlp);
+        let is_notified = self.batch.notify.is_some() && victim_country(event) == self.batch.notify;
+        let classified = if is_notified { IdentifierRole::Attacker } else { Source::of_event(event).role() };
+        let role = match stated.role {
+            Some(tagged) if classified == IdentifierRole::Unknown => tagged,
+            tagged => classified.max(tagged.unwrap_or(classified)),
+        };
+        stated.role = (role != IdentifierRole::Attacker).then_some(role);
+        let marking = stated.marking()?;
+        let marking = self.notification.as_ref().map_or_else(|| marking.clone(), |all| marking.merge(all));
+        let namespace = |marking: &Marking| Uuid::new_v5(&Uuid::from_bytes(self.batch.uuid.0), &codec::encode(marking));
+        let (namespace, count) = self.classes.entry(marking.clone()).or_insert_with_key(|it| (namespace(it), 0));
+        *count += 1;
+        Ok((ObjectUuid(Uuid::new_v5(namespace, &count.to_be_bytes()).into_bytes()), marking))
+    }
+
+    /// Whoever gets any event needs the container, so it has the widest of their labels.
+    fn container(&self) -> Result<Marking, ParseError> {
+        let widest = self.classes.keys().map(|marking| (marking.tlp, !marking.tlp_is_default)).min();
+        let (tlp, is_stated) = widest.unwrap_or((Tlp::AmberStrict, false));
+        let pap = self.classes.keys().map(|marking| marking.pap).min().unwrap_or(Pap::Amber);
+        let marking = Marking::stated(Handling { pap, tlp_is_default: !is_stated, ..Handling::new(tlp) })?;
+        Ok(self.notification.as_ref().map_or_else(|| marking.clone(), |all| marking.merge(all)))
+    }
+}
+
+/// Parses one batch.
+pub(super) fn object_of(document: &Value<'_>) -> Result<Parsed, ParseError> {
+    let (batch, events) = Batch::read(document)?;
+    let (mut marker, mut units) = (Marker::new(&batch)?, Units::default());
+    let victim =
+        Handling { pap: Pap::Clear, identifier_role: Some(IdentifierRole::Victim), ..Handling::new(Tlp::Clear) };
+    let victim = Marking::stated(victim)?;
+    for event in events.members() {
+        check(&event).map_err(|_| ParseError::NotThisFormat { format: FORMAT, reason: "an event is invalid" })?;
+        // Defaults and limits by source apply to whole objects.
+        if feed_of(&event).is_some_and(|feed| Some(feed.as_ref()) != batch.feed.as_deref()) {
+            return Err(ParseError::NotThisFormat { format: FORMAT, reason: "an event is not of the batch's `feed`" });
+        }
+        let (uuid, marking) = marker.next(&event)?;
+        units.extend(units_of_event(&event, uuid, &marking, &victim)?);
+    }
+    let marking = marker.container()?;
+    let mut container = unit(UnitKind::Container, "batch", &marking);
+    container.uuid = Some(batch.uuid);
+    for (key, value) in fields_of(document).iter().filter(|(key, _)| ![EVENTS, SKIPPED].contains(&key.as_ref())) {
+        let mut path = vec![PathStep::Key(key.as_ref().into())];
+        match key.as_ref() {
+            "tags" => units.extend(tag_units(&mut path, value, &marking)?),
+            _ => add_leaves(&mut container, &mut path, value, &mut 0)?,
+        }
+    }
+    let mut warnings = marker.warnings;
+    warnings.extend(document.get(SKIPPED).into_iter().flat_map(Value::members).map(|skipped| Warning::InvalidEvent {
+        line: skipped.get("line").and_then(|line| line.raw.parse().ok()).unwrap_or_default(),
+        cause: printable(&skipped.get("cause").and_then(Value::text).unwrap_or_default()),
+    }));
+    warnings.extend(batch.timestamp.is_none().then_some(Warning::NoVersion));
+    let object = CtiObject {
+        uuid: batch.uuid,
+        version: ObjectVersion(batch.timestamp.unwrap_or_default()),
+        media_type: INTELMQ_MEDIA_TYPE.to_owned(),
+        kind: if batch.notify.is_some() { ObjectKind::VictimNotification } else { ObjectKind::Intelligence },
+        // A label that is agreed for a feed must not widen a notification.
+        source: batch.feed.clone().filter(|_| batch.notify.is_none()),
+        marking,
+        units: units.behind(container),
+        native_digest: NATIVE.digest(&[document.raw.as_bytes()]),
+    };
+    Ok(Parsed { object, warnings })
+}
+
+/// The event's own unit first, so that what detectors find in it restricts the others too.
+fn units_of_event(
+    event: &Value<'_>,
+    uuid: ObjectUuid,
+    marking: &Marking,
+    victim: &Marking,
+) -> Result<Vec<Unit>, ParseError> {
+    let source = Source::of_event(event);
+    let subject = subject_type(event, source);
+    let mut own = unit(UnitKind::Attribute, subject, marking);
+    own.uuid = Some(uuid);
+    let (mut national, mut others) = (unit(UnitKind::Other, NATIONAL, marking), Vec::new());
+    let stays_whole = marking.identifier_role == Some(IdentifierRole::Victim);
+    let (mut path, mut key_bytes) = (vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)], 0);
+    for (key, value) in fields_of(event) {
+        path.push(PathStep::Key(key.as_ref().into()));
+        let hash = hash_type(key).filter(|hash| *hash != subject && source != Source::Victim && !is_empty(value));
+        if let Some(hash) = hash {
+            let mut hash = unit(UnitKind::Attribute, hash, marking);
+            add_leaves(&mut hash, &mut path, value, &mut key_bytes)?;
+            others.push(hash);
+        } else if key == TAGS && value.members().next().is_some() {
+            others.extend(tag_units(&mut path, value, marking)?);
+        } else if !stays_whole && is_national(key, source) {
+            if key == "destination.ip" && !is_empty(value) {
+                (national.kind, national.type_name) = (UnitKind::Attribute, TARGET.to_owned());
+            }
+            add_leaves(&mut national, &mut path, value, &mut key_bytes)?;
+        } else {
+            add_leaves(&mut own, &mut path, value, &mut key_bytes)?;
+        }
+        path.pop();
+    }
+    if !national.attributes.is_empty() {
+        others.push(Unit { marking: marking.merge(victim), ..national });
+    }
+    Ok([own].into_iter().filter(|own| !own.attributes.is_empty()).chain(others).collect())
+}
+
+/// Whether a field stays in the country even if its event does not: the target of an attack, the inside of a network, the feed's own
+/// record and a hash over it, the feed's URL, which may hold a key, and whatever IntelMQ does not define.
+fn is_national(key: &str, source: Source) -> bool {
+    matches!(key, "raw" | "output" | "event_hash" | "feed.url")
+        || key.ends_with(".local_ip")
+        || key.ends_with(".local_hostname")
+        || (key.starts_with("destination.") && source != Source::Victim)
+        || FieldType::of(key).is_none()
+}
+
+/// The MISP type of what an event is about. A URL's host and address are context: others may share them.
+fn subject_type(event: &Value<'_>, source: Source) -> &'static str {
+    let has = |key: &str| event.get(key).is_some_and(|value| !is_empty(value));
+    let is_machine = matches!(source, Source::Attacker | Source::Victim);
+    let address = if is_machine { "ip-src" } else { "ip-dst" };
+    let candidates = [
+        (is_machine && has("source.ip"), address),
+        (has("source.url"), "url"),
+        (has("source.fqdn"), "domain"),
+        (has("source.ip") || has("source.network"), address),
+        (has("source.account"), "account"),
+        (has("malware.hash.sha256"), "sha256"),
+        (has("malware.hash.sha1"), "sha1"),
+        (has("malware.hash.md5"), "md5"),
+    ];
+    candidates.into_iter().find(|(is_there, _)| *is_there).map_or("event", |(_, name)| name)
+}
+
+fn unit(kind: UnitKind, type_name: &str, marking: &Marking) -> Unit {
+    Unit { kind, type_name: type_name.to_owned(), uuid: None, marking: marking.clone(), attributes: Vec::new() }
+}
+
+fn tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Result<Vec<Unit>, ParseError> {
+    let (mut units, mut key_bytes) = (Vec::new(), 0);
+    for (ordinal, tag) in (0..).zip(tags.members()) {
+        let mut unit = unit(UnitKind::Tag, "tag", marking);
+        path.push(PathStep::Ordinal(ordinal));
+        add_leaves(&mut unit, path, &tag, &mut key_bytes)?;
+        path.pop();
+        units.push(unit);
+    }
+    Ok(units)
+}
+
+/// Adds the scalars and empty containers of a value.
+fn add_leaves(unit: &mut Unit, path: &mut Path, value: &Value<'_>, key_bytes: &mut usize) -> Result<(), ParseError> {
+    let before = unit.attributes.len();
+    let mut below = |step, member: &Value<'_>| {
+        path.push(step);
+        add_leaves(unit, path, member, key_bytes)?;
+        path.pop();
+        Ok::<_, ParseError>(())
+    };
+    let leaf = match &value.kind {
+        Kind::Scalar => value.raw,
+        Kind::Object(members) => {
+            members.iter().try_for_each(|(key, member)| below(PathStep::Key(key.as_ref().into()), member))?;
+            "{}"
+        }
+        Kind::Array(_) | Kind::Long(_) => {
+            (0..).zip(value.members()).try_for_each(|(ordinal, member)| below(PathStep::Ordinal(ordinal), &member))?;
+            "[]"
+        }
+    };
+    if unit.attributes.len() == before {
+        *key_bytes += path_octets(path) as usize;
+        unit.attributes.push(Attribute { path: path.clone(), value: leaf.to_owned() });
+    }
+    if unit.attributes.len() > UNIT_ATTRIBUTES_MAX || *key_bytes > KEY_BYTES_MAX {
+        return Err(ParseError::Overfull);
+    }
+    Ok(())
+}
