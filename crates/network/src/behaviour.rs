@@ -24,6 +24,7 @@ pub(crate) const ROSTER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset
 pub(crate) const ENTRIES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/entries/1");
 pub(crate) const ENVELOPES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/envelopes/1");
 pub(crate) const DELIVER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/deliver/1");
+pub(crate) const RECEIPTS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/receipts/1");
 
 /// Requests are small; responses may fill a frame.
 const LOG_REQUEST_BYTES_MAX: usize = 1 << 10;

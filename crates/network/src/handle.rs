@@ -9,7 +9,7 @@ use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::sync::comparison::{Comparison, Stretch, WantedNote};
 use cresset_protocol::sync::engine::{MessageId, Verdict};
 use libp2p::{Multiaddr, Stream};
-use libp2p_stream::Control;
+use libp2p_stream::{Control, OpenStreamError};
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::frame::{self, Frame, FrameError};
 use super::messages::{
     Delivery, DeliveryAck, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head, LogRequest, LogResponse, PathRequest,
-    RangeHead, Refusal, RosterRequest, RosterResponse, RosterStanding,
+    RangeHead, Receipt, ReceiptsRequest, Refusal, RosterRequest, RosterResponse, RosterStanding,
 };
 use super::peers::{Peer, Peers};
 use super::serve::EnvelopeBytes;
@@ -319,6 +319,17 @@ impl NetworkHandle {
         Ok(frame::read_message(&mut stream).await?)
     }
 
+    /// Asks a hub what became of views that this hub has withdrawn.
+    ///
+    /// # Errors
+    /// As every request to a peer; [`RequestError::Unsupported`] from a hub that knows no withdrawals.
+    pub async fn receipts(&self, hub: HubId, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestError> {
+        let mut stream = self.open(hub, StreamKind::Receipts).await?;
+        frame::write_message(&mut stream, request).await?;
+        let receipts: Vec<Receipt> = frame::read_message(&mut stream).await?;
+        if receipts.len() == request.views.len() { Ok(receipts) } else { Err(RequestError::UnexpectedAnswer) }
+    }
+
     async fn open(&self, hub: HubId, kind: StreamKind) -> Result<Stream, RequestError> {
         let peer = self.peers.get(&hub).ok_or(RequestError::NotConnected)?;
         if peer.limited {
@@ -327,7 +338,10 @@ impl NetworkHandle {
         let mut control = self.control.clone();
         let opening = control.open_stream(peer.peer, kind.protocol());
         let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(|_| RequestError::TimedOut)?;
-        opened.map_err(|_| RequestError::NotConnected)
+        opened.map_err(|error| match error {
+            OpenStreamError::UnsupportedProtocol(_) => RequestError::Unsupported,
+            _ => RequestError::NotConnected,
+        })
     }
 
     async fn send(&self, command: Command) -> Result<(), RequestError> {
@@ -374,6 +388,9 @@ pub enum RequestError {
     /// Its session speaks only the roster protocol.
     #[error("the hub's session is limited to the roster")]
     Limited,
+    /// The hub runs a release without this protocol.
+    #[error("the hub does not speak this protocol")]
+    Unsupported,
     /// The network task has ended.
     #[error("the network is stopped")]
     Stopped,

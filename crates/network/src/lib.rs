@@ -45,7 +45,8 @@ pub use frame::FrameError;
 pub use handle::{NetworkHandle, Packages, RequestError, roster_push_bytes};
 pub use messages::{
     Delivery, DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head, LogRequest,
-    LogResponse, PathRequest, RangeHead, Refusal, RosterRequest, RosterResponse, RosterStanding,
+    LogResponse, PathRequest, RECEIPTS_PER_REQUEST_MAX, RangeHead, Receipt, ReceiptsRequest, Refusal, RosterRequest,
+    RosterResponse, RosterStanding,
 };
 pub use peers::Peer;
 pub use serve::{EnvelopeBytes, Serve};

@@ -4,7 +4,7 @@
 //! verifies them.
 
 use cresset_protocol::ids::{
-    HeaderDigest, LeafIndex, LogId, NodeHash, PolicyDigest, RosterDigest, RosterVersion, TreeSize,
+    HeaderDigest, LeafIndex, LogId, NodeHash, PolicyDigest, RosterDigest, RosterVersion, TreeSize, UnixSeconds,
 };
 use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::log::leaf::Leaf;
@@ -235,6 +235,45 @@ pub enum DeliveryAck {
     /// Durable, and the envelope is to be fetched.
     #[n(2)]
     WillFetch,
+}
+
+/// Views in one request of `/cresset/receipts/1`.
+pub const RECEIPTS_PER_REQUEST_MAX: usize = 512;
+
+/// Request of `/cresset/receipts/1`: what became of views that the asking hub has withdrawn.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct ReceiptsRequest {
+    /// Their leaves, answered in this order.
+    #[n(0)]
+    pub views: Vec<(LogId, LeafIndex)>,
+}
+
+/// What a hub says of its copy of a withdrawn view, from the most to the least reassuring. The proof is in its slot leaves.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(flat)]
+pub enum Receipt {
+    /// It never stored the object, and no longer relays its envelope.
+    #[n(0)]
+    NoCopy,
+    /// Destroyed at this time.
+    #[n(1)]
+    Destroyed(#[n(0)] UnixSeconds),
+    /// Kept and not served, because the class of the withdrawal asks no more.
+    #[n(2)]
+    Revoked,
+    /// Not served, and to be destroyed at this time.
+    #[n(3)]
+    Scheduled(#[n(0)] UnixSeconds),
+    /// Not served; a person decides whether it is destroyed.
+    #[n(4)]
+    AwaitsPerson,
+    /// Not served, and kept on this legal ground.
+    #[n(5)]
+    Held(#[n(0)] String),
+    /// The withdrawal has not arrived there.
+    #[n(6)]
+    Unaware,
 }
 
 /// Why a request is refused.

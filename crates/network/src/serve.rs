@@ -6,8 +6,8 @@ use cresset_protocol::ids::LeafIndex;
 use tokio::sync::Semaphore;
 
 use super::messages::{
-    Delivery, DeliveryAck, EntriesRequest, EnvelopeRange, LogRequest, LogResponse, Refusal, RosterRequest,
-    RosterResponse,
+    Delivery, DeliveryAck, EntriesRequest, EnvelopeRange, LogRequest, LogResponse, Receipt, ReceiptsRequest, Refusal,
+    RosterRequest, RosterResponse,
 };
 use super::peers::Peer;
 
@@ -39,6 +39,14 @@ pub trait Serve: Send + Sync + 'static {
     /// # Errors
     /// A [`Refusal`]; only `Busy` and `Failed` make the sender try again.
     fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, Refusal>;
+
+    /// What became of views that the peer has withdrawn, in the order of the request.
+    ///
+    /// # Errors
+    /// [`Refusal::NotAllowed`] for a view of another hub; by default for every request.
+    fn receipts(&self, _peer: &Peer, _request: &ReceiptsRequest) -> Result<Vec<Receipt>, Refusal> {
+        Err(Refusal::NotAllowed)
+    }
 }
 
 /// Bytes of an envelope.

@@ -1,4 +1,4 @@
-//! The serving side of `entries`, `envelopes` and `deliver`.
+//! The serving side of `entries`, `envelopes`, `deliver` and `receipts`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,12 @@ use libp2p::{PeerId, Stream, StreamProtocol};
 use libp2p_stream::{Control, IncomingStreams};
 use tokio::task::JoinSet;
 
-use super::behaviour::{DELIVER_PROTOCOL, ENTRIES_PROTOCOL, ENVELOPES_PROTOCOL};
+use super::behaviour::{DELIVER_PROTOCOL, ENTRIES_PROTOCOL, ENVELOPES_PROTOCOL, RECEIPTS_PROTOCOL};
 use super::frame::{self, Frame, FrameError};
-use super::messages::{Delivery, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, RangeHead, Refusal};
+use super::messages::{
+    Delivery, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, RECEIPTS_PER_REQUEST_MAX, RangeHead,
+    ReceiptsRequest, Refusal,
+};
 use super::peers::{Peer, Peers};
 use super::serve::{EnvelopeBytes, Serve, Server};
 use crate::rate_limit::{RateLimits, Resource};
@@ -31,16 +34,18 @@ pub(crate) enum StreamKind {
     Entries,
     Envelopes,
     Deliver,
+    Receipts,
 }
 
 impl StreamKind {
-    pub(crate) const ALL: [Self; 3] = [Self::Entries, Self::Envelopes, Self::Deliver];
+    pub(crate) const ALL: [Self; 4] = [Self::Entries, Self::Envelopes, Self::Deliver, Self::Receipts];
 
     pub(crate) fn protocol(self) -> StreamProtocol {
         match self {
             Self::Entries => ENTRIES_PROTOCOL,
             Self::Envelopes => ENVELOPES_PROTOCOL,
             Self::Deliver => DELIVER_PROTOCOL,
+            Self::Receipts => RECEIPTS_PROTOCOL,
         }
     }
 }
@@ -94,6 +99,7 @@ impl StreamServer {
                     StreamKind::Entries => serve_entries(&server, peer, &mut stream).await,
                     StreamKind::Envelopes => serve_envelopes(&server, peer, &mut stream).await,
                     StreamKind::Deliver => serve_delivery(&server, peer, &mut stream).await,
+                    StreamKind::Receipts => serve_receipts(&server, peer, &mut stream).await,
                 }
             };
             match tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
@@ -210,6 +216,20 @@ pub(crate) fn delivery_is_valid(head: &DeliveryHead) -> bool {
         && head.header.len() <= HEADER_BYTES_MAX
         && head.note.len() <= NOTE_BYTES_MAX
         && head.proof.len() <= PROOF_HASHES_MAX
+}
+
+async fn serve_receipts(server: &Server, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
+    let request: ReceiptsRequest = frame::read_message(stream).await?;
+    if request.views.len() > RECEIPTS_PER_REQUEST_MAX {
+        return refuse(stream, Refusal::Invalid).await;
+    }
+    match server.call(move |serve| serve.receipts(&peer, &request)).await.unwrap_or(Err(Refusal::Failed)) {
+        Ok(receipts) => {
+            frame::write_message(stream, &receipts).await?;
+            finish(stream, &Frame::End).await
+        }
+        Err(refusal) => refuse(stream, refusal).await,
+    }
 }
 
 async fn refuse(stream: &mut Stream, refusal: Refusal) -> Result<(), FrameError> {

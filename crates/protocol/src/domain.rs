@@ -110,6 +110,8 @@ domains! {
     PSEUDONYM = "pseudonym";
     /// Rank of a hub as keeper of a log's opening backups.
     KEEPER = "keeper";
+    /// X of the PRIVATE leaf that withdraws a direct view.
+    WITHDRAW = "withdraw";
     /// Known-answer self-test.
     SELF_TEST = "self-test";
 }

@@ -165,6 +165,27 @@ impl Store {
         Ok(())
     }
 
+    /// [`Store::erase_envelope`] for many, in one write. Those that are erased already cost nothing.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn erase_envelopes(&self, headers: &[HeaderDigest]) -> Result<()> {
+        let commit = self.lock_commit();
+        let (mut batch, mut held, mut is_changed) = (self.db.batch(), Vec::<&HeaderDigest>::new(), false);
+        for header in headers {
+            if self.envelope_standing(header)?.is_none_or(|standing| standing.holding != EnvelopeHolding::Erased) {
+                is_changed = true;
+                held.extend(self.destroy_envelope(&mut batch, header)?.then_some(header));
+            }
+        }
+        if is_changed {
+            batch.commit()?;
+        }
+        drop(commit);
+        held.into_iter().for_each(|header| self.db.compact(Cf::Envelope, header.as_bytes()));
+        Ok(())
+    }
+
     /// The rows of [`Store::erase_envelope`]; says whether there were bytes, which are gone from the disk only after a compaction.
     pub(crate) fn destroy_envelope(&self, batch: &mut Batch<'_>, header: &HeaderDigest) -> Result<bool> {
         if let Some(expires) = self.envelope_standing(header)?.and_then(|standing| standing.expires) {

@@ -42,6 +42,7 @@ pub mod store;
 pub mod tiles;
 pub mod tree;
 pub mod unreadable;
+pub mod withdrawal;
 
 mod bundles;
 mod db;

@@ -221,6 +221,16 @@ impl Store {
         batch.commit_unsynced()
     }
 
+    /// Deletes a progress mark. Not synced.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn remove_cursor(&self, name: &str) -> Result<()> {
+        let mut batch = self.db.batch();
+        batch.delete(Cf::Cursor, name);
+        batch.commit_unsynced()
+    }
+
     /// A progress mark.
     ///
     /// # Errors

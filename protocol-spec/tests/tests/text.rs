@@ -8,7 +8,7 @@ use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};
 
-const CHAPTERS: [(&str, &[&str]); 14] = [
+const CHAPTERS: [(&str, &[&str]); 15] = [
     ("00-conventions.md", &[]),
     ("01-overview.md", &[]),
     ("02-log.md", &["log.cddl"]),
@@ -22,6 +22,7 @@ const CHAPTERS: [(&str, &[&str]); 14] = [
     ("10-audit.md", &[]),
     ("11-control-api.md", &[]),
     ("12-security.md", &[]),
+    ("13-withdrawal.md", &["transport.cddl"]),
     ("README.md", &[]),
 ];
 

@@ -157,13 +157,8 @@ pub const KINDS: [KindRule; 22] = {
             opening: Backup,
             erasable: Never,
         },
-        KindRule {
-            kind: R::Withdraw,
-            leaf: LeafKind::Private,
-            binding: X::HeaderDigest,
-            opening: Envelope,
-            erasable: Never,
-        },
+        // X is `private::withdrawal_binding`, which looks random to all but the holders of the view.
+        private(R::Withdraw, X::Random, Never),
         private(R::Slot, X::HeaderDigest, OnCause),
         private(R::Release, X::Random, AfterRetention),
         private(R::Derive, X::Random, AfterRetention),

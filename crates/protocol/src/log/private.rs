@@ -3,12 +3,15 @@
 use minicbor::{Decode, Encode};
 
 use crate::codec::{self, CodecError};
+use crate::domain;
 use crate::ids::{
-    Commitment, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion, PolicyDigest, RosterDigest, RosterVersion,
+    Binding, Commitment, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion, PolicyDigest, RosterDigest,
+    RosterVersion,
 };
 use crate::limits::{AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
 use crate::log::kinds::{KindTag, RecordKind};
 use crate::log::leaf::WithdrawReason;
+use crate::log::record::Blinding;
 use crate::object::marking::Marking;
 use crate::suite::Suite;
 
@@ -81,6 +84,11 @@ pub struct WithdrawShare {
     /// Why; equals the leaf's flags where the leaf shows it.
     #[n(5)]
     pub reason: WithdrawCode,
+}
+
+/// X of the PRIVATE leaf that withdraws the leaf with this blinding. Only the hubs that hold that leaf's opening can recognise it.
+pub fn withdrawal_binding(target: &Blinding, reason: WithdrawReason) -> Binding {
+    Binding(domain::WITHDRAW.digest(&[target.as_bytes(), &[reason as u8]]))
 }
 
 /// A [`WithdrawReason`] on the wire.
