@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cresset_hub::access::{Access, DefaultPap};
 use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::Sightings;
+use cresset_hub::withdrawal::Withdrawals;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
@@ -44,6 +45,8 @@ pub struct GatewayContext {
     pub access: Arc<Access>,
     /// Publishes objects.
     pub publisher: Arc<Publisher>,
+    /// Withdraws objects of this hub.
+    pub withdrawals: Arc<Withdrawals>,
     /// Reads and reports sightings.
     pub sightings: Arc<Sightings>,
     /// Who may call.
@@ -68,6 +71,7 @@ impl GatewayContext {
                 default_pap,
             )),
             publisher: hub.publisher.clone(),
+            withdrawals: hub.withdrawals.clone(),
             sightings: hub.sightings.clone(),
             accounts,
             submissions: Arc::new(SubmissionQueue::new(hub)),

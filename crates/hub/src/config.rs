@@ -31,6 +31,8 @@ pub struct HubConfig {
     pub publish: Publish,
     /// The review queue.
     pub review: Review,
+    /// What this hub does about withdrawals.
+    pub withdrawal: Withdrawal,
     /// Settings of the detectors.
     pub policy: Policy,
 }
@@ -48,6 +50,7 @@ impl HubConfig {
             certificate: Certificate::default(),
             publish: Publish::default(),
             review: Review::default(),
+            withdrawal: Withdrawal::default(),
             policy: Policy::default(),
         }
     }
@@ -166,6 +169,24 @@ pub struct Review {
 impl Default for Review {
     fn default() -> Self {
         Self { due: 24 * 3_600, units_max: 250_000 }
+    }
+}
+
+/// `[withdrawal]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Withdrawal {
+    /// Seconds from a withdrawal to the destruction of this hub's copy: the time in which a legal hold can be placed.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub destroy_after: u64,
+    /// Seconds that a starting hub waits for other hubs to tell it what was withdrawn while it was away.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub start_wait: u64,
+}
+
+impl Default for Withdrawal {
+    fn default() -> Self {
+        Self { destroy_after: 72 * 3_600, start_wait: 10 }
     }
 }
 

@@ -14,6 +14,7 @@
 //! | [`catalog`] | Stored objects: versions, search, changes |
 //! | [`review`] | Review queue and quality checks |
 //! | [`publish`] | Plan, hold, release |
+//! | [`withdrawal`] | Withdrawals, destruction, legal holds |
 //! | [`access`] | Reads for one principal |
 //! | [`sightings`] | Recording and forwarding sightings |
 //! | [`ingest`] | Open, admit, store |
@@ -45,3 +46,4 @@ pub mod state;
 pub mod supervisor;
 pub mod sync;
 pub mod text;
+pub mod withdrawal;

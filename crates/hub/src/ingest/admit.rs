@@ -22,7 +22,7 @@ use super::{Disposition, Ingest, Intake, ReceiveError, Received, checks};
 use crate::catalog::ownership;
 use crate::review::not_taken::NotTaken;
 use crate::review::{Case, ReceivedCase};
-use crate::sightings;
+use crate::{sightings, withdrawal};
 
 /// Distinct markings in one object. Each costs a decision, and blocks other envelopes meanwhile.
 const CLASSES_MAX: usize = 1 << 12;
@@ -86,6 +86,9 @@ impl Intake<'_> {
         };
         if standing == ObjectStanding::Admitted {
             self.sightings.extend(sightings::received(origin, self.ingest.log.now(), &view));
+        }
+        if received.leaf.kind == LeafKind::Private {
+            withdrawal::expect_direct(&self.ingest.store, &received.log, received.index)?;
         }
         let object = object_of(self.ingest, received, origin, standing, &view, stored)?;
         let (outcome, disposition) = match &held {

@@ -29,6 +29,7 @@ use zeroize::Zeroizing;
 
 use super::{Arrival, Ingest, ReceiveError, Received, checks};
 use crate::catalog::stored_view;
+use crate::withdrawal;
 
 /// The result of opening an envelope.
 pub(super) enum Opened {
@@ -145,7 +146,9 @@ fn open_addressed(ingest: &Ingest, keys: &AudienceKeys, received: &Received) -> 
 /// Whether a WITHDRAW or ERASE named it.
 pub(super) fn is_erased(ingest: &Ingest, received: &Received) -> Result<bool, StoreError> {
     let standing = ingest.store.envelope_standing(&received.digest())?;
-    Ok(standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased))
+    let is_erased = standing.is_some_and(|standing| standing.holding == EnvelopeHolding::Erased);
+    // After a mass withdrawal the envelope is still here.
+    Ok(is_erased || withdrawal::is_withdrawn(&ingest.store, &received.log, received.index)?)
 }
 
 /// Whether the content of an own leaf is stored. Its opening alone may have come from a backup or survived damage.

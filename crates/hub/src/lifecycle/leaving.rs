@@ -3,7 +3,7 @@
 //! The order is stored first and every step is idempotent, so after a crash it starts again without duplicate
 //! statements.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,8 +105,11 @@ fn state(lifecycle: &Arc<Lifecycle>) -> Result<(), LeavingError> {
 fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction, LeavingError> {
     let (at, mut destruction) = (lifecycle.log.now(), Destruction::Complete);
     let is_stated = lifecycle.store.cursor(STATED)?.is_some();
+    let standing = lifecycle.sync.withdrawals.legal_holds()?.into_iter().map(|hold| (hold.uuid, hold.ground));
+    let grounds: BTreeMap<_, _> =
+        standing.chain(leaving.holds.iter().map(|hold| (hold.object, hold.ground.clone()))).collect();
     lifecycle.store.destroy_foreign_objects(&lifecycle.me, |record, leaf| {
-        let hold = leaving.holds.iter().find(|hold| hold.object == record.object.uuid);
+        let hold = grounds.get(&record.object.uuid);
         if hold.is_some() {
             destruction = Destruction::SomeKept;
         }
@@ -118,7 +121,7 @@ fn destroy(lifecycle: &Lifecycle, leaving: &LeavingOrder) -> Result<Destruction,
             extent: ErasedExtent::PayloadAndOpening,
             cause: EraseCause::Leaving,
             at,
-            kept_on: hold.map(|hold| hold.ground.clone()),
+            kept_on: hold.cloned(),
         };
         let statement = codec::encode(&statement);
         if hold.is_some() { Fate::Kept(statement) } else { Fate::Destroyed(statement) }

@@ -108,9 +108,10 @@ fn again(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<(), Refused> {
 
 fn refused(error: PublishError) -> Refused {
     match error {
-        PublishError::OldVersion { .. } | PublishError::ForeignObject { .. } | PublishError::OtherContent { .. } => {
-            Refused::ForGood(error.to_string())
-        }
+        PublishError::OldVersion { .. }
+        | PublishError::Withdrawn { .. }
+        | PublishError::ForeignObject { .. }
+        | PublishError::OtherContent { .. } => Refused::ForGood(error.to_string()),
         error => Refused::ForNow(error.to_string()),
     }
 }

@@ -1,24 +1,27 @@
 //! Applies every WITHDRAW and ERASE of the local log again, because a restored disk may hold what was destroyed after
 //! its backup.
 
-use cresset_protocol::ids::{HeaderDigest, LeafIndex, NodeHash, TreeSize};
+use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion, TreeSize};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::{ErasedExtent, PublicShare};
 use cresset_protocol::object::publish_share::PublishShare;
-use cresset_provenance::StoreError;
+use cresset_provenance::{Store, StoreError};
 
 use super::{LocalLog, mark, set_mark};
 
 /// Cursor with the log size up to which this is done.
 const DONE: &str = "own-log/erasures";
+/// Cursor with the size up to which a log's withdrawals are applied; one for each log.
+pub(crate) const FOLLOWED: &str = "withdrawal/followed";
 /// Leaves read at a time.
 const ENTRIES_PER_READ: u64 = 1_024;
 
 /// Applies the leaves since the last call.
 pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
     let size = local.store.log_size(&local.id)?;
-    let mut at = done(local)?.0;
+    let mut at = done(local, DONE)?.0;
     while at < size.0 {
         let entries = match local.store.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0)) {
             Ok(entries) if !entries.is_empty() => entries,
@@ -34,9 +37,14 @@ pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
     set_mark(local, DONE, &at.to_be_bytes())
 }
 
-/// Rewinds the cursor, because the leaves from `size` on have been replaced.
+/// Rewinds the cursors, because the leaves from `size` on have been replaced.
 pub(crate) fn look_again_from(local: &LocalLog, size: TreeSize) -> Result<(), StoreError> {
-    if size < done(local)? { set_mark(local, DONE, &size.0.to_be_bytes()) } else { Ok(()) }
+    for cursor in [DONE, FOLLOWED] {
+        if size < done(local, cursor)? {
+            set_mark(local, cursor, &size.0.to_be_bytes())?;
+        }
+    }
+    Ok(())
 }
 
 fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
@@ -54,31 +62,41 @@ fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
     };
     let Some(target) = local.store.index_of(&local.id, &NodeHash(entry.leaf.binding.0))? else { return Ok(()) };
     let leaf = local.store.entry(&local.id, target)?.leaf;
-    local.store.erase_envelope(&HeaderDigest(leaf.binding.0))?;
+    local.store.erase_envelopes(&[HeaderDigest(leaf.binding.0)])?;
     if let Some(extent) = extent {
         erase_objects(local, target)?;
         if extent == ErasedExtent::PayloadAndOpening {
             local.store.erase_opening(&local.id, target)?;
         }
     }
-    tracing::info!(%target, ?extent, "what the log says was withdrawn or erased is gone again");
+    tracing::debug!(%target, ?extent, "a withdrawal or erasure in the log is applied");
     Ok(())
 }
 
-/// Erases every copy of the version that a PUBLISH names.
+/// The version that the PUBLISH or RELEASE at a leaf is about, if its opening is here.
+pub(crate) fn version_at(
+    store: &Store,
+    log: &LogId,
+    index: LeafIndex,
+) -> Result<Option<(ObjectUuid, ObjectVersion)>, StoreError> {
+    Ok(store.opening(log, index)?.and_then(|opening| match PublishShare::from_bytes(&opening.share) {
+        Ok(share) => Some((share.uuid, share.version)),
+        Err(_) => ReleaseShare::decode(&opening.share).ok().map(|share| (share.uuid, share.version)),
+    }))
+}
+
+/// Erases every copy of the version that a leaf names.
 fn erase_objects(local: &LocalLog, target: LeafIndex) -> Result<(), StoreError> {
-    let opening = local.store.opening(&local.id, target)?;
-    let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
-    let Some(share) = share else { return Ok(()) };
-    for record in local.store.object_records(&share.uuid)? {
-        if record.object.log == local.id && record.object.version == share.version {
+    let Some((uuid, version)) = version_at(&local.store, &local.id, target)? else { return Ok(()) };
+    for record in local.store.object_records(&uuid)? {
+        if record.object.log == local.id && record.object.version == version && record.data_key.is_some() {
             local.store.erase_object(&record.object)?;
         }
     }
     Ok(())
 }
 
-fn done(local: &LocalLog) -> Result<TreeSize, StoreError> {
-    let bytes = mark(local, DONE)?.and_then(|bytes| bytes.try_into().ok());
+fn done(local: &LocalLog, cursor: &str) -> Result<TreeSize, StoreError> {
+    let bytes = mark(local, cursor)?.and_then(|bytes| bytes.try_into().ok());
     Ok(TreeSize(bytes.map_or(0, u64::from_be_bytes)))
 }

@@ -2,9 +2,9 @@
 
 use cresset_crypto::{RandomnessError, random_bytes};
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{Binding, ConsortiumId, LogId, UnixSeconds};
+use cresset_protocol::ids::{Binding, ConsortiumId, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
-use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
+use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::public::PublicShare;
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening};
 use cresset_provenance::NewLeaf;
@@ -71,8 +71,18 @@ impl LeafMaker<'_> {
         NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
     }
 
+    /// The WITHDRAW leaf for an announced view.
+    pub(crate) fn withdraw(&self, record: Record, target: NodeHash, reason: WithdrawReason) -> NewLeaf {
+        let leaf = self.flagged(LeafKind::Withdraw, &record.opening, Binding(target.0), Some(reason));
+        NewLeaf { opening: Some(record.opening), audit: Some(record.audit), ..NewLeaf::bare(Entry::bare(leaf)) }
+    }
+
     fn leaf(&self, kind: LeafKind, opening: &Opening, binding: Binding) -> Leaf {
-        let flags = LeafFlags { header_follows: kind.has_header(), urgent: self.urgent, withdraw: None };
+        self.flagged(kind, opening, binding, None)
+    }
+
+    fn flagged(&self, kind: LeafKind, opening: &Opening, binding: Binding, withdraw: Option<WithdrawReason>) -> Leaf {
+        let flags = LeafFlags { header_follows: kind.has_header(), urgent: self.urgent, withdraw };
         let commitment = opening.commitment(self.consortium, self.log, kind, flags);
         Leaf { kind, flags, time: self.time, commitment, binding }
     }

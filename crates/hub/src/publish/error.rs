@@ -146,6 +146,16 @@ pub enum PublishError {
         /// The version.
         version: ObjectVersion,
     },
+    /// A version that its owner withdrew.
+    #[error(
+        "version {version} of object `{uuid}` was withdrawn\nhint: correct it and save it again at its source, so that it gets the next version"
+    )]
+    Withdrawn {
+        /// Its UUID.
+        uuid: String,
+        /// The version.
+        version: ObjectVersion,
+    },
     /// A version below the newest.
     #[error("object `{uuid}` has version {newest} already, {offered} is older")]
     OldVersion {

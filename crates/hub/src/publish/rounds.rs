@@ -9,6 +9,7 @@ use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 use cresset_provenance::AppendAnswer;
 use cresset_provenance::log_writer::{Append, Lane};
+use cresset_provenance::objects::ObjectStanding;
 use parking_lot::MutexGuard;
 
 use super::make::{Made, add_notice, make, publish_key};
@@ -145,7 +146,13 @@ fn prepare<'a>(
     let mut before = published_before(service, planned)?;
     let releases_nothing = planned.plan.releases_nothing();
     // Most objects of a feed are new, and each look at earlier versions is a seek in the store.
-    let has_versions = !service.store.object_records(&planned.plan.object)?.is_empty();
+    let (uuid, version) = (planned.plan.object, planned.plan.version);
+    let records = service.store.object_records(&uuid)?;
+    let has_versions = !records.is_empty();
+    let mut own = records.iter().filter(|record| record.origin == service.me && record.object.version == version);
+    if own.any(|record| record.standing == ObjectStanding::Withdrawn) {
+        return Err(PublishError::Withdrawn { uuid: uuid.hyphenated(), version });
+    }
     if has_versions
         && before.is_none()
         && !releases_nothing

@@ -224,6 +224,7 @@ fn config(directory: &std::path::Path, country: &str) -> HubConfig {
     let mut config = HubConfig::new(directory.join(country), keys);
     config.network.listen.clear();
     config.log.gate_wait_s = 0;
+    config.withdrawal.start_wait = 0;
     config
 }
 

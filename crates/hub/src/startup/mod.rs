@@ -47,7 +47,8 @@ use crate::supervisor::Supervisor;
 use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::replicate::{Replication, ReplicationStatus};
 use crate::sync::serve::StoreServer;
-use crate::sync::{Replicator, announce, contacts, deliver, gate};
+use crate::sync::{Replicator, announce, catch_up, contacts, deliver, gate, withdrawals};
+use crate::withdrawal::{self, Withdrawals};
 use credentials::Credentials;
 
 const DAY_S: u64 = 86_400;
@@ -92,6 +93,8 @@ pub struct Services {
     pub review: Arc<ReviewQueue>,
     /// Publishing.
     pub publisher: Arc<Publisher>,
+    /// Withdrawals, destruction and legal holds.
+    pub withdrawals: Arc<Withdrawals>,
     /// Sightings.
     pub sightings: Arc<Sightings>,
     /// Receiving.
@@ -157,12 +160,20 @@ impl Services {
             detectors,
             checks,
         ));
+        let recalls = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
         let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));
         let retention_s = u64::from(config.storage.relay_retention_days) * DAY_S;
         let ingest = Arc::new(Ingest::new(log.clone(), policy.clone(), catalog.clone(), review.clone(), retention_s));
         let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);
-        let sync =
-            Arc::new(Replicator::new(log.clone(), peers.clone(), first_contact, policy.clone(), ingest.clone(), notes));
+        let sync = Arc::new(Replicator::new(
+            log.clone(),
+            peers.clone(),
+            first_contact,
+            policy.clone(),
+            ingest.clone(),
+            recalls.clone(),
+            notes,
+        ));
         let lifecycle = Arc::new(Lifecycle::new(log.clone(), keys, peers.clone(), publisher.clone(), sync.clone()));
 
         log.state.begin(log.now());
@@ -187,6 +198,10 @@ impl Services {
         tasks.restarting("housekeeping", on(&log, move |log| housekeeping(log, relay_bytes)));
         tasks.restarting("policy", on(&policy, move |policy| policy::run(policy, peers.clone())));
         tasks.restarting("holds", on(&publisher, hold::run));
+        tasks.restarting("withdrawals", on(&sync, withdrawals::follow));
+        tasks.restarting("receipts", on(&sync, withdrawals::collect_receipts));
+        tasks.restarting("destruction", on(&recalls, withdrawal::destroy_when_due));
+        tasks.restarting("stricter versions", on(&recalls, withdrawal::withdraw_too_wide));
         tasks.restarting("sightings", on(&sightings, sightings::run));
         tasks.restarting("start-up check", on(&sync, gate::watch));
         tasks.restarting("direct deliveries", on(&sync, deliver::run));
@@ -205,12 +220,14 @@ impl Services {
         tasks.job("leaving", on(&lifecycle, leaving::run));
         // The first response should already know what is unreadable.
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
+        catch_up::before_serving(&sync, Duration::from_secs(config.withdrawal.start_wait)).await;
         Ok(Self {
             log,
             policy,
             catalog,
             review,
             publisher,
+            withdrawals: recalls,
             sightings,
             ingest,
             sync,

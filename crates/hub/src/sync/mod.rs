@@ -1,6 +1,7 @@
 //! Replication with other hubs: logs, envelopes, direct deliveries, rosters and contacts.
 
 pub mod announce;
+pub(crate) mod catch_up;
 pub mod contacts;
 pub mod deliver;
 pub mod envelopes;
@@ -11,6 +12,7 @@ pub mod heartbeat;
 pub mod replicate;
 mod roster_push;
 pub mod serve;
+pub mod withdrawals;
 
 use std::sync::Arc;
 
@@ -24,6 +26,7 @@ use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::membership::first_contact::FirstContact;
 use crate::policy::Policy;
+use crate::withdrawal::Withdrawals;
 
 /// What the replication tasks and the server for peers share.
 pub struct Replicator {
@@ -43,6 +46,8 @@ pub struct Replicator {
     pub policy: Arc<Policy>,
     /// Takes the envelopes that arrive.
     pub ingest: Arc<Ingest>,
+    /// Applies the withdrawals that arrive.
+    pub withdrawals: Arc<Withdrawals>,
     /// Takes notes that came with a direct delivery, to be compared with the mirror.
     pub notes: mpsc::Sender<SeenNote>,
     /// Notified when the contacts of this hub change.
@@ -57,6 +62,7 @@ impl Replicator {
         first_contact: FirstContact,
         policy: Arc<Policy>,
         ingest: Arc<Ingest>,
+        withdrawals: Arc<Withdrawals>,
         notes: mpsc::Sender<SeenNote>,
     ) -> Self {
         Self {
@@ -69,6 +75,7 @@ impl Replicator {
             first_contact,
             policy,
             ingest,
+            withdrawals,
             notes,
         }
     }

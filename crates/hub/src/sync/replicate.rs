@@ -233,6 +233,7 @@ impl Replication {
         });
         let rows: Vec<LeafIndex> = awaited.map(|(index, _)| index).collect();
         self.sync.store.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &rows)?;
+        self.sync.withdrawals.notice(entries.iter().map(|entry| &entry.leaf));
         let mut noteworthy = false;
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
             noteworthy |= entry.leaf().kind != LeafKind::Heads;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cresset_network::{
-    Delivery, DeliveryAck, EntriesRequest, EnvelopeBytes, EnvelopeRange, Head, LogRequest, LogResponse, Peer, Refusal,
-    RosterRequest, RosterResponse, Serve,
+    Delivery, DeliveryAck, EntriesRequest, EnvelopeBytes, EnvelopeRange, Head, LogRequest, LogResponse, Peer, Receipt,
+    ReceiptsRequest, Refusal, RosterRequest, RosterResponse, Serve,
 };
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId};
@@ -15,8 +15,8 @@ use cresset_provenance::StoreError;
 use super::Replicator;
 use crate::log::relay::{may_have, owns};
 use crate::membership::portions::portions;
-use crate::policy;
 use crate::sync::{deliver, heads};
+use crate::{policy, withdrawal};
 
 /// The server for peers. Its service is attached after the network has started, since the service holds the network
 /// handle.
@@ -123,11 +123,21 @@ impl Serve for StoreServer {
     fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, Refusal> {
         deliver::accept(self.sync()?, peer.hub, delivery)
     }
+
+    fn receipts(&self, peer: &Peer, request: &ReceiptsRequest) -> Result<Vec<Receipt>, Refusal> {
+        let sync = self.sync()?;
+        let receipt = |(log, index): &(LogId, LeafIndex)| match owns(&sync.log, peer.hub, log) {
+            true => sync.withdrawals.receipt(log, *index).map_err(refusal),
+            false => Err(Refusal::NotAllowed),
+        };
+        request.views.iter().map(receipt).collect()
+    }
 }
 
 fn header_of(sync: &Replicator, digest: &HeaderDigest) -> Result<(LogId, EnvelopeHeader), Refusal> {
     let (log, index) = sync.store.locate_header(digest).map_err(refusal)?.ok_or(Refusal::NotFound)?;
-    if sync.store.is_behind_fork(&log, index).map_err(refusal)? {
+    let is_withdrawn = withdrawal::is_withdrawn(&sync.store, &log, index).map_err(refusal)?;
+    if is_withdrawn || sync.store.is_behind_fork(&log, index).map_err(refusal)? {
         return Err(Refusal::NotFound);
     }
     let entry = sync.store.entry(&log, index).map_err(refusal)?;

@@ -1,0 +1,70 @@
+//! Before a starting hub serves anything, it learns what was withdrawn while it was away or since its backup.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use cresset_protocol::ids::{HubId, LogId};
+
+use super::{Replicator, heads, withdrawals};
+use crate::catalog::Cursor;
+
+const POLL_PERIOD: Duration = Duration::from_millis(50);
+/// Every hub mirrors every log, so one answer is enough; the others get this long to add to it.
+const FURTHER_ANSWERS: Duration = Duration::from_secs(1);
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
+/// The longest delay of a start; systemd gives up after 90 s.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Waits until the mirrors are as long as the peers' and their withdrawals are applied. Gives up after `patience` without progress: in a
+/// crisis a hub that is cut off must still serve.
+pub(crate) async fn before_serving(sync: &Replicator, patience: Duration) {
+    if sync.ingest.catalog.head().is_ok_and(|head| head == Cursor::START) {
+        return;
+    }
+    let deadline = Instant::now() + WAIT_MAX;
+    let mut is_current = patience.is_zero() || mirror(sync, patience, deadline).await;
+    while withdrawals::follow_once(sync) {
+        if Instant::now() > deadline {
+            is_current = false;
+            break;
+        }
+    }
+    if !is_current {
+        tracing::warn!("starting without the newest entries of other hubs: their withdrawals apply as they arrive");
+    }
+}
+
+/// Returns whether the logs are up to date.
+async fn mirror(sync: &Replicator, patience: Duration, deadline: Instant) -> bool {
+    let snapshot = sync.membership.snapshot();
+    let others = snapshot.active().into_iter().map(|hub| hub.id);
+    let mut unasked: BTreeSet<HubId> = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
+    let mut sizes: BTreeMap<LogId, u64> = BTreeMap::new();
+    let (mut first_answer, mut progress, mut missing) = (None, Instant::now(), 0);
+    while Instant::now() < deadline.min(progress + patience) {
+        let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unasked.contains(&peer.hub));
+        let comparisons = peers.map(|peer| async move {
+            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::compare(sync, peer.hub)).await)
+        });
+        for (hub, heads) in futures::future::join_all(comparisons).await {
+            let Ok(Ok(heads)) = heads else { continue };
+            unasked.remove(&hub);
+            first_answer.get_or_insert_with(Instant::now);
+            for head in heads {
+                let size = sizes.entry(head.log).or_default();
+                *size = head.size.0.max(*size);
+            }
+        }
+        let growing = sizes.iter().filter(|(log, _)| !matches!(sync.store.frozen_at(log), Ok(Some(_))));
+        let lacking = growing.map(|(log, size)| size.saturating_sub(sync.store.log_size(log).map_or(0, |held| held.0)));
+        let lacking = lacking.fold(0, u64::saturating_add);
+        if lacking == 0 && (unasked.is_empty() || first_answer.is_some_and(|at| at.elapsed() >= FURTHER_ANSWERS)) {
+            return true;
+        }
+        if std::mem::replace(&mut missing, lacking) != lacking {
+            progress = Instant::now();
+        }
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
+    false
+}

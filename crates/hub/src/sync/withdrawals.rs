@@ -1,0 +1,94 @@
+//! Withdrawals between hubs: obeying those in the mirrored logs, and asking for receipts of the own ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_network::{RECEIPTS_PER_REQUEST_MAX, Receipt, ReceiptsRequest, RequestError};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::limits::REASON_BYTES_MAX;
+
+use super::Replicator;
+use crate::withdrawal::{Recall, Report};
+
+/// How often the logs are read without a notification.
+const FOLLOW_PERIOD: Duration = Duration::from_secs(5);
+/// The pause before hubs are asked for receipts. It doubles until something else is withdrawn.
+const ASK_PAUSE_MIN: Duration = Duration::from_secs(1);
+const ASK_PAUSE_MAX: Duration = Duration::from_secs(900);
+/// How long one hub may take to give its receipts.
+const ASK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Applies the withdrawals in all logs, for as long as the node runs.
+pub(crate) async fn follow(sync: Arc<Replicator>) {
+    loop {
+        if follow_once(&sync) {
+            tokio::task::yield_now().await;
+        } else {
+            let _ = tokio::time::timeout(FOLLOW_PERIOD, sync.withdrawals.arrived.notified()).await;
+        }
+    }
+}
+
+/// Returns whether there are more leaves to read.
+pub(super) fn follow_once(sync: &Replicator) -> bool {
+    tokio::task::block_in_place(|| sync.withdrawals.follow(&sync.ingest.intake)).unwrap_or_else(|error| {
+        tracing::error!(%error, "withdrawals cannot be applied");
+        false
+    })
+}
+
+/// Asks hubs for receipts until each has given its last one, for as long as the node runs.
+pub(crate) async fn collect_receipts(sync: Arc<Replicator>) {
+    let mut pause = ASK_PAUSE_MIN;
+    loop {
+        if tokio::time::timeout(pause, sync.withdrawals.recalled.notified()).await.is_ok() {
+            pause = ASK_PAUSE_MIN;
+            tokio::time::sleep(pause).await;
+        }
+        pause = (pause * 2).min(ASK_PAUSE_MAX);
+        match tokio::task::block_in_place(|| sync.withdrawals.pending_recalls()) {
+            Ok(recalls) => ask_all(&sync, &recalls, |recall, hub| !recall.is_settled_with(hub)).await,
+            Err(error) => tracing::error!(%error, "the register of withdrawals cannot be read"),
+        }
+    }
+}
+
+/// Asks every connected hub about these recalls now, also those that have reported before: a hub may have been restored since.
+pub async fn refresh(sync: &Replicator, recalls: &[Recall]) {
+    ask_all(sync, recalls, |recall, hub| !recall.views_for(hub).is_empty()).await;
+}
+
+async fn ask_all(sync: &Replicator, recalls: &[Recall], is_asked: fn(&Recall, &HubId) -> bool) {
+    let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
+    let asking = hubs.map(|hub| async move {
+        let recalls: Vec<&Recall> = recalls.iter().filter(|recall| is_asked(recall, &hub)).collect();
+        for recalls in recalls.chunks(RECEIPTS_PER_REQUEST_MAX) {
+            let asked = tokio::time::timeout(ASK_TIMEOUT, ask(sync, hub, recalls)).await;
+            let receipts = match asked.unwrap_or(Err(RequestError::TimedOut)) {
+                Ok(receipts) => receipts,
+                Err(RequestError::Unsupported) => vec![None; recalls.len()],
+                Err(error) => return tracing::debug!(%hub, %error, "receipts were not given"),
+            };
+            let reports = receipts.into_iter().map(|receipt| Report { receipt, at: sync.log.now() });
+            let reports = recalls.iter().copied().zip(reports).collect();
+            if let Err(error) = tokio::task::block_in_place(|| sync.withdrawals.note_reports(hub, reports)) {
+                return tracing::error!(%hub, %error, "receipts cannot be stored");
+            }
+        }
+    });
+    futures::future::join_all(asking).await;
+}
+
+/// For each recall, the least reassuring of a hub's receipts.
+async fn ask(sync: &Replicator, hub: HubId, recalls: &[&Recall]) -> Result<Vec<Option<Receipt>>, RequestError> {
+    let views: Vec<_> = recalls.iter().map(|recall| recall.views_for(&hub)).collect();
+    let mut receipts = Vec::new();
+    for views in views.concat().chunks(RECEIPTS_PER_REQUEST_MAX) {
+        receipts.extend(sync.network.receipts(hub, &ReceiptsRequest { views: views.to_vec() }).await?);
+    }
+    if receipts.iter().any(|receipt| matches!(receipt, Receipt::Held(ground) if ground.len() > REASON_BYTES_MAX)) {
+        return Err(RequestError::UnexpectedAnswer);
+    }
+    let mut receipts = receipts.into_iter();
+    Ok(views.iter().map(|views| receipts.by_ref().take(views.len()).max()).collect())
+}

@@ -1,0 +1,128 @@
+//! What this hub has to do about one withdrawn leaf, and what it tells the owner.
+
+use cresset_network::Receipt;
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::private::WithdrawCode;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
+use cresset_provenance::withdrawal::Update;
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use super::{Class, Withdrawals, rows};
+use crate::log::erasures::version_at;
+
+const CASE: &str = "withdrawal/case/";
+/// Names the cases in which something is still to be destroyed.
+const OPEN: &str = "withdrawal/open/";
+
+/// A withdrawn view, or this hub's own copy of a withdrawn version.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Case {
+    /// The hub that withdrew it.
+    #[n(0)]
+    pub origin: HubId,
+    /// The log of the withdrawn leaf.
+    #[n(1)]
+    pub log: LogId,
+    /// Its index.
+    #[n(2)]
+    pub index: LeafIndex,
+    /// The copy; `None` if this hub has at most the envelope.
+    #[n(3)]
+    pub object: Option<ObjectRef>,
+    /// Why it was withdrawn.
+    #[n(4)]
+    pub class: WithdrawCode,
+    /// When. The owner's time stamp, so that a hub that was away or restored keeps the same deadline.
+    #[n(5)]
+    pub since: UnixSeconds,
+    /// It is part of a mass withdrawal.
+    #[n(6)]
+    pub is_mass: bool,
+    /// A person here confirmed the destruction.
+    #[n(7)]
+    pub is_confirmed: bool,
+    /// When the copy was destroyed.
+    #[n(8)]
+    pub destroyed: Option<UnixSeconds>,
+}
+
+impl Case {
+    pub(super) fn get(store: &Store, log: &LogId, index: LeafIndex) -> Result<Option<Self>, StoreError> {
+        rows::get(store, &rows::of_leaf(CASE, log, index))
+    }
+
+    pub(super) fn save(&self, is_open: bool, update: &mut Update) {
+        update.cursors.push(rows::put(rows::of_leaf(CASE, &self.log, self.index), self));
+        update.cursors.push((rows::of_leaf(OPEN, &self.log, self.index), is_open.then(Vec::new)));
+    }
+
+    /// Whether nothing may be deleted until a person confirms it.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_mass && !self.is_confirmed
+    }
+}
+
+/// Whether the owner has withdrawn a leaf, so that its envelope is neither opened nor relayed.
+pub fn is_withdrawn(store: &Store, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
+    Ok(store.cursor(&rows::of_leaf(CASE, log, index))?.is_some())
+}
+
+impl Withdrawals {
+    /// All cases.
+    pub fn cases(&self) -> Result<Vec<Case>, StoreError> {
+        rows::all(&self.store, CASE)
+    }
+
+    /// The cases in which something is still to be destroyed.
+    pub fn open_cases(&self) -> Result<Vec<Case>, StoreError> {
+        let names = self.store.cursor_names(OPEN)?;
+        names.iter().filter_map(|name| rows::get(&self.store, &format!("{CASE}{name}")).transpose()).collect()
+    }
+
+    /// The cases of an object's stored versions, oldest version first.
+    pub fn cases_of(&self, uuid: &ObjectUuid) -> Result<Vec<Case>, StoreError> {
+        let case = |record: &ObjectRecord| Case::get(&self.store, &record.object.log, record.object.index).transpose();
+        self.store.object_records(uuid)?.iter().filter_map(case).collect()
+    }
+
+    /// The class with which the newest withdrawn version of an object was withdrawn.
+    pub fn class_of(&self, uuid: &ObjectUuid) -> Result<Option<Class>, StoreError> {
+        Ok(self.cases_of(uuid)?.pop().map(|case| case.class.0))
+    }
+
+    /// What this hub tells the owner of a leaf.
+    pub(crate) fn receipt(&self, log: &LogId, index: LeafIndex) -> Result<Receipt, StoreError> {
+        if let Some(case) = Case::get(&self.store, log, index)? {
+            return self.state(&case);
+        }
+        // A hub that never opened a direct view cannot recognise its withdrawal, and has nothing to do.
+        let is_direct = self.store.entry(log, index).is_ok_and(|entry| entry.header.is_none());
+        Ok(if is_direct && self.copy_at(log, index)?.is_none() { Receipt::NoCopy } else { Receipt::Unaware })
+    }
+
+    /// What has become of the copy in a case.
+    pub fn state(&self, case: &Case) -> Result<Receipt, StoreError> {
+        let Some(object) = &case.object else { return Ok(Receipt::NoCopy) };
+        if let Some(at) = case.destroyed {
+            return Ok(Receipt::Destroyed(at));
+        }
+        if let Some(hold) = self.legal_hold(&object.uuid)? {
+            return Ok(Receipt::Held(hold.ground));
+        }
+        Ok(match case.class.0 {
+            _ if case.is_confirmed => Receipt::Scheduled(case.since),
+            Class::Error => Receipt::Revoked,
+            Class::LegalOrder => Receipt::AwaitsPerson,
+            _ if case.is_mass => Receipt::AwaitsPerson,
+            _ => Receipt::Scheduled(UnixSeconds(case.since.0.saturating_add(self.destroy_after_s))),
+        })
+    }
+
+    /// The object that came out of another hub's leaf.
+    pub(super) fn copy_at(&self, log: &LogId, index: LeafIndex) -> Result<Option<ObjectRecord>, StoreError> {
+        let Some((uuid, version)) = version_at(&self.store, log, index)? else { return Ok(None) };
+        self.store.object(&ObjectRef { uuid, version, log: *log, index })
+    }
+}

@@ -1,0 +1,207 @@
+//! Destroying copies, with the log entry that states it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_network::Receipt;
+use cresset_protocol::ids::{Binding, HeaderDigest, HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::public::{EraseCause, EraseShare, ErasedExtent, PublicShare};
+use cresset_protocol::log::slot::Statement;
+use cresset_protocol::suite::Suite;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::withdrawal::Update;
+use cresset_provenance::{NewLeaf, StoreError};
+
+use super::order::LEAVES_PER_APPEND;
+use super::views::View;
+use super::{Case, Class, Withdrawals, rows};
+use crate::error::ServiceError;
+
+/// The ground that was last stated for a copy under a legal hold.
+const STATED_GROUND: &str = "private/withdrawal/kept/";
+/// How often deadlines are checked.
+const PERIOD: Duration = Duration::from_secs(60);
+
+/// What became of a copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Destruction {
+    /// It is gone.
+    Destroyed,
+    /// It is kept on this legal ground, and not served.
+    Held(String),
+}
+
+/// The withdrawn copies whose destruction a person confirms.
+#[derive(Clone, Copy, Debug)]
+pub enum Selection {
+    /// Those of one object, whatever the class.
+    Object(ObjectUuid),
+    /// All that one hub has asked to be destroyed.
+    From(HubId),
+}
+
+/// Destroys withdrawn copies when they are due, for as long as the node runs.
+pub async fn destroy_when_due(service: Arc<Withdrawals>) {
+    loop {
+        let pass = || service.settle(service.open_cases()?);
+        let next = tokio::task::block_in_place(pass).unwrap_or_else(|error: ServiceError| {
+            tracing::warn!(%error, "withdrawn copies cannot be destroyed yet");
+            None
+        });
+        let until_next = next.map(|next| Duration::from_secs(next.0.saturating_sub(service.log.now().0).max(1)));
+        let _ = tokio::time::timeout(until_next.unwrap_or(PERIOD).min(PERIOD), service.due.notified()).await;
+    }
+}
+
+impl Withdrawals {
+    /// Destroys stored versions, own or received, unless a legal hold keeps them. Repeat the call for those once the hold has ended.
+    pub fn destroy(&self, records: &[ObjectRecord], cause: EraseCause) -> Result<Vec<Destruction>, ServiceError> {
+        let mut outcomes = Vec::with_capacity(records.len());
+        for records in records.chunks(LEAVES_PER_APPEND) {
+            outcomes.extend(self.destroy_some(records, cause)?);
+        }
+        Ok(outcomes)
+    }
+
+    fn destroy_some(&self, records: &[ObjectRecord], cause: EraseCause) -> Result<Vec<Destruction>, ServiceError> {
+        let _destroying = self.destroying.lock();
+        let (now, mut update) = (self.log.now(), Update::default());
+        let (mut outcomes, mut own, mut envelopes) = (Vec::new(), Vec::new(), Vec::new());
+        for object in records.iter().map(|record| record.object) {
+            let Some(record) = self.store.object(&object)?.filter(|record| record.data_key.is_some()) else {
+                outcomes.push(Destruction::Destroyed);
+                continue;
+            };
+            let ground = self.legal_hold(&object.uuid)?.map(|hold| hold.ground);
+            outcomes.push(ground.clone().map_or(Destruction::Destroyed, Destruction::Held));
+            let stated = rows::of_leaf(STATED_GROUND, &object.log, object.index);
+            if ground.is_some() && ground == rows::get(&self.store, &stated)? {
+                continue;
+            }
+            update.cursors.push((stated, ground.as_ref().map(codec::encode)));
+            if record.origin != self.log.me {
+                let (target, extent) = (self.leaf_of(&record)?, ErasedExtent::Payload);
+                let statement = Statement::Erase { target, extent, cause, at: now, kept_on: ground.clone() };
+                update.statements.push(codec::encode(&statement));
+            }
+            if ground.is_some() {
+                self.hide_in(&record, &mut update)?;
+                continue;
+            }
+            update.erased.push(object);
+            envelopes.extend(record.header);
+            own.extend((record.origin == self.log.me).then_some(record));
+        }
+        // Logged first: the leaves make a restored hub destroy its copy again.
+        let views = self.views_of_all(&own)?;
+        for views in views.chunks(LEAVES_PER_APPEND) {
+            self.append(|| views.iter().map(|view| self.erase_leaf(view, cause, now)).collect())?;
+        }
+        envelopes.extend(views.iter().filter_map(|view| view.envelope));
+        self.store.erase_envelopes(&envelopes)?;
+        if !update.cursors.is_empty() {
+            self.store.update(update)?;
+        }
+        Ok(outcomes)
+    }
+
+    fn erase_leaf(&self, view: &View, cause: EraseCause, erased: UnixSeconds) -> Result<NewLeaf, ServiceError> {
+        let target = view.leaf;
+        // The opening stays: it holds no content, and without it the audit would be incomplete.
+        let share = PublicShare::Erase(EraseShare {
+            kind: KindTag,
+            suite: Suite::Hybrid2026,
+            target: target.index,
+            target_log: (target.log != self.log.id).then_some(target.log),
+            extent: ErasedExtent::Payload,
+            cause,
+            erased,
+        });
+        let leaf = self.maker(false).public(&share, Binding(target.leaf.0));
+        let leaf = leaf.map_err(|error| ServiceError::internal(error.to_string()))?;
+        Ok(NewLeaf { publish_key: Some(PublishKey(domain::LOG.digest(&[b"erase", &target.leaf.0]))), ..leaf })
+    }
+
+    /// Destroys withdrawn copies now, on a person's word; a legal hold still wins. Returns their cases as they are afterwards.
+    pub fn confirm(&self, selection: Selection) -> Result<Vec<Case>, ServiceError> {
+        let cases = {
+            let _cases = self.cases.lock();
+            let mut cases = match selection {
+                Selection::Object(uuid) => self.cases_of(&uuid)?,
+                Selection::From(hub) => {
+                    let is_asked = |case: &Case| case.object.is_none() || case.class.0 != Class::Error;
+                    self.open_cases()?.into_iter().filter(|case| case.origin == hub && is_asked(case)).collect()
+                }
+            };
+            let mut update = Update::default();
+            for case in &mut cases {
+                case.is_confirmed = true;
+                case.save(true, &mut update);
+            }
+            self.store.update(update)?;
+            cases
+        };
+        self.settle(cases.clone())?;
+        let current = cases.iter().filter_map(|case| Case::get(&self.store, &case.log, case.index).transpose());
+        Ok(current.collect::<Result<_, _>>()?)
+    }
+
+    /// Does what is due in these cases, and returns the next deadline.
+    pub(super) fn settle(&self, cases: Vec<Case>) -> Result<Option<UnixSeconds>, ServiceError> {
+        let now = self.log.now();
+        let (mut envelopes, mut due, mut closed, mut deadlines) = (Vec::new(), Vec::new(), Vec::new(), BTreeSet::new());
+        for case in cases {
+            let state = self.state(&case)?;
+            let envelope = self.envelope_of(&case)?;
+            let keeps_envelope =
+                case.is_stopped() && envelope.map_or(Ok(false), |digest| self.store.holds_envelope(&digest))?;
+            envelopes.extend(envelope.filter(|_| !keeps_envelope));
+            let record = case.object.map_or(Ok(None), |object| self.store.object(&object))?;
+            let is_gone = record.as_ref().is_none_or(|record| record.data_key.is_none());
+            match state {
+                Receipt::NoCopy if keeps_envelope => {}
+                Receipt::NoCopy | Receipt::Destroyed(_) | Receipt::Revoked => closed.push((case, None)),
+                _ if is_gone => closed.push((case, Some(now))),
+                Receipt::Scheduled(at) if at > now => drop(deadlines.insert(at)),
+                // A hold is stated at once.
+                Receipt::Scheduled(_) | Receipt::Held(_) => due.extend(record.map(|record| (case, record))),
+                Receipt::AwaitsPerson | Receipt::Unaware => {}
+            }
+        }
+        self.store.erase_envelopes(&envelopes)?;
+        // Own copies apart, since they need the log's writer and the others do not.
+        let (own, received): (Vec<_>, Vec<_>) = due.into_iter().partition(|(case, _)| case.origin == self.log.me);
+        self.close(closed)?;
+        for due in [received, own] {
+            let (cases, records): (Vec<Case>, Vec<ObjectRecord>) = due.into_iter().unzip();
+            let outcomes = cases.into_iter().zip(self.destroy(&records, EraseCause::Withdrawn)?);
+            let destroyed = outcomes.filter(|(_, outcome)| *outcome == Destruction::Destroyed);
+            self.close(destroyed.map(|(case, _)| (case, Some(now))).collect())?;
+        }
+        Ok(deadlines.pop_first())
+    }
+
+    /// The envelope of a withdrawn leaf. An own copy stands at its RELEASE leaf, which has none.
+    fn envelope_of(&self, case: &Case) -> Result<Option<HeaderDigest>, StoreError> {
+        let entry = self.store.entry(&case.log, case.index)?;
+        Ok(entry.header.is_some().then_some(HeaderDigest(entry.leaf.binding.0)))
+    }
+
+    /// Closes cases, each with the time of destruction if that is news.
+    fn close(&self, cases: Vec<(Case, Option<UnixSeconds>)>) -> Result<(), StoreError> {
+        let _cases = self.cases.lock();
+        let mut update = Update::default();
+        for (case, destroyed) in cases {
+            let Some(current) = Case::get(&self.store, &case.log, case.index)? else { continue };
+            // A second withdrawal or a confirmation may have come meanwhile.
+            if destroyed.is_some() || current == case {
+                Case { destroyed: current.destroyed.or(destroyed), ..current }.save(false, &mut update);
+            }
+        }
+        if update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
+    }
+}

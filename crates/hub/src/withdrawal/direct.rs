@@ -1,0 +1,82 @@
+//! Recognising the withdrawal of a direct view. Its leaf is PRIVATE, and its X is derived from the view's opening.
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{Binding, LeafIndex, LogId};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::log::private::{WithdrawCode, withdrawal_binding};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::withdrawal::Update;
+use cresset_provenance::{Store, StoreError};
+
+use super::{Class, Withdrawals, rows};
+use crate::catalog::{ChangeKind, Cursor};
+
+/// For each X that would withdraw a direct view: that view, and the class.
+const BINDING: &str = "withdrawal/binding/";
+/// Direct views that have arrived, and have no such rows yet.
+const EXPECTED: &str = "withdrawal/expected/";
+/// The position in the change feed up to which direct views are known.
+const FEED: &str = "withdrawal/direct-feed";
+const FEED_PAGE: usize = 4_096;
+
+/// Announces a delivered view before it is stored. One that is held for review never appears in the change feed.
+pub(crate) fn expect_direct(store: &Store, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+    store.set_cursor(&rows::of_leaf(EXPECTED, log, index), &codec::encode(&(log, index)))
+}
+
+/// The view that a PRIVATE leaf withdraws, if this hub has it.
+pub(super) fn target(store: &Store, binding: &Binding) -> Result<Option<(LogId, LeafIndex, WithdrawCode)>, StoreError> {
+    rows::get(store, &format!("{BINDING}{binding}"))
+}
+
+impl Withdrawals {
+    /// Learns the direct views that were stored since the last call, own ones and those of earlier releases included. Returns whether
+    /// there may be more.
+    pub(super) fn learn_direct_views(&self) -> Result<bool, StoreError> {
+        let (catalog, mut update) = (&self.publisher.catalog, Update::default());
+        let mut views: Vec<(LogId, LeafIndex)> = rows::all(&self.store, EXPECTED)?;
+        let after = self.feed_position(FEED)?.unwrap_or(Cursor::START);
+        let page = catalog.changes(after, FEED_PAGE)?;
+        for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored && is_red(&change.record)) {
+            let record = &change.record;
+            match record.origin == self.log.me {
+                true => {
+                    let direct = self.views_of(record)?.into_iter().filter(|view| view.is_direct);
+                    views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
+                }
+                false => views.push((record.object.log, record.object.index)),
+            }
+        }
+        for (log, index) in views {
+            let Some(opening) = self.store.opening(&log, index)? else { continue };
+            for class in Class::ALL {
+                let name = format!("{BINDING}{}", withdrawal_binding(&opening.r, class));
+                update.cursors.push(rows::put(name, &(log, index, WithdrawCode(class))));
+            }
+            update.cursors.push((rows::of_leaf(EXPECTED, &log, index), None));
+            // A delivery may be slower than its withdrawal.
+            self.follow_again_from(&log, index)?;
+        }
+        if !update.cursors.is_empty() {
+            self.store.update(update)?;
+        }
+        if page.next != after {
+            self.set_feed_position(FEED, page.next)?;
+        }
+        Ok(page.more)
+    }
+
+    pub(super) fn feed_position(&self, name: &str) -> Result<Option<Cursor>, StoreError> {
+        let text = self.store.cursor(name)?.and_then(|bytes| String::from_utf8(bytes).ok());
+        text.map_or(Ok(None), |text| self.store.decode_cursor(&text))
+    }
+
+    pub(super) fn set_feed_position(&self, name: &str, position: Cursor) -> Result<(), StoreError> {
+        self.store.set_cursor(name, self.store.encode_cursor(position)?.as_bytes())
+    }
+}
+
+fn is_red(record: &ObjectRecord) -> bool {
+    codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).is_ok_and(|marking| marking.tlp == Tlp::Red)
+}

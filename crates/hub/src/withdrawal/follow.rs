@@ -1,0 +1,224 @@
+//! Reads every log for withdrawals, and stops serving what they name.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::private::WithdrawCode;
+use cresset_protocol::log::slot::{LeafRef, Statement};
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_provenance::StoreError;
+use cresset_provenance::desk::Desk;
+use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::withdrawal::Update;
+use parking_lot::Mutex;
+
+use super::class::asks_more;
+use super::mass::Recent;
+use super::{Case, Class, Withdrawals, direct};
+use crate::log::erasures::FOLLOWED;
+use crate::review;
+
+/// Leaves of one log in a round.
+const LEAVES_PER_ROUND: u64 = 8_192;
+
+/// A withdrawal as a log states it.
+#[derive(Clone, Copy)]
+pub(super) struct Found {
+    /// The withdrawn leaf.
+    pub(super) log: LogId,
+    pub(super) index: LeafIndex,
+    pub(super) class: Class,
+    pub(super) at: UnixSeconds,
+}
+
+impl Withdrawals {
+    /// One round over the new leaves of all logs; returns whether there are more. `intake` is the lock of ingest, so that no object
+    /// is stored between the look for it and the note that it is withdrawn.
+    pub(crate) fn follow(&self, intake: &Mutex<()>) -> Result<bool, StoreError> {
+        let _following = self.following.lock();
+        let (mut more, mut fault) = (false, None);
+        let snapshot = self.log.membership.snapshot();
+        // One damaged log must not keep the others from being obeyed.
+        let mut note = |round: Result<bool, StoreError>| match round {
+            Ok(has_more) => more |= has_more,
+            Err(StoreError::Gap { .. }) => {}
+            Err(error) => fault = Some(error),
+        };
+        note(self.learn_direct_views());
+        for log in self.store.logs()? {
+            if let Some(origin) = snapshot.roster.hub_by_log(&log.id) {
+                note(self.follow_log(origin, &log.id, intake));
+            }
+        }
+        fault.map_or(Ok(more), Err)
+    }
+
+    fn follow_log(&self, origin: &HubEntry, log: &LogId, intake: &Mutex<()>) -> Result<bool, StoreError> {
+        let (size, followed) = (self.store.log_size(log)?.0, self.followed(log)?);
+        if followed >= size {
+            return self.follow_again_from(log, LeafIndex(size)).map(|()| false);
+        }
+        let entries = self.store.entries(log, followed..size.min(followed + LEAVES_PER_ROUND))?;
+        let (mut found, mut reasons) = (Vec::new(), Vec::new());
+        for (index, entry) in (followed..).map(LeafIndex).zip(&entries) {
+            if let Some(withdrawal) = self.withdrawal_in(origin, &entry.leaf)?
+                && !self.store.is_behind_fork(log, index)?
+            {
+                found.push(withdrawal);
+                reasons.push(index);
+            }
+        }
+        if origin.id == self.log.me {
+            for (withdrawal, index) in found.into_iter().zip(reasons) {
+                let reason = self.store.audit_part(log, index)?.map(|part| part.audit.clone()).unwrap_or_default();
+                self.apply_own(withdrawal, &String::from_utf8_lossy(&reason))?;
+            }
+        } else if !found.is_empty() {
+            let _intake = intake.lock();
+            let copies = found.into_iter().map(|found| Ok((found, self.copy_at(&found.log, found.index)?)));
+            self.open_cases_for(origin.id, size, copies.collect::<Result<_, StoreError>>()?)?;
+        }
+        let next = followed + entries.len() as u64;
+        self.set_followed(log, next)?;
+        Ok(!entries.is_empty() && next < size)
+    }
+
+    /// What a leaf withdraws. A hub can withdraw only from its own logs.
+    fn withdrawal_in(&self, origin: &HubEntry, leaf: &Leaf) -> Result<Option<Found>, StoreError> {
+        let at = leaf.time.min(self.log.now());
+        match (leaf.kind, leaf.flags.withdraw) {
+            (LeafKind::Withdraw, Some(class)) => {
+                for log in origin.logs.iter().rev().map(|log| log.id) {
+                    match self.store.index_of(&log, &NodeHash(leaf.binding.0)) {
+                        // Withdrawing a grant would take every other object of its audience along.
+                        Ok(Some(index)) if self.store.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
+                            return Ok(Some(Found { log, index, class, at }));
+                        }
+                        Ok(_) | Err(StoreError::UnknownLog { .. }) => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+                Ok(None)
+            }
+            (LeafKind::Private, _) if leaf.flags.urgent => {
+                let target = direct::target(&self.store, &leaf.binding)?;
+                let target = target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log));
+                Ok(target.map(|(log, index, class)| Found { log, index, class: class.0, at }))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Stops serving these copies, and records what is still to be done about them.
+    pub(super) fn open_cases_for(
+        &self,
+        origin: HubId,
+        log_size: u64,
+        withdrawn: Vec<(Found, Option<ObjectRecord>)>,
+    ) -> Result<(), StoreError> {
+        let _cases = self.cases.lock();
+        let (now, mut update) = (self.log.now(), Update::default());
+        let mut recent = Recent::of(&self.store, &origin, now)?;
+        let was_mass = recent.is_mass(log_size);
+        let mut cases: BTreeMap<(LogId, LeafIndex), Case> = BTreeMap::new();
+        for (Found { log, index, class, at }, copy) in withdrawn {
+            let before = match cases.get(&(log, index)) {
+                Some(case) => Some(case.clone()),
+                None => Case::get(&self.store, &log, index)?,
+            };
+            let case = match before {
+                Some(case) if case.destroyed.is_some() || !asks_more(class, case.class.0) => continue,
+                Some(case) => Case { class: WithdrawCode(class), since: at, ..case },
+                None => {
+                    copy.iter().try_for_each(|record| self.stop_serving(record, &mut update))?;
+                    self.store.remove_inbox(&log, index)?;
+                    Case {
+                        origin,
+                        log,
+                        index,
+                        object: copy.as_ref().map(|record| record.object),
+                        class: WithdrawCode(class),
+                        since: at,
+                        is_mass: false,
+                        is_confirmed: false,
+                        destroyed: copy.filter(|record| record.data_key.is_none()).map(|_| now),
+                    }
+                }
+            };
+            recent.count(&case, now);
+            cases.insert((log, index), case);
+        }
+        if cases.is_empty() {
+            return Ok(());
+        }
+        if !was_mass && recent.is_mass(log_size) {
+            tracing::warn!(hub = %origin, "a mass withdrawal: nothing more is destroyed until a person confirms it");
+            for case in self.open_cases()?.into_iter().filter(|case| case.origin == origin) {
+                cases.entry((case.log, case.index)).or_insert(case);
+            }
+        }
+        for case in cases.values_mut() {
+            case.is_mass |= recent.stops(case, log_size);
+            case.save(true, &mut update);
+        }
+        recent.save(&origin, &mut update);
+        self.store.update(update)?;
+        self.due.notify_one();
+        tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
+        Ok(())
+    }
+
+    fn stop_serving(&self, record: &ObjectRecord, update: &mut Update) -> Result<(), StoreError> {
+        self.hide_in(record, update)?;
+        if record.origin != self.log.me {
+            let statement = Statement::Ack { target: self.leaf_of(record)?, at: self.log.now() };
+            update.statements.push(codec::encode(&statement));
+        }
+        Ok(())
+    }
+
+    /// Stops serving one stored version, and keeps it.
+    pub fn hide(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+        let mut update = Update::default();
+        self.hide_in(record, &mut update)?;
+        if update.standings.is_empty() { Ok(()) } else { self.store.update(update) }
+    }
+
+    pub(super) fn hide_in(&self, record: &ObjectRecord, update: &mut Update) -> Result<(), StoreError> {
+        match record.standing {
+            ObjectStanding::Own | ObjectStanding::Admitted => {
+                update.standings.push((record.object, ObjectStanding::Withdrawn));
+            }
+            // It was never served, and its UUID may be another hub's.
+            ObjectStanding::Held => {
+                let is_its =
+                    |case: &review::Case| matches!(case, review::Case::Received(held) if held.object == record.object);
+                let cases = review::cases(&self.review)?.into_iter().filter(|(_, case)| is_its(case));
+                self.store.clear_desk(Desk::Review, &cases.map(|(number, _)| number).collect::<Vec<_>>())?;
+                update.standings.push((record.object, ObjectStanding::Dropped));
+            }
+            ObjectStanding::Withdrawn | ObjectStanding::Dropped => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn leaf_of(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
+        let (log, index) = (record.object.log, record.object.index);
+        Ok(LeafRef { log, index, leaf: self.store.entry(&log, index)?.leaf.hash() })
+    }
+
+    pub(super) fn follow_again_from(&self, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+        if index.0 < self.followed(log)? { self.set_followed(log, index.0) } else { Ok(()) }
+    }
+
+    fn followed(&self, log: &LogId) -> Result<u64, StoreError> {
+        let bytes = self.store.cursor(&format!("{FOLLOWED}/{log}"))?;
+        Ok(bytes.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes))
+    }
+
+    fn set_followed(&self, log: &LogId, size: u64) -> Result<(), StoreError> {
+        self.store.set_cursor(&format!("{FOLLOWED}/{log}"), &size.to_be_bytes())
+    }
+}

@@ -1,0 +1,67 @@
+//! Legal holds: a held object is never destroyed, whoever asks. It is not served after a withdrawal all the same.
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::limits::REASON_BYTES_MAX;
+use cresset_provenance::StoreError;
+use cresset_provenance::withdrawal::Update;
+use minicbor::{Decode, Encode};
+
+use super::{Withdrawals, rows};
+use crate::error::ServiceError;
+
+const HOLD: &str = "private/legal-hold/";
+
+/// A legal hold on every version of an object.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct LegalHold {
+    /// The object.
+    #[n(0)]
+    pub uuid: ObjectUuid,
+    /// The law or order. The owner and the auditor read it.
+    #[n(1)]
+    pub ground: String,
+    /// When it was placed.
+    #[n(2)]
+    pub since: UnixSeconds,
+}
+
+impl Withdrawals {
+    /// The hold on an object.
+    pub fn legal_hold(&self, uuid: &ObjectUuid) -> Result<Option<LegalHold>, StoreError> {
+        rows::get(&self.store, &format!("{HOLD}{uuid}"))
+    }
+
+    /// All holds.
+    pub fn legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
+        rows::all(&self.store, HOLD)
+    }
+
+    /// Places a hold on a stored object, or changes its ground.
+    pub fn place_hold(&self, uuid: ObjectUuid, ground: &str) -> Result<LegalHold, ServiceError> {
+        let ground = ground.trim();
+        if ground.is_empty() || ground.len() > REASON_BYTES_MAX {
+            return Err(ServiceError::usage(format!("a legal hold needs a ground of 1 to {REASON_BYTES_MAX} bytes")));
+        }
+        let _destroying = self.destroying.lock();
+        if self.store.object_records(&uuid)?.iter().all(|record| record.data_key.is_none()) {
+            let message = format!("this hub has no copy of object {}; it may have been destroyed", uuid.hyphenated());
+            return Err(ServiceError::not_found_text(message));
+        }
+        let hold = LegalHold { uuid, ground: ground.to_owned(), since: self.log.now() };
+        self.store.update(Update { cursors: vec![rows::put(format!("{HOLD}{uuid}"), &hold)], ..Update::default() })?;
+        self.due.notify_one();
+        Ok(hold)
+    }
+
+    /// Ends a hold. What was due meanwhile is destroyed.
+    pub fn release_hold(&self, uuid: &ObjectUuid) -> Result<LegalHold, ServiceError> {
+        let hold = self.legal_hold(uuid)?.ok_or_else(|| {
+            ServiceError::not_found_text(format!("object {} has no legal hold", uuid.hyphenated()))
+                .hint("`cresset legal-hold list` shows the holds")
+        })?;
+        self.store.update(Update { cursors: vec![(format!("{HOLD}{uuid}"), None)], ..Update::default() })?;
+        self.due.notify_one();
+        Ok(hold)
+    }
+}

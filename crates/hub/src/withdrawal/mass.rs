@@ -1,0 +1,77 @@
+//! The limit on withdrawals, so that a stolen key cannot have every hub delete what it holds.
+
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_provenance::withdrawal::Update;
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use super::{Case, Class, rows};
+
+const RECENT: &str = "withdrawal/recent/";
+const WINDOW_S: u64 = 86_400;
+/// The limit is one per cent of the origin's log, within these bounds.
+const LIMIT_MIN: u64 = 10;
+const LIMIT_MAX: u64 = 100;
+
+/// What one origin has had deleted within the window, by this hub's clock: a thief could backdate the leaves.
+#[derive(Default, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Recent {
+    /// Objects, so that one with many versions counts once.
+    #[n(0)]
+    objects: Vec<(UnixSeconds, ObjectUuid)>,
+    /// Envelopes that this hub only relays.
+    #[n(1)]
+    envelopes: Vec<UnixSeconds>,
+}
+
+impl Recent {
+    pub(super) fn of(store: &Store, origin: &HubId, now: UnixSeconds) -> Result<Self, StoreError> {
+        let mut recent: Self = rows::get(store, &format!("{RECENT}{origin}"))?.unwrap_or_default();
+        recent.objects.retain(|(at, _)| at.0.saturating_add(WINDOW_S) > now.0);
+        recent.envelopes.retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
+        Ok(recent)
+    }
+
+    pub(super) fn count(&mut self, case: &Case, now: UnixSeconds) {
+        match &case.object {
+            None => push(&mut self.envelopes, now),
+            Some(object)
+                if case.class.0 != Class::Error && self.objects.iter().all(|(_, uuid)| *uuid != object.uuid) =>
+            {
+                push(&mut self.objects, (now, object.uuid));
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Whether too many objects are to be destroyed.
+    pub(super) fn is_mass(&self, log_size: u64) -> bool {
+        self.objects.len() as u64 > limit(log_size)
+    }
+
+    /// Whether a case waits for a person. Relayed envelopes count apart: they expire anyway, and routine corrections must not
+    /// delay an erasure.
+    pub(super) fn stops(&self, case: &Case, log_size: u64) -> bool {
+        match case.object {
+            Some(_) => case.class.0 != Class::Error && self.is_mass(log_size),
+            None => self.envelopes.len() as u64 > limit(log_size),
+        }
+    }
+
+    pub(super) fn save(&self, origin: &HubId, update: &mut Update) {
+        update.cursors.push(rows::put(format!("{RECENT}{origin}"), self));
+    }
+}
+
+fn limit(log_size: u64) -> u64 {
+    (log_size / 100).clamp(LIMIT_MIN, LIMIT_MAX)
+}
+
+/// Keeps no more than it takes to see that the limit is passed.
+fn push<T>(list: &mut Vec<T>, item: T) {
+    if list.len() as u64 > LIMIT_MAX {
+        list.remove(0);
+    }
+    list.push(item);
+}

@@ -1,0 +1,91 @@
+//! Withdrawals: taking an own object back, obeying the withdrawals of others, destroying copies, and legal holds
+//! (`protocol-spec/13-withdrawal.md`).
+//!
+//! The logs are the source of truth. Everything here can be derived from them again, which is how a hub that was away or
+//! restored from a backup complies.
+
+mod case;
+mod class;
+mod destruction;
+mod direct;
+mod follow;
+mod legal_hold;
+mod mass;
+mod order;
+mod recall;
+mod rows;
+#[cfg(test)]
+mod tests;
+mod too_wide;
+mod views;
+
+use std::sync::Arc;
+
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_provenance::Store;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::log::LocalLog;
+use crate::publish::Publisher;
+use crate::review::ReviewQueue;
+
+pub use case::{Case, is_withdrawn};
+pub use class::{CLASSES, Class, class_name, parse_class};
+pub use destruction::{Destruction, Selection, destroy_when_due};
+pub(crate) use direct::expect_direct;
+pub use legal_hold::LegalHold;
+pub use order::{Order, Withdrawn};
+pub use recall::{HubOutcome, Recall, Report};
+pub use too_wide::withdraw_too_wide;
+
+/// Withdraws, hides and destroys objects. Every method blocks.
+pub struct Withdrawals {
+    log: Arc<LocalLog>,
+    store: Arc<Store>,
+    publisher: Arc<Publisher>,
+    review: Arc<ReviewQueue>,
+    /// Seconds from a withdrawal to the destruction of this hub's copy.
+    destroy_after_s: u64,
+    /// Held while the logs are followed.
+    following: Mutex<()>,
+    /// Held while a [`Case`] is read and written back.
+    cases: Mutex<()>,
+    /// The same for a [`Recall`].
+    recalls: Mutex<()>,
+    /// Held from the check for a legal hold to the destruction, so that a hold is never placed in between.
+    destroying: Mutex<()>,
+    /// Notified when a mirrored leaf may be a withdrawal.
+    pub(crate) arrived: Notify,
+    /// Notified when this hub has withdrawn something.
+    pub(crate) recalled: Notify,
+    /// Notified when a copy may be due for destruction.
+    due: Notify,
+}
+
+impl Withdrawals {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(publisher: Arc<Publisher>, review: Arc<ReviewQueue>, destroy_after_s: u64) -> Self {
+        Self {
+            log: publisher.log.clone(),
+            store: publisher.store.clone(),
+            publisher,
+            review,
+            destroy_after_s,
+            following: Mutex::new(()),
+            cases: Mutex::new(()),
+            recalls: Mutex::new(()),
+            destroying: Mutex::new(()),
+            arrived: Notify::new(),
+            recalled: Notify::new(),
+            due: Notify::new(),
+        }
+    }
+
+    /// Has the logs read at once if one of these new leaves may be a withdrawal.
+    pub(crate) fn notice<'l>(&self, mut leaves: impl Iterator<Item = &'l Leaf>) {
+        if leaves.any(|leaf| leaf.kind == LeafKind::Withdraw || leaf.kind == LeafKind::Private && leaf.flags.urgent) {
+            self.arrived.notify_one();
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Withdrawing an own object.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cresset_protocol::domain;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::limits::REASON_BYTES_MAX;
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::private::{WithdrawCode, WithdrawShare, withdrawal_binding};
+use cresset_protocol::suite::Suite;
+use cresset_provenance::log_writer::Lane;
+use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::{AppendAnswer, NewLeaf, StoreError};
+
+use super::follow::Found;
+use super::views::View;
+use super::{Class, Withdrawals};
+use crate::catalog::ownership::{own_versions, versions_taken};
+use crate::error::ServiceError;
+use crate::log::erasures::version_at;
+use crate::log::is_kept;
+use crate::log::records::{LeafMaker, record};
+use crate::publish::hold;
+
+/// Leaves in one append.
+pub(super) const LEAVES_PER_APPEND: usize = 512;
+/// A bulk import fills the writer's queue, and is just when a withdrawal may be needed.
+const TRIES_WHILE_BUSY: u32 = 50;
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+
+/// An order to withdraw an object.
+#[derive(Clone, Debug)]
+pub struct Order {
+    /// The object.
+    pub uuid: ObjectUuid,
+    /// What the holders are asked to do.
+    pub class: Class,
+    /// Why. Only this hub and its auditor read it, and it cannot be erased.
+    pub reason: String,
+    /// Who orders it: a user, an account or a connector.
+    pub by: String,
+}
+
+/// What a withdrawal covers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Withdrawn {
+    /// The number of versions.
+    pub versions: usize,
+    /// The hubs that were given one of them.
+    pub hubs: BTreeSet<HubId>,
+    /// All of it had been withdrawn before.
+    pub is_repeated: bool,
+    /// Whether the withdrawal is signed, so that other hubs learn of it. Otherwise it is stored, and signed as soon as possible.
+    pub is_signed: bool,
+}
+
+impl Withdrawals {
+    /// Withdraws every version of an own object, and cancels its publishes on hold. Only a newer version can be published afterwards.
+    pub fn withdraw(&self, order: &Order) -> Result<Withdrawn, ServiceError> {
+        self.withdraw_up_to(order, ObjectVersion(u64::MAX))
+    }
+
+    /// [`Self::withdraw`] for the versions up to and including `last`.
+    pub fn withdraw_up_to(&self, order: &Order, last: ObjectVersion) -> Result<Withdrawn, ServiceError> {
+        if order.reason.trim().is_empty() || order.reason.len() > REASON_BYTES_MAX {
+            return Err(ServiceError::usage(format!("a withdrawal needs a reason of 1 to {REASON_BYTES_MAX} bytes")));
+        }
+        let mut records = own_versions(&self.publisher.catalog, &order.uuid)?;
+        records.retain(|record| record.object.version <= last);
+        if records.is_empty() {
+            return Err(self.not_withdrawable(&order.uuid)?);
+        }
+        let is_covered = |(uuid, version): &(ObjectUuid, ObjectVersion)| *uuid == order.uuid && *version <= last;
+        for (number, _) in hold::list(&self.publisher)?.iter().filter(|(_, held)| held.objects.iter().any(is_covered)) {
+            hold::undo(&self.publisher, *number)?;
+        }
+        let views = self.views_of_all(&records)?;
+        let signed = self.withdraw_views(order, &views)?;
+        self.hide_own(&records, order.class, self.log.now())?;
+        let versions = records.iter().map(|record| record.object.version).collect::<BTreeSet<_>>().len();
+        let hubs = views.into_iter().flat_map(|view| view.hubs).collect();
+        let is_signed = signed.unwrap_or_else(|| self.log.writer.status().gate_open);
+        Ok(Withdrawn { versions, hubs, is_repeated: signed.is_none(), is_signed })
+    }
+
+    /// Logs the withdrawal of those views that are not withdrawn yet. Returns whether it is signed; `None` if there were none.
+    pub(super) fn withdraw_views(&self, order: &Order, views: &[View]) -> Result<Option<bool>, ServiceError> {
+        let recall = self.recall(&order.uuid)?;
+        let is_new = |view: &&View| recall.as_ref().is_none_or(|recall| !recall.covers(&view.leaf, order.class));
+        let views: Vec<View> = views.iter().filter(is_new).cloned().collect();
+        let mut is_signed = None;
+        for views in views.chunks(LEAVES_PER_APPEND) {
+            is_signed = Some(self.append(|| views.iter().map(|view| self.withdraw_leaf(order, view)).collect())?);
+            self.note_recall(order, views, self.log.now())?;
+        }
+        Ok(is_signed)
+    }
+
+    fn withdraw_leaf(&self, order: &Order, view: &View) -> Result<NewLeaf, ServiceError> {
+        let target = view.leaf;
+        let share = WithdrawShare {
+            kind: KindTag,
+            suite: Suite::Hybrid2026,
+            target: target.index,
+            target_leaf: target.leaf,
+            target_log: (target.log != self.log.id).then_some(target.log),
+            reason: WithdrawCode(order.class),
+        };
+        let record = record(share.to_bytes(), order.reason.clone().into_bytes())
+            .map_err(|error| ServiceError::internal(error.to_string()))?;
+        let leaf = if view.is_direct {
+            let opening = self.store.opening(&target.log, target.index)?.ok_or_else(|| {
+                ServiceError::not_found("the record of its release").hint("`cresset recover` brings lost records back")
+            })?;
+            self.maker(true).private(record, withdrawal_binding(&opening.r, order.class))
+        } else {
+            self.maker(true).withdraw(record, target.leaf, order.class)
+        };
+        let key = PublishKey(domain::LOG.digest(&[b"withdraw", &target.leaf.0, &[order.class as u8]]));
+        Ok(NewLeaf { publish_key: Some(key), ..leaf })
+    }
+
+    pub(super) fn maker(&self, urgent: bool) -> LeafMaker<'_> {
+        LeafMaker { consortium: &self.log.consortium, log: &self.log.id, time: self.log.now(), urgent }
+    }
+
+    /// Makes leaves durable, and returns whether they are signed.
+    pub(super) fn append(&self, leaves: impl Fn() -> Result<Vec<NewLeaf>, ServiceError>) -> Result<bool, ServiceError> {
+        for _ in 0..TRIES_WHILE_BUSY {
+            match self.log.writer.append_and_wait(leaves()?, Lane::Urgent) {
+                AppendAnswer::Signed { .. } | AppendAnswer::Repeated { first: Some(_) } => return Ok(true),
+                answer if is_kept(&answer) => return Ok(false),
+                AppendAnswer::Busy => std::thread::sleep(BUSY_PAUSE),
+                AppendAnswer::Refused(error) => return Err((&*error).into()),
+                _ => break,
+            }
+        }
+        Err(ServiceError::not_yet("the log does not accept entries at the moment")
+            .hint("`cresset status` says why; then repeat the command"))
+    }
+
+    /// Applies a withdrawal in the own log: normally done already, but not after a crash or a restore.
+    pub(super) fn apply_own(&self, found: Found, reason: &str) -> Result<(), StoreError> {
+        let Some((uuid, version)) = version_at(&self.store, &found.log, found.index)? else {
+            // The envelope may still come back from a hub that has not heard of the withdrawal.
+            return self.open_cases_for(self.log.me, 0, vec![(found, None)]);
+        };
+        let records = own_versions(&self.publisher.catalog, &uuid)?;
+        let (covered, later): (Vec<_>, Vec<_>) =
+            records.into_iter().partition(|record| record.object.version <= version);
+        let of_version: Vec<_> = covered.iter().filter(|record| record.object.version == version).cloned().collect();
+        let mut views = self.views_of_all(&of_version)?;
+        views.retain(|view| (view.leaf.log, view.leaf.index) == (found.log, found.index));
+        let order = Order { uuid, class: found.class, reason: reason.to_owned(), by: String::new() };
+        self.note_recall(&order, &views, found.at)?;
+        // With a later version in force, only the copies of others were too wide.
+        match later.iter().any(|record| record.standing == ObjectStanding::Own) {
+            true => Ok(()),
+            false => self.hide_own(&covered, found.class, found.at),
+        }
+    }
+
+    fn hide_own(&self, records: &[ObjectRecord], class: Class, at: UnixSeconds) -> Result<(), StoreError> {
+        let withdrawn = |record: &ObjectRecord| {
+            (Found { log: record.object.log, index: record.object.index, class, at }, Some(record.clone()))
+        };
+        self.open_cases_for(self.log.me, self.store.log_size(&self.log.id)?.0, records.iter().map(withdrawn).collect())
+    }
+
+    /// Why there is nothing to withdraw.
+    fn not_withdrawable(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
+        let id = uuid.hyphenated();
+        if let Some(record) = versions_taken(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {
+            let owner = self.log.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
+            let message =
+                format!("object {id} belongs to {}, and only its owner can withdraw it", owner.unwrap_or_default());
+            return Ok(ServiceError::usage(message).hint("ask that hub; `cresset contacts` shows whom to call"));
+        }
+        let holds = hold::list(&self.publisher)?;
+        Ok(match holds.iter().find(|(_, held)| held.objects.iter().any(|(held, _)| held == uuid)) {
+            Some((number, _)) => ServiceError::usage(format!("object {id} is on hold and has not been sent"))
+                .hint(format!("cancel it with `cresset publish undo {}`", number.0)),
+            None => ServiceError::not_found_text(format!("this hub has not published object {id}"))
+                .hint("`cresset list --from self` shows its objects; a publish that is still queued appears once it is logged"),
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! The owner's register: what it has withdrawn, and what each hub has said about its copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_network::Receipt;
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::private::WithdrawCode;
+use cresset_protocol::log::slot::LeafRef;
+use cresset_provenance::StoreError;
+use cresset_provenance::withdrawal::Update;
+use minicbor::{Decode, Encode};
+
+use super::class::asks_more;
+use super::views::View;
+use super::{Class, Order, Withdrawals, rows};
+
+/// Encrypted, because of the reason.
+const RECALL: &str = "private/withdrawal/recall/";
+/// Names the recalls for which some hub has not given its last receipt.
+const PENDING: &str = "withdrawal/pending/";
+
+/// Seconds after a withdrawal from which a hub that has neither complied nor named a legal ground is overdue: 72 hours, and one for
+/// its receipt to arrive.
+const DESTRUCTION_DEADLINE_S: u64 = 73 * 3_600;
+
+/// The withdrawal of an own object.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Recall {
+    /// The object.
+    #[n(0)]
+    pub uuid: ObjectUuid,
+    /// The class of the latest order.
+    #[n(1)]
+    pub class: WithdrawCode,
+    /// Its reason.
+    #[n(2)]
+    pub reason: String,
+    /// Who gave it; empty if that was lost with the disk.
+    #[n(3)]
+    pub by: String,
+    /// When.
+    #[n(4)]
+    pub at: UnixSeconds,
+    /// The withdrawn views by leaf hash, each with its class.
+    #[n(5)]
+    views: BTreeMap<NodeHash, (View, WithdrawCode)>,
+    /// What each hub said last.
+    #[n(6)]
+    pub reports: BTreeMap<HubId, Report>,
+}
+
+/// A hub's last response.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Report {
+    /// The least reassuring of its receipts; `None` if it runs a release that does not know withdrawals.
+    #[n(0)]
+    pub receipt: Option<Receipt>,
+    /// When it was asked.
+    #[n(1)]
+    pub at: UnixSeconds,
+}
+
+/// Where a hub stands with a withdrawal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HubOutcome {
+    /// It has complied, or still has time.
+    Reported(Receipt),
+    /// It has answered, and has neither complied in time nor named a ground.
+    Overdue,
+    /// It runs a release that ignores withdrawals.
+    Unsupported,
+    /// It has not answered.
+    Unreachable,
+}
+
+impl Recall {
+    pub(super) fn covers(&self, leaf: &LeafRef, class: Class) -> bool {
+        self.views.get(&leaf.leaf).is_some_and(|(_, first)| !asks_more(class, first.0))
+    }
+
+    /// The number of withdrawn versions.
+    pub fn versions(&self) -> usize {
+        self.views.values().map(|(view, _)| view.version).collect::<BTreeSet<_>>().len()
+    }
+
+    /// Whether a hub was given one of the withdrawn views.
+    pub fn was_given_to(&self, hub: &HubId) -> bool {
+        self.views.values().any(|(view, _)| view.hubs.contains(hub))
+    }
+
+    /// The withdrawn views that a hub may hold or relay. It must not learn of direct views for others.
+    pub fn views_for(&self, hub: &HubId) -> Vec<(LogId, LeafIndex)> {
+        let views = self.views.values().filter(|(view, _)| !view.is_direct || view.hubs.contains(hub));
+        views.map(|(view, _)| (view.leaf.log, view.leaf.index)).collect()
+    }
+
+    /// Where a hub stands.
+    pub fn outcome(&self, hub: &HubId, now: UnixSeconds) -> HubOutcome {
+        let Some(report) = self.reports.get(hub) else { return HubOutcome::Unreachable };
+        let Some(receipt) = report.receipt.clone() else { return HubOutcome::Unsupported };
+        if self.is_overdue_at(hub, now) { HubOutcome::Overdue } else { HubOutcome::Reported(receipt) }
+    }
+
+    /// Whether a recipient has let the deadline pass without complying or naming a ground, perhaps by being away.
+    pub fn is_overdue_at(&self, hub: &HubId, now: UnixSeconds) -> bool {
+        let is_held = matches!(self.reports.get(hub), Some(Report { receipt: Some(Receipt::Held(_)), .. }));
+        let is_late = now.0 > self.at.0.saturating_add(DESTRUCTION_DEADLINE_S);
+        is_late && self.was_given_to(hub) && !is_held && !self.is_settled_with(hub)
+    }
+
+    /// Whether a hub has nothing more to report.
+    pub fn is_settled_with(&self, hub: &HubId) -> bool {
+        let receipt = self.reports.get(hub).and_then(|report| report.receipt.as_ref());
+        receipt.is_some_and(|receipt| *receipt <= Receipt::Revoked) || self.views_for(hub).is_empty()
+    }
+}
+
+impl Withdrawals {
+    /// The withdrawal of an own object, if there is one.
+    pub fn recall(&self, uuid: &ObjectUuid) -> Result<Option<Recall>, StoreError> {
+        rows::get(&self.store, &format!("{RECALL}{uuid}"))
+    }
+
+    /// All withdrawals of own objects.
+    pub fn recalls(&self) -> Result<Vec<Recall>, StoreError> {
+        rows::all(&self.store, RECALL)
+    }
+
+    /// Those for which some active hub has not given its last receipt.
+    pub fn pending_recalls(&self) -> Result<Vec<Recall>, StoreError> {
+        let names = self.store.cursor_names(PENDING)?;
+        names.iter().filter_map(|name| rows::get(&self.store, &format!("{RECALL}{name}")).transpose()).collect()
+    }
+
+    /// Adds logged withdrawals to the register, and deletes their envelopes, so that nobody can fetch them or is sent them.
+    pub(super) fn note_recall(&self, order: &Order, views: &[View], at: UnixSeconds) -> Result<(), StoreError> {
+        let _recalls = self.recalls.lock();
+        let before = self.recall(&order.uuid)?;
+        let is_new = |view: &&View| before.as_ref().is_none_or(|recall| !recall.covers(&view.leaf, order.class));
+        let new: Vec<&View> = views.iter().filter(is_new).collect();
+        let Order { uuid, class, reason, by } = order.clone();
+        let mut recall = match before {
+            // The log was read before the order was noted.
+            Some(recall) if new.is_empty() && recall.by.is_empty() && !by.is_empty() => Recall { by, ..recall },
+            _ if new.is_empty() => return Ok(()),
+            before => {
+                let views = before.map(|recall| recall.views).unwrap_or_default();
+                Recall { uuid, class: WithdrawCode(class), reason, by, at, views, reports: BTreeMap::new() }
+            }
+        };
+        recall.views.extend(new.iter().map(|view| (view.leaf.leaf, ((*view).clone(), WithdrawCode(class)))));
+        self.store.erase_envelopes(&new.iter().filter_map(|view| view.envelope).collect::<Vec<_>>())?;
+        self.save_recalls(&[recall])?;
+        self.recalled.notify_one();
+        Ok(())
+    }
+
+    /// Records what a hub said about these recalls. A report is dropped if more was withdrawn since it was asked for.
+    pub(crate) fn note_reports(&self, hub: HubId, reports: Vec<(&Recall, Report)>) -> Result<(), StoreError> {
+        let _recalls = self.recalls.lock();
+        let mut changed = Vec::new();
+        for (asked, report) in reports {
+            if let Some(mut recall) = self.recall(&asked.uuid)?.filter(|recall| recall.views == asked.views) {
+                recall.reports.insert(hub, report);
+                changed.push(recall);
+            }
+        }
+        self.save_recalls(&changed)
+    }
+
+    fn save_recalls(&self, recalls: &[Recall]) -> Result<(), StoreError> {
+        let (snapshot, mut update) = (self.log.membership.snapshot(), Update::default());
+        let others: Vec<HubId> = snapshot.active().iter().map(|hub| hub.id).filter(|hub| *hub != self.log.me).collect();
+        for recall in recalls {
+            let is_pending = others.iter().any(|hub| !recall.is_settled_with(hub));
+            update.cursors.push(rows::put(format!("{RECALL}{}", recall.uuid), recall));
+            update.cursors.push((format!("{PENDING}{}", recall.uuid), is_pending.then(Vec::new)));
+        }
+        self.store.update(update)
+    }
+}

@@ -1,0 +1,28 @@
+//! The state of withdrawals, kept as named rows of the store.
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LeafIndex, LogId};
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+/// Reads a row.
+pub(super) fn get<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
+    let decode = |bytes: Vec<u8>| minicbor::decode(&bytes);
+    store.cursor(name)?.map(decode).transpose().map_err(|_| StoreError::Inconsistent { what: "withdrawal" })
+}
+
+/// Reads every row under a prefix.
+pub(super) fn all<T: for<'b> Decode<'b, ()>>(store: &Store, prefix: &str) -> Result<Vec<T>, StoreError> {
+    let names = store.cursor_names(prefix)?;
+    names.iter().filter_map(|name| get(store, &format!("{prefix}{name}")).transpose()).collect()
+}
+
+/// A row to write, for [`Update::cursors`](cresset_provenance::withdrawal::Update::cursors).
+pub(super) fn put(name: String, value: &impl Encode<()>) -> (String, Option<Vec<u8>>) {
+    (name, Some(codec::encode(value)))
+}
+
+/// The name of a row about a leaf.
+pub(super) fn of_leaf(prefix: &str, log: &LogId, index: LeafIndex) -> String {
+    format!("{prefix}{log}/{:016x}", index.0)
+}

@@ -1,0 +1,78 @@
+//! The leaves through which an own version went out, and who got each.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, ObjectUuid, ObjectVersion};
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::private::ReleaseShare;
+use cresset_protocol::log::slot::LeafRef;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+use minicbor::{Decode, Encode};
+
+use super::Withdrawals;
+use crate::catalog::ownership::{own_versions, release_table};
+
+/// A leaf that WITHDRAW and ERASE name.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct View {
+    #[n(0)]
+    pub(super) leaf: LeafRef,
+    #[n(1)]
+    pub(super) version: ObjectVersion,
+    /// Behind a PRIVATE leaf.
+    #[n(2)]
+    pub(super) is_direct: bool,
+    /// Its recipients; empty also if the record of the release is lost.
+    #[n(3)]
+    pub(super) hubs: BTreeSet<HubId>,
+    /// `None` for the RELEASE leaf of a version that went to nobody.
+    #[n(4)]
+    pub(super) envelope: Option<HeaderDigest>,
+}
+
+impl Withdrawals {
+    /// The hubs that were given any version of an own object.
+    pub fn recipients(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+        let versions = own_versions(&self.publisher.catalog, uuid)?;
+        Ok(self.views_of_all(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
+    }
+
+    /// The views of these own copies, each once.
+    pub(super) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<View>, StoreError> {
+        let (mut views, mut seen) = (Vec::new(), BTreeSet::new());
+        for record in records {
+            views.extend(self.views_of(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
+        }
+        Ok(views)
+    }
+
+    /// The views of an own copy, which is stored at its RELEASE leaf. A copy that came back from another hub is stored at its view.
+    pub(super) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<View>, StoreError> {
+        let (log, at) = (record.object.log, record.object.index);
+        let view = |index: LeafIndex, leaf: &Leaf, hubs: Vec<HubId>| View {
+            leaf: LeafRef { log, index, leaf: leaf.hash() },
+            version: record.object.version,
+            is_direct: leaf.kind != LeafKind::Publish,
+            hubs: hubs.into_iter().collect(),
+            envelope: (index != at || record.header.is_some()).then_some(HeaderDigest(leaf.binding.0)),
+        };
+        let release = self.store.opening(&log, at)?.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
+        let count = release.map_or(0, |release| u64::from(release.views));
+        if count == 0 {
+            return Ok(vec![view(at, &self.store.entry(&log, at)?.leaf, Vec::new())]);
+        }
+        // The views follow in the order of their recipients, each perhaps after the grant of its key.
+        let table = release_table(&self.publisher.catalog, record)?;
+        let mut recipients: Vec<_> =
+            table.iter().flat_map(|table| table.groups_of_recipients().into_values()).collect();
+        recipients.sort();
+        let entries = self.store.entries(&log, at.0 + 1..at.0 + 1 + 2 * count)?;
+        let leaves =
+            (at.0 + 1..).map(LeafIndex).zip(entries).filter(|(_, entry)| entry.leaf.kind != LeafKind::KeyGrant);
+        let recipients = recipients.into_iter().chain(std::iter::repeat(Vec::new()));
+        let views = leaves.zip(recipients).zip(0..count);
+        Ok(views.map(|(((index, entry), hubs), _)| view(index, &entry.leaf, hubs)).collect())
+    }
+}
