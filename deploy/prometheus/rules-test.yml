@@ -23,6 +23,8 @@ tests:
       - {series: 'cresset_certificate_expires_timestamp_seconds', values: 2000000+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 90000+0x3000}
       - {series: 'cresset_review_overdue', values: 0+0x3000}
+      - {series: 'cresset_withdrawals_awaiting_confirmation', values: 0+0x3000}
+      - {series: 'cresset_withdrawals_overdue', values: 0+0x3000}
       - {series: 'cresset_objects_deferred', values: 0+0x3000}
       - {series: 'cresset_releases_stopped', values: 0+0x3000}
     promql_expr_test:
@@ -51,6 +53,8 @@ tests:
       - {series: 'cresset_certificate_expires_timestamp_seconds', values: 900000+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x3000}
       - {series: 'cresset_review_overdue', values: 1+0x3000}
+      - {series: 'cresset_withdrawals_awaiting_confirmation', values: 1+0x3000}
+      - {series: 'cresset_withdrawals_overdue', values: 0+0x3000}
       - {series: 'cresset_objects_deferred', values: 1+0x3000}
       - {series: 'cresset_releases_stopped', values: 1+0x3000}
     promql_expr_test:
@@ -70,5 +74,6 @@ tests:
           - {labels: '{alertname="CressetCertificateExpiring"}', value: 1}
           - {labels: '{alertname="CressetBackupOld"}', value: 1}
           - {labels: '{alertname="CressetReviewOverdue"}', value: 1}
+          - {labels: '{alertname="CressetWithdrawalNeedsPerson"}', value: 1}
           - {labels: '{alertname="CressetUpgradeNeeded"}', value: 1}
           - {labels: '{alertname="CressetReleasesStopped"}', value: 1}

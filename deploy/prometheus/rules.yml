@@ -92,6 +92,13 @@ groups:
         annotations:
           summary: "Items in the review queue are overdue."
           description: "Run `cresset review list`."
+      - alert: CressetWithdrawalNeedsPerson
+        expr: cresset_withdrawals_awaiting_confirmation + cresset_withdrawals_overdue > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A withdrawal waits for confirmation here, or is overdue at another hub."
+          description: "Run `cresset withdrawals`."
       - alert: CressetUpgradeNeeded
         expr: cresset_objects_deferred > 0
         for: 1h

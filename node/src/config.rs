@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use cresset_gateway::config::GatewayConfig;
-use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish, Review, Storage};
+use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish, Review, Storage, Withdrawal};
 use cresset_hub::review::quality::{Checks, ListsError};
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
 use cresset_policy::detectors::{Detectors, Internal, InternalError, NationalSources, NetworkTable, NetworkTableError};
@@ -73,6 +73,8 @@ struct File {
     #[serde(default)]
     review: Review,
     #[serde(default)]
+    withdrawal: Withdrawal,
+    #[serde(default)]
     policy: Policy,
 }
 
@@ -93,10 +95,23 @@ impl From<File> for Config {
             feed,
             publish,
             review,
+            withdrawal,
             policy,
         } = file;
         Self {
-            hub: HubConfig { data_dir, keys, former_keys, network, log, storage, certificate, publish, review, policy },
+            hub: HubConfig {
+                data_dir,
+                keys,
+                former_keys,
+                network,
+                log,
+                storage,
+                certificate,
+                publish,
+                review,
+                withdrawal,
+                policy,
+            },
             api,
             metrics,
             national,

@@ -106,8 +106,22 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         oldest,
     );
     gauge(&mut registry, "publishes_on_hold", "Publishes that wait for their time", figures.holds);
+    gauge(
+        &mut registry,
+        "withdrawals_awaiting_confirmation",
+        "Withdrawn objects that are destroyed only if a person confirms it",
+        figures.withdrawals.awaiting_confirmation,
+    );
+    gauge(
+        &mut registry,
+        "withdrawals_overdue",
+        "Own withdrawals that a recipient has not honoured in time",
+        figures.withdrawals.overdue,
+    );
 
     let refused = Family::<Reason, Counter>::default();
+    // A family without a series is left out of the page, and dashboards could not tell that from a fault.
+    refused.get_or_create(&Reason { reason: "envelope".to_owned() }).inc_by(0);
     for (reason, count) in &figures.refused {
         refused.get_or_create(&Reason { reason: reason.clone() }).inc_by(*count);
     }

@@ -22,6 +22,7 @@ mod help;
 mod impact;
 mod init;
 mod leaving;
+mod legal_hold;
 mod list;
 mod marking;
 mod misp;
@@ -40,6 +41,7 @@ mod search;
 mod signer;
 mod static_log;
 mod version;
+mod withdraw;
 
 use std::future::Future;
 use std::path::{Path, PathBuf};
@@ -64,6 +66,7 @@ use self::help::HELP;
 use self::impact::ImpactArguments;
 use self::init::InitArguments;
 use self::leaving::LeaveArguments;
+use self::legal_hold::LegalHoldCommand;
 use self::list::ListArguments;
 use self::marking::MarkingArguments;
 use self::misp::MispCommand;
@@ -78,6 +81,7 @@ use self::renew::{CrlCommand, RenewArguments};
 use self::review::ReviewCommand;
 use self::roster::RosterCommand;
 use self::search::SearchArguments;
+use self::withdraw::{WithdrawArguments, WithdrawalsArguments};
 use crate::config::{Config, DEFAULT_PATH};
 use crate::gateways::Gateways;
 use crate::service::user::ServiceUser;
@@ -146,6 +150,13 @@ pub(crate) enum Command {
     Signer,
     /// Share MISP events with other hubs.
     Publish(PublishArguments),
+    /// Take a published object back from every hub.
+    Withdraw(WithdrawArguments),
+    /// List withdrawals, and what each hub has done with its copy.
+    Withdrawals(WithdrawalsArguments),
+    /// Keep objects from being destroyed, on a legal ground.
+    #[command(subcommand)]
+    LegalHold(LegalHoldCommand),
     /// Show or approve a release plan.
     #[command(subcommand)]
     Plan(PlanCommand),
@@ -240,6 +251,9 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Run => run::run(config, as_owner(config)?),
         Command::Signer => signer::run(),
         Command::Publish(arguments) => publish::run(&client(config)?, arguments, output),
+        Command::Withdraw(arguments) => withdraw::withdraw(&client(config)?, arguments, output),
+        Command::Withdrawals(arguments) => withdraw::list(&client(config)?, arguments, output),
+        Command::LegalHold(command) => legal_hold::run(&client(config)?, command, output),
         Command::Plan(command) => plan::run(&client(config)?, command, output),
         Command::Review(command) => review::run(&client(config)?, command, output),
         Command::Held => review::held(&client(config)?, output),

@@ -14,6 +14,7 @@ pub(crate) mod holds;
 pub(crate) mod http;
 pub(crate) mod impact;
 pub(crate) mod leaving;
+pub(crate) mod legal_holds;
 pub(crate) mod list;
 pub(crate) mod log;
 pub(crate) mod objects;
@@ -31,6 +32,7 @@ pub(crate) mod status;
 #[cfg(test)]
 mod tests;
 pub(crate) mod users;
+pub(crate) mod withdrawals;
 
 use std::sync::Arc;
 
@@ -50,6 +52,7 @@ use self::holds::Holds;
 use self::http::{Refusal, Uploads, refuse};
 use self::impact::ImpactReports;
 use self::leaving::Leave;
+use self::legal_holds::LegalHolds;
 use self::list::ObjectList;
 use self::log::Logs;
 use self::objects::Objects;
@@ -63,6 +66,7 @@ use self::review::Reviews;
 use self::roster::Rosters;
 use self::search::Search;
 use self::status::Status;
+use self::withdrawals::Recalls;
 use crate::gateways::Gateways;
 
 /// The state of every topic, for the router and for tests.
@@ -79,6 +83,8 @@ pub(crate) struct Control {
     pub(crate) contacts: Contacts,
     pub(crate) disk: Disk,
     pub(crate) holds: Holds,
+    pub(crate) recalls: Recalls,
+    pub(crate) legal_holds: LegalHolds,
     pub(crate) reviews: Reviews,
     pub(crate) status: Status,
     pub(crate) explainer: Explainer,
@@ -152,6 +158,13 @@ impl Control {
             inspection: Inspection::default(),
         };
         let holds = Holds { log: services.log.clone(), publisher: services.publisher.clone(), orders: orders.clone() };
+        let recalls = Recalls {
+            log: services.log.clone(),
+            withdrawals: services.withdrawals.clone(),
+            sync: services.sync.clone(),
+            orders: orders.clone(),
+        };
+        let legal_holds = LegalHolds { withdrawals: services.withdrawals.clone(), orders: orders.clone() };
         let reviews = Reviews {
             store: services.log.store.clone(),
             membership: services.log.membership.clone(),
@@ -181,6 +194,7 @@ impl Control {
             reviews: reviews.clone(),
             contacts: contacts.clone(),
             holds: holds.clone(),
+            recalls: recalls.clone(),
         };
         let explainer = Explainer {
             me: services.log.me,
@@ -250,6 +264,8 @@ impl Control {
             contacts,
             disk,
             holds,
+            recalls,
+            legal_holds,
             reviews,
             status,
             explainer,
@@ -280,6 +296,8 @@ impl Control {
             .merge(contacts::routes(self.contacts.clone()))
             .merge(disk::routes(self.disk.clone()))
             .merge(holds::routes(self.holds.clone()))
+            .merge(withdrawals::routes(self.recalls.clone()))
+            .merge(legal_holds::routes(self.legal_holds.clone()))
             .merge(review::routes(self.reviews.clone()))
             .merge(status::routes(self.status.clone()))
             .merge(explain::routes(self.explainer.clone()))

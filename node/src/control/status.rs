@@ -36,6 +36,7 @@ use super::holds::Holds;
 use super::http::Answer;
 use super::orders;
 use super::review::Reviews;
+use super::withdrawals::Recalls;
 
 /// Rows counted for status; beyond it the figure is a floor.
 pub(super) const COUNTED_MAX: usize = 10_000;
@@ -182,6 +183,7 @@ pub(crate) struct Status {
     pub(super) reviews: Reviews,
     pub(super) contacts: Contacts,
     pub(super) holds: Holds,
+    pub(super) recalls: Recalls,
 }
 
 pub(super) fn routes(control: Status) -> Router {
@@ -305,6 +307,7 @@ impl Status {
         warnings.extend(self.policy.fault().map(|fault| fault.to_string().replace("\nhint: ", "; ")));
         warnings.extend(self.upgrade_warnings());
         warnings.extend(self.holds.hold_warning());
+        warnings.extend(self.recalls.warnings());
         warnings.extend(self.reviews.review_warning());
         warnings.extend(self.publisher.first_contact.check(self.log.now()).err().map(|refusal| refusal.message));
         let foreign = self.lifecycle.renewal.foreign();

@@ -13,6 +13,7 @@ pub(crate) mod review;
 pub(crate) mod search;
 pub(crate) mod table;
 pub(crate) mod views;
+pub(crate) mod withdrawals;
 
 use std::io::{self, Write};
 

@@ -13,6 +13,7 @@ use cresset_provenance::desk::Desk;
 
 use super::{COUNTED_MAX, Status};
 use crate::control::disk::backup;
+use crate::control::withdrawals::Attention;
 
 /// Figures for the metrics page.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +46,8 @@ pub(crate) struct Figures {
     pub(crate) review: cresset_hub::review::Waiting,
     /// Publishes on hold.
     pub(crate) holds: u64,
+    /// Withdrawals that need a person.
+    pub(crate) withdrawals: Attention,
     /// Refused messages by reason.
     pub(crate) refused: std::collections::BTreeMap<String, u64>,
     /// What is wrong with the disk: `full`, `damaged`, `refused`.
@@ -99,6 +102,7 @@ impl Status {
             not_taken: self.ingest.not_taken.by_code(),
             review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
             holds: self.store.desk_len(Desk::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
+            withdrawals: self.recalls.attention().unwrap_or_default(),
             refused: replication.refused,
             disk_trouble: self.disk.disk_trouble(),
             unreadable: self.disk.unreadable(),

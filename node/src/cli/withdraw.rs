@@ -1,0 +1,78 @@
+//! `cresset withdraw` and `cresset withdrawals`.
+
+use clap::builder::PossibleValuesParser;
+use clap::{Args, Subcommand};
+use cresset_hub::withdrawal::CLASSES;
+
+use super::client::{Client, Query};
+use super::exit_code::ExitCode;
+use super::output::{Output, withdrawals};
+use super::{CommandError, Outcome, block_on};
+use crate::control::withdrawals::{ConfirmRequest, WithdrawAnswer, WithdrawRequest, WithdrawalsAnswer};
+
+#[derive(Debug, Args)]
+pub(crate) struct WithdrawArguments {
+    /// UUID of an object that this hub published.
+    uuid: String,
+    /// What holders do after they stop serving it: keep it (error), destroy it within 72 hours (personal-data, source-protection), or
+    /// have a person decide (legal-order).
+    #[arg(long, value_parser = PossibleValuesParser::new(CLASSES))]
+    class: String,
+    /// Reason, for your auditor. It cannot be erased, so do not put personal data in it.
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    /// Also destroy this hub's copy at once.
+    #[arg(long)]
+    now: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct WithdrawalsArguments {
+    /// Show one object, with each hub's receipt.
+    uuid: Option<String>,
+    /// The most withdrawals of each kind to list [default: 50].
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
+    #[command(subcommand)]
+    command: Option<WithdrawalsCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+enum WithdrawalsCommand {
+    /// Destroy this hub's copy of a withdrawn object now. A legal hold wins.
+    Confirm {
+        /// UUID of the object.
+        #[arg(required_unless_present = "from", conflicts_with = "from")]
+        uuid: Option<String>,
+        /// Everything that this hub has asked to be destroyed: country, domain or id.
+        #[arg(long, value_name = "HUB")]
+        from: Option<String>,
+        /// Reason; recorded with your user id.
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+}
+
+pub(crate) fn withdraw(client: &Client, arguments: &WithdrawArguments, output: Output) -> Outcome {
+    let WithdrawArguments { uuid, class, reason, now } = arguments;
+    let request = WithdrawRequest { object: uuid.clone(), class: class.clone(), reason: reason.clone(), now: *now };
+    let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+    let answer: WithdrawAnswer = block_on(client.post("/v1/withdraw", Query::default(), body))?;
+    output.print(&answer, withdrawals::withdrawn);
+    Ok(if answer.signed { ExitCode::Ok } else { ExitCode::Pending })
+}
+
+pub(crate) fn list(client: &Client, arguments: &WithdrawalsArguments, output: Output) -> Outcome {
+    if let Some(WithdrawalsCommand::Confirm { uuid, from, reason }) = &arguments.command {
+        let request = ConfirmRequest { object: uuid.clone(), from: from.clone(), reason: reason.clone() };
+        let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
+        let answer: WithdrawalsAnswer = block_on(client.post("/v1/withdrawals/confirm", Query::default(), body))?;
+        output.print(&answer, withdrawals::confirmed);
+        return Ok(ExitCode::Ok);
+    }
+    let query = Query::default().with("object", arguments.uuid.as_ref()).with("limit", arguments.limit);
+    let answer: WithdrawalsAnswer = block_on(client.get("/v1/withdrawals", query))?;
+    output.print(&answer, if arguments.uuid.is_some() { withdrawals::one } else { withdrawals::list });
+    Ok(ExitCode::Ok)
+}
