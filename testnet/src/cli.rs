@@ -15,7 +15,7 @@ use crate::release::{self, ReleaseCommand};
 use crate::samples;
 use crate::scenario::{
     desk, disk_loss, files, first_light, fork, large, members, national, policy, policy_examples, renewal, restore,
-    ring, standing, token_faults, upgrade,
+    ring, standing, token_faults, upgrade, withdrawal,
 };
 use crate::simulate::{self, Simulate};
 use crate::story::Story;
@@ -167,6 +167,8 @@ enum Scenario {
     Files,
     /// Three hubs are upgraded one by one while all publish; nothing acknowledged is lost, and the audit is clean.
     Upgrade,
+    /// Personal data is withdrawn; it stays gone at a hub that was away and at hubs restored from older backups.
+    Withdrawal,
 }
 
 pub(crate) fn main() -> ExitCode {
@@ -207,6 +209,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::TokenFaults, dir, keep, rounds, .. } => {
             in_directory(dir, "token-faults", keep, |directory| token_faults::run(directory, rounds))
+        }
+        Command::Scenario { scenario: Scenario::Withdrawal, dir, keep, .. } => {
+            in_directory(dir, "withdrawal", keep, withdrawal::run)
         }
         Command::Scenario { scenario: Scenario::Desk, dir, keep, .. } => in_directory(dir, "desk", keep, desk::run),
         Command::Scenario { scenario: Scenario::Files, dir, keep, .. } => in_directory(dir, "files", keep, files::run),

@@ -30,6 +30,7 @@ mod story;
 mod token;
 mod topology;
 mod torture;
+mod withdrawal;
 
 /// A simulation allocates on every event: a fifth of its time with the allocator of the C library.
 #[global_allocator]

@@ -13,6 +13,7 @@ mod reads;
 mod table;
 mod throughput;
 mod transfer;
+mod withdrawal;
 
 use std::path::Path;
 
@@ -49,7 +50,7 @@ pub(crate) struct Options {
     /// Attributes of each of those events.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     attributes: u16,
-    /// Urgent objects, published one by one.
+    /// Urgent objects, published one by one; the part `withdrawal` withdraws as many.
     #[arg(long, default_value_t = 200)]
     urgent: usize,
     /// Objects of the parts `transfer` and `bulk`.
@@ -78,6 +79,8 @@ enum Part {
     Misp,
     /// Searches at two sizes; memory and start time.
     Reads,
+    /// Withdrawals one by one, until ten hubs have stopped serving.
+    Withdrawal,
 }
 
 impl Options {
@@ -95,6 +98,7 @@ pub(crate) struct Figures {
     transfer: Option<transfer::Transfer>,
     large: Option<large::Large>,
     reads: Vec<reads::Reads>,
+    withdrawal: Option<withdrawal::Withdrawal>,
     limits: limits::Limits,
 }
 
@@ -105,10 +109,18 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
     let story = Story::new();
     let runtime = Runtime::new().context("no threads for the clients")?;
     let limits = story.step("Measure this machine's limits", || limits::measure(directory))?;
-    let mut figures =
-        Figures { latency: None, throughput: None, national: None, transfer: None, large: None, reads: vec![], limits };
+    let mut figures = Figures {
+        latency: None,
+        throughput: None,
+        national: None,
+        transfer: None,
+        large: None,
+        reads: vec![],
+        withdrawal: None,
+        limits,
+    };
     let mut measure = || {
-        if options.only != [Part::Reads] {
+        if options.only.is_empty() || options.only.iter().any(|part| ![Part::Reads, Part::Withdrawal].contains(part)) {
             let mut network = start(&story, &programs, &topology)?;
             writes(&story, &runtime, &mut network, directory, options, &mut figures)?;
             network.stop_all()?;
@@ -119,6 +131,13 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             let mut network = start(&story, &programs, &topology)?;
             let load = ([options.baseline, options.events], usize::from(options.attributes));
             figures.reads = reads::measure(&story, &runtime, &mut network, (PUBLISHER, AWAY), load)?;
+            network.stop_all()?;
+        }
+        if options.wants(Part::Withdrawal) {
+            let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
+            let mut network = start(&story, &programs, &topology)?;
+            let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
+            figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
             network.stop_all()?;
         }
         Ok(())

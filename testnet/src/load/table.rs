@@ -8,6 +8,7 @@ use super::national::National;
 use super::reads::Reads;
 use super::throughput::Throughput;
 use super::transfer::Transfer;
+use super::withdrawal::{self, Withdrawal};
 
 type Row = Vec<String>;
 
@@ -21,6 +22,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows.extend(figures.large.iter().map(large));
     rows.extend(figures.latency.iter().flat_map(latency));
     rows.extend(figures.national.iter().flat_map(national));
+    rows.extend(figures.withdrawal.iter().flat_map(withdrawals));
     rows
 }
 
@@ -37,6 +39,14 @@ fn alone(what: &str, figure: f64, unit: &str, note: &str) -> Row {
 fn amount(figure: f64, unit: &str) -> String {
     let decimals = usize::from(figure < 100.0);
     format!("{figure:.decimals$}{unit}")
+}
+
+fn withdrawals(measured: &Withdrawal) -> [Row; 2] {
+    let what = format!("withdrawn at all of {} hubs, median of {}", withdrawal::HUBS, measured.samples);
+    [
+        beside(&what, measured.hidden_p50_ms, " ms", measured.stored_p50_ms, "to publish to all"),
+        beside("  99th percentile", measured.hidden_p99_ms, " ms", measured.stored_p99_ms, "to publish to all"),
+    ]
 }
 
 fn reads(small: &Reads, large: &Reads) -> Vec<Row> {

@@ -19,3 +19,4 @@ pub(crate) mod standing;
 pub(crate) mod token_faults;
 pub(crate) mod upgrade;
 mod way_back;
+pub(crate) mod withdrawal;

@@ -1,0 +1,72 @@
+//! Withdrawals one by one: from the owner's call until the last of the other hubs has stopped serving the object.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures::future::try_join_all;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::percentile;
+use crate::control::{Control, Refusal};
+use crate::fixture;
+use crate::network::Network;
+
+pub(super) const HUBS: usize = 10;
+const POLL_PERIOD: Duration = Duration::from_millis(20);
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Milliseconds until every other hub has acted.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Withdrawal {
+    pub(super) samples: usize,
+    pub(super) hidden_p50_ms: f64,
+    pub(super) hidden_p99_ms: f64,
+    /// The urgent publish of the same objects.
+    pub(super) stored_p50_ms: f64,
+    pub(super) stored_p99_ms: f64,
+}
+
+/// The first hub publishes and withdraws.
+pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withdrawal> {
+    let mut others = try_join_all(network.hubs().skip(1).map(|hub| Control::connect(hub.site))).await?;
+    let mut owner = Control::connect(network.hub(0).site).await?;
+    let (mut stored, mut hidden) = (Vec::new(), Vec::new());
+    for n in 0..count {
+        let (uuid, event) = fixture::small(&format!("withdrawn {n}"));
+        let target = format!("/v1/objects/{uuid}");
+        let began = Instant::now();
+        owner.post::<Value>("/v1/publish?lane=urgent", serde_json::to_vec(&event)?).await?;
+        try_join_all(others.iter_mut().map(|hub| until_served(hub, &target, true))).await?;
+        stored.push(began.elapsed());
+
+        let order = json!({ "object": uuid, "class": "personal-data", "reason": "a benchmark" });
+        let began = Instant::now();
+        owner.post::<Value>("/v1/withdraw", serde_json::to_vec(&order)?).await?;
+        try_join_all(others.iter_mut().map(|hub| until_served(hub, &target, false))).await?;
+        hidden.push(began.elapsed());
+    }
+    Ok(Withdrawal {
+        samples: count,
+        hidden_p50_ms: percentile(&mut hidden, 50)?,
+        hidden_p99_ms: percentile(&mut hidden, 99)?,
+        stored_p50_ms: percentile(&mut stored, 50)?,
+        stored_p99_ms: percentile(&mut stored, 99)?,
+    })
+}
+
+async fn until_served(hub: &mut Control, target: &str, expected: bool) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let is_served = match hub.get::<Value>(target).await {
+            Ok(_) => true,
+            Err(error) if error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.code == "not-found") => false,
+            Err(error) => return Err(error),
+        };
+        if is_served == expected {
+            return Ok(());
+        }
+        ensure!(began.elapsed() < DEADLINE, "{target} is still served: {is_served}");
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
+}

@@ -1,0 +1,204 @@
+//! Personal data is withdrawn while one hub is away, and stays gone when another hub and the owner are restored from older backups.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use super::members::search;
+use crate::hub::{Hub, NOT_FOUND};
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::process::{Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::withdrawal::{confirm, print_receipts, wait_for_receipts, withdraw};
+use crate::{audit, disk, fixture, founding};
+
+const OWNER: usize = 0;
+const AWAY: usize = 1;
+/// Also the only recipient of the TLP:RED part.
+const RESTORED: usize = 2;
+const HUBS: usize = 3;
+const OFFICERS: usize = 3;
+const DEADLINE: Duration = Duration::from_secs(60);
+/// In the title and in both values of the event.
+const CANARY: &str = "canary-erika";
+const GREEN_VALUE: &str = "canary-erika.example.org";
+const RED_VALUE: &str = "red.canary-erika.example.org";
+/// Exit codes of a replay below this one are clean: WITNESSED, SIGNED-ONLY and STALE.
+const INCOMPLETE: i32 = 12;
+
+/// Tells the story in a new directory.
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let story = Story::new();
+    println!("Personal data is withdrawn from three hubs; one is away, and two are restored from older backups.");
+    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+    let client = |hub| Client::with(&hub, "analyst", "--kind person --cleared");
+    let clients = network.hubs().map(client).collect::<Result<_>>()?;
+    let (uuid, held) = (fixture::small(CANARY).0, fixture::small("evidence").0);
+    let mut run = Run { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held };
+    story.step("Every hub serves the event, and makes a backup", || run.publish())?;
+    story.step("Austria withdraws it while Luxembourg is away", || run.withdraw())?;
+    story
+        .step("Luxembourg complies before it serves, and keeps another event on a legal ground", || run.come_back())?;
+    story.step("Estonia is restored from its older backup", || run.restore(RESTORED))?;
+    story.step("The audit is clean, and shows the destruction", || run.audit(&programs))?;
+    story.step("Austria, the owner, is restored from its older backup", || run.restore(OWNER))?;
+    story.step("No answer and no file of any hub has the canary", || (0..HUBS).try_for_each(|n| run.is_gone(n)))?;
+    run.network.stop_all()
+}
+
+struct Run<'a> {
+    network: Network<'a>,
+    clients: Vec<Client>,
+    runtime: Runtime,
+    directory: &'a Path,
+    consortium: String,
+    /// The event with the canary.
+    uuid: String,
+    /// An event that gets a legal hold.
+    held: String,
+}
+
+impl Run<'_> {
+    fn publish(&mut self) -> Result<()> {
+        let (_, mut event) = fixture::small(CANARY);
+        let attribute =
+            |value, label| json!({ "type": "domain", "to_ids": true, "value": value, "Tag": [{ "name": label }] });
+        event["Event"]["Attribute"] = json!([attribute(GREEN_VALUE, "tlp:green"), attribute(RED_VALUE, "tlp:red")]);
+        let file = self.directory.join("event.json");
+        std::fs::write(&file, event.to_string())?;
+        let (owner, named) = (self.network.hub(OWNER), &self.network.hub(RESTORED).site.country);
+        owner.publish(&fixture::write_small(self.directory, "evidence")?.1, &[])?;
+        owner.publish(&file, &["--to", named])?;
+        for (n, value) in [(AWAY, GREEN_VALUE), (RESTORED, RED_VALUE)] {
+            self.network.wait(n, "the event", DEADLINE, |hub| Ok((hub.search(value)? > 0).then_some(())))?;
+        }
+        self.network.wait_until_equal()?;
+        for n in 0..HUBS {
+            // Otherwise the later searches would prove nothing.
+            ensure!(self.answers_with_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
+            self.network.hub(n).backup(&self.backup(n))?;
+        }
+        self.network.hub(AWAY).run(&["legal-hold", "add", &self.held, "--ground", "court order 12/345"], &[0]).map(drop)
+    }
+
+    fn withdraw(&mut self) -> Result<()> {
+        let owner = self.network.hub(OWNER);
+        let refusal =
+            |hub: Hub<'_>, uuid: &str, code| hub.run(&["withdraw", uuid, "--class", "error", "--reason", "r"], &[code]);
+        refusal(self.network.hub(RESTORED), &self.uuid, 1)?;
+        refusal(owner, &fixture::small("unknown").0, NOT_FOUND)?;
+        self.network.stop(AWAY)?;
+        withdraw(owner, &self.uuid, "personal-data", "names a customer")?;
+        withdraw(owner, &self.held, "source-protection", "names a source")?;
+        wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "unreachable"), (RESTORED, "scheduled")])?;
+        for n in [OWNER, RESTORED] {
+            self.is_gone(n)?;
+            confirm(&mut self.network, n, &self.uuid)?;
+        }
+        wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(RESTORED, "destroyed")])
+    }
+
+    fn come_back(&mut self) -> Result<()> {
+        self.network.restart(AWAY)?;
+        ensure!(self.network.hub(AWAY).show(&self.uuid)?.is_none(), "its first answer has the event");
+        self.is_gone(AWAY)?;
+        self.network
+            .hub(AWAY)
+            .run(&["withdrawals", "confirm", "--from", &self.network.hub(OWNER).site.country], &[0])?;
+        wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "destroyed"), (RESTORED, "destroyed")])?;
+        wait_for_receipts(&mut self.network, OWNER, &self.held, &[(AWAY, "held"), (RESTORED, "scheduled")])?;
+        print_receipts(self.network.hub(OWNER), &self.held)
+    }
+
+    /// The whole data directory is lost, so the backup brings the data keys back too.
+    fn restore(&mut self, n: usize) -> Result<()> {
+        let (hub, backup) = (self.network.hub(n), self.backup(n));
+        self.network.wait_until_equal()?;
+        self.network.stop(n)?;
+        disk::remove(&hub.site.data())?;
+        hub.run(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium], &[0])?;
+        self.network.restart(n)?;
+        ensure!(hub.show(&self.uuid)?.is_none(), "its first answer has the event");
+        self.is_gone(n)?;
+        self.network.stop(n)?;
+        hub.recover()?;
+        self.network.restart(n)?;
+        self.network.wait_until_connected()?;
+        if n == OWNER {
+            // Its ERASE leaves have destroyed its copy again.
+            hub.run(&["legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;
+        } else {
+            confirm(&mut self.network, n, &self.uuid)?;
+        }
+        wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "destroyed"), (RESTORED, "destroyed")])
+    }
+
+    fn audit(&mut self, programs: &Programs) -> Result<()> {
+        let bundles: Vec<PathBuf> = (0..HUBS).map(|n| self.directory.join(format!("bundle-{n}"))).collect();
+        self.network.wait_until_equal()?;
+        self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
+        let replay = audit::replay(programs, &bundles, &self.consortium, None)?;
+        ensure!(replay.code < INCOMPLETE, "the audit is {}:{}", replay.verdict, replay.findings());
+        Ok(())
+    }
+
+    fn is_gone(&self, n: usize) -> Result<()> {
+        let (answers, mut files) = (self.answers_with_canary(n)?, 0);
+        ensure!(answers.is_empty(), "hub {n} still has it in {answers:?}");
+        search(&self.network.hub(n).site.data(), CANARY.as_bytes(), &mut files)?;
+        ensure!(files > 0, "the data directory is empty");
+        Ok(())
+    }
+
+    /// The commands, and the reading routes of the HTTPS API, that answer with the canary.
+    fn answers_with_canary(&self, n: usize) -> Result<Vec<String>> {
+        let (hub, mut found) = (self.network.hub(n), Vec::new());
+        let has_canary = |answer: &[u8]| String::from_utf8_lossy(answer).contains(CANARY);
+        for command in [&["list"][..], &["show", &self.uuid], &["review", "list"], &["withdrawals"], &["orders"]] {
+            found.extend(has_canary(&hub.run(command, &[0, NOT_FOUND])?.stdout).then(|| command.join(" ")));
+        }
+        for value in [GREEN_VALUE, RED_VALUE] {
+            found.extend((hub.search(value)? > 0).then(|| format!("search {value}")));
+        }
+        let description: Value = serde_json::from_slice(&hub.run(&["openapi"], &[0])?.stdout)?;
+        for (path, methods) in description["paths"].as_object().context("no routes")? {
+            let method = match (methods.get("get"), path.ends_with("restSearch") || path.ends_with("/index")) {
+                (_, true) if methods.get("post").is_some() => Method::POST,
+                (Some(_), _) => Method::GET,
+                (None, _) => continue,
+            };
+            let fill =
+                |part: &str| part.split_once('}').map_or(part.to_owned(), |(_, rest)| format!("{}{rest}", self.uuid));
+            let target = path.split('/').skip(1).map(fill).collect::<Vec<_>>().join("/");
+            let answer = self.runtime.block_on(ask(&self.clients[n], method, &target))?;
+            found.extend(has_canary(&answer).then_some(target));
+        }
+        Ok(found)
+    }
+
+    fn backup(&self, n: usize) -> PathBuf {
+        self.directory.join(format!("backup-{n}"))
+    }
+}
+
+/// The body of the response, whatever its status, once the rate limit lets the request in.
+async fn ask(client: &Client, method: Method, target: &str) -> Result<Vec<u8>> {
+    loop {
+        let body = if method == Method::POST { "{}" } else { "" };
+        let response = client.request(method.clone(), target).body(body).send().await?;
+        if response.status() != StatusCode::TOO_MANY_REQUESTS {
+            return Ok(response.bytes().await?.to_vec());
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
