@@ -1,0 +1,77 @@
+"""The command line. Options and exit codes are those of `cresset-audit replay`."""
+
+import argparse
+import json
+import re
+import sys
+from dataclasses import asdict
+from datetime import datetime
+from pathlib import Path
+
+from .bundle import Directory, Unreadable
+from .logs import Request
+from .replay import Result, replay
+
+USAGE_ERROR = 2
+FINDINGS_SHOWN = 50
+NOT_CHECKED = "Not checked: that Cedar gives the recorded answers. See README.md for the rest."
+
+
+def consortium_id(text: str) -> bytes:
+    try:
+        digits = text if re.fullmatch("[0-9a-fA-F]{64}", text) else Path(text).read_text().strip()
+        if len(value := bytes.fromhex(digits)) == 32:
+            return value
+    except (OSError, ValueError):
+        pass
+    raise argparse.ArgumentTypeError("expected 64 hexadecimal digits, or a file that holds them")
+
+
+def point_in_time(text: str) -> int:
+    if text.isdecimal():
+        return int(text)
+    time = datetime.fromisoformat(text)
+    if time.tzinfo is None:
+        raise argparse.ArgumentTypeError("the time needs a zone, as in 2026-03-31T23:59:59Z")
+    return int(time.timestamp())
+
+
+def to_json(result: Result) -> dict[str, object]:
+    return {
+        "verdict": result.verdict.label,
+        "exit_code": result.verdict.exit_code,
+        "logs": [asdict(log) | {"verdict": log.verdict.label} for log in result.logs],
+        "findings": [{"verdict": f.verdict.label, "where": f.where, "what": f.what} for f in result.findings],
+    }
+
+
+def to_text(result: Result) -> str:
+    lines = [result.verdict.label]
+    lines += [f"  {f.verdict.label}: {f.where}: {f.what}" for f in result.findings[:FINDINGS_SHOWN]]
+    if len(result.findings) > FINDINGS_SHOWN:
+        lines.append(f"  and {len(result.findings) - FINDINGS_SHOWN} more findings: see --json")
+    for log in result.logs:
+        scope = f"{log.size_in_scope} in scope" if log.in_scope else "not in scope"
+        lines.append(f"{log.origin}: {log.size} leaves, {log.confirmed_size} confirmed, {scope}")
+    return "\n".join([*lines, NOT_CHECKED])
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="cresset-verify", description="Verify Cresset audit bundles, offline.")
+    add = parser.add_argument
+    add("bundles", metavar="BUNDLE", nargs="+", type=Path, help="a directory that `cresset export` wrote")
+    add("--consortium", metavar="ID", type=consortium_id, help="from a source that you trust: hexadecimal, or a file")
+    add("--confirmed-by", choices=["any", "majority", "full"], default="majority", help="of the other Member States")
+    add("--public-only", action="store_true", help="audit only the public records")
+    add("--until", metavar="TIME", type=point_in_time, help="end of the audited period (RFC 3339, or Unix time)")
+    add("--hub", action="append", default=[], help="the audited hub: domain, country or id")
+    add("--json", action="store_true", help="print the result as JSON")
+    options = parser.parse_args()
+    request = Request(options.consortium, options.confirmed_by, options.public_only, options.until, options.hub)
+    try:
+        result = replay([Directory(path) for path in options.bundles], request)
+    except Unreadable as error:
+        print(f"cresset-verify: {error}", file=sys.stderr)
+        return USAGE_ERROR
+    print(json.dumps(to_json(result), indent=2) if options.json else to_text(result))
+    return result.verdict.exit_code

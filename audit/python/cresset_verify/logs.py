@@ -1,0 +1,119 @@
+"""What logs say about each other: replicas, confirmations, receipts, coverage (steps 9 to 12 of 10.4, and 10.6)."""
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+from typing import Literal
+
+from .leaf import Kind
+from .replica import Entry, Replica
+from .roster_rules import ACTIVE
+from .rosters import Chain
+from .shapes import Received
+from .verdict import Fault, Findings, Verdict, require
+
+STALE_SECONDS = 1800
+Demand = Literal["any", "majority", "full"]
+
+
+@dataclass
+class Request:
+    """What the auditor brings."""
+
+    consortium: bytes | None = None
+    demand: Demand = "majority"
+    public_only: bool = False
+    until: int | None = None
+    hubs: list[str] = field(default_factory=list)
+
+    def covers(self, time: int) -> bool:
+        return self.until is None or time <= self.until
+
+
+class Logs:
+    def __init__(self, replicas: list[Replica], chain: Chain, request: Request, findings: Findings) -> None:
+        self.replicas, self.chain, self.request, self.findings = replicas, chain, request, findings
+        self.longest = {log.id: log for log in sorted(replicas, key=lambda log: log.size)}
+        self.counted = {log.id: log for log in sorted(replicas, key=lambda log: (log.is_own, log.size))}
+        self.votes: defaultdict[bytes, dict[str, int]] = defaultdict(dict)
+        """By log: up to which size each Member State has confirmed it."""
+
+    def compare(self) -> None:
+        for log in self.replicas:
+            with self.findings.step(log.origin):
+                same = self.longest[log.id].tree.root(log.size) == log.tree.root()
+                require(same, "two replicas have different roots", Verdict.DIVERGED)
+            self._compare_heads(log)
+            self._compare_statements(log)
+
+    def _compare_heads(self, witness: Replica) -> None:
+        found = self.chain.listing(witness.id)
+        country = found[0].country if found and found[0].status == ACTIVE else None
+        for index, head in witness.records.heads:
+            log = self.longest.get(head.log)
+            with self.findings.step(witness.at(index), head.log):
+                if log is None or head.size > log.size:
+                    raise Fault(f"it names leaves of log {head.log.hex()} that no bundle has", Verdict.INCOMPLETE)
+                require(log.tree.root(head.size) == head.root, f"it confirms another {log.origin}", Verdict.DIVERGED)
+                if country and index < witness.signed_size:
+                    self.votes[log.id][country] = max(self.votes[log.id].get(country, 0), head.size)
+
+    def _compare_statements(self, stating: Replica) -> None:
+        for statement in stating.records.statements:
+            target = statement.target
+            if (longest := self.longest.get(target.log)) is None:
+                continue
+            log = self.counted[target.log]
+            with self.findings.step(log.at(target.index), log.id):
+                same = target.index >= longest.size or longest.tree.hashes[target.index] == target.leaf
+                require(same, f"{stating.origin} has a statement about another leaf", Verdict.DIVERGED)
+                if not isinstance(statement, Received):
+                    continue
+                if target.index >= log.size:
+                    late = not self.request.covers(statement.time)
+                    require(late, f"{stating.origin} received it, but it is not shown", Verdict.INCOMPLETE)
+                elif log.is_own:
+                    hubs = log.records.recipients.get(target.index, frozenset())
+                    given = hubs is None or stating.manifest.hub in hubs
+                    require(given, f"{stating.origin} received it, but no RELEASE gives it to that hub")
+
+    def check_coverage(self, log: Replica) -> None:
+        request, incomplete = self.request, Verdict.INCOMPLETE
+        require(log.is_own or request.public_only, "its own hub's bundle is not among these", incomplete)
+        quiet = (Kind.HEADS, Kind.PRIVATE) if request.public_only else (Kind.HEADS,)
+        further = (entry.leaf for entry in self.longest[log.id].entries[log.size :])
+        uncovered = any(leaf.kind not in quiet and request.covers(leaf.time) for leaf in further)
+        require(not uncovered, "another bundle has further leaves of it", incomplete)
+        if request.until is not None and self._should_grow(log):
+            require(log.signed_time + STALE_SECONDS >= request.until, "it ends before the audited period", incomplete)
+        if log.is_own:
+            continued = {p.log: p.size for other in self.replicas if (p := other.manifest.prologue)}
+            for _, head in log.records.heads:
+                size = self.longest[head.log].size if head.log in self.longest else 0
+                shown = min(head.size, continued.get(head.log, head.size)) <= size
+                require(shown, f"it confirms leaves of log {head.log.hex()} that no bundle has", incomplete)
+
+    def check_freshness(self, log: Replica) -> None:
+        others = [other.signed_time for other in self.replicas if other.bundle is log.bundle]
+        now = max(log.bundle.manifest.created, *others)
+        if self.request.until is not None:
+            now = min(now, self.request.until)
+        fresh = log.signed_time + STALE_SECONDS >= now
+        require(fresh or not self._should_grow(log), "its newest checkpoint is too old", Verdict.STALE)
+
+    def _should_grow(self, log: Replica) -> bool:
+        current = any(hub.status == ACTIVE and hub.logs[-1].id == log.id for hub in self.chain.hubs)
+        return current and log.records.close is None
+
+    def confirmed_size(self, log: Replica) -> int:
+        found = self.chain.listing(log.id)
+        states = {hub.country for hub in self.chain.hubs if hub.status == ACTIVE} - {found[0].country if found else ""}
+        sizes = sorted((self.votes[log.id].get(state, 0) for state in states), reverse=True)
+        needed = {"any": 1, "majority": len(sizes) // 2 + 1, "full": 2 * len(sizes) // 3 + 1}[self.request.demand]
+        return min(sizes[needed - 1], log.size) if len(sizes) >= (1 if self.request.demand == "any" else 3) else 0
+
+    def size_in_scope(self, log: Replica) -> int:
+        def needs_confirmation(entry: Entry) -> bool:
+            may_be_slot = entry.record == Kind.SLOT or (entry.leaf.kind == Kind.PRIVATE and not log.is_own)
+            return entry.leaf.kind != Kind.HEADS and not may_be_slot and self.request.covers(entry.leaf.time)
+
+        return next((entry.index + 1 for entry in reversed(log.entries) if needs_confirmation(entry)), 0)

@@ -1,0 +1,127 @@
+"""Public records and evidence files (2.7, 2.10, 2.12, and steps 5e and 5f of 10.4)."""
+
+from . import cbor, note
+from .crypto import label, sha256, u64
+from .leaf import Kind
+from .replica import Entry, Replica
+from .shapes import (
+    Close,
+    Continues,
+    Erase,
+    Evidence,
+    Genesis,
+    Head,
+    Heads,
+    KeyEpoch,
+    Policy,
+    Prologue,
+    RosterShare,
+    Share,
+)
+from .tree import Tree, leaf_hash
+from .verdict import Fault, Missing, Verdict, require
+
+SHARES: dict[int, type[Share]] = {
+    Kind.GENESIS: Genesis,
+    Kind.KEY_EPOCH: KeyEpoch,
+    Kind.POLICY: Policy,
+    Kind.ROSTER: RosterShare,
+    Kind.HEADS: Heads,
+    Kind.EVIDENCE: Evidence,
+    Kind.CLOSE: Close,
+    Kind.CONTINUES: Continues,
+    Kind.ERASE: Erase,
+}
+
+
+class PublicRecords:
+    def __init__(self, log: Replica) -> None:
+        self.log, self.records = log, log.records
+        self.newest_heads: dict[bytes, Head] = {}
+        self.positions = {leaf: index for index, leaf in reversed(list(enumerate(log.tree.hashes)))}
+
+    def check(self) -> None:
+        log = self.log
+        for entry in log.entries:
+            with log.findings.step(log.at(entry.index), log.id):
+                self._check_leaf(entry)
+        for path in log.bundle.below(f"{log.folder}/evidence/"):
+            with log.findings.step(log.origin, log.id):
+                evidence = cbor.parse(Evidence, log.bundle.need(path))
+                require((evidence.kind, evidence.log) == (Kind.EVIDENCE, log.id), f"{path} is about another log")
+                self._judge(evidence)
+
+    def _check_leaf(self, entry: Entry) -> None:
+        leaf, index, continues = entry.leaf, entry.index, self.log.manifest.prologue is not None
+        require(self.records.close is None, "a leaf follows CLOSE")
+        require((leaf.kind == Kind.GENESIS) == (index < 2), "GENESIS is not exactly leaves 0 and 1")
+        require((leaf.kind == Kind.CONTINUES) == (index == 2 and continues), "CONTINUES is misplaced or absent")
+        require(leaf.is_known, "unknown leaf: use a newer verifier", Verdict.INCOMPLETE)
+        if leaf.kind == Kind.WITHDRAW:
+            earlier = self.positions.get(leaf.binding, index) < index
+            require(earlier or continues, "WITHDRAW of a leaf that is not before it")
+        if leaf.is_public and entry.opening:
+            share = cbor.parse(SHARES[leaf.kind], entry.opening.share)
+            require(share.kind == leaf.kind, "the share is of another kind")
+            require(self._read_share(entry, share) == leaf.binding, "the share contradicts the leaf's binding")
+            if isinstance(share, KeyEpoch | RosterShare | Heads | Continues):
+                self._note_roster(index, share.roster_version, share.roster_digest)
+            if isinstance(share, KeyEpoch):
+                self._check_keys(share)
+            if isinstance(share, Evidence):
+                self._judge(share)
+
+    def _read_share(self, entry: Entry, share: Share) -> bytes:
+        """Returns the binding X that the share implies."""
+        log = self.log
+        match share:
+            case Genesis():
+                require(share.copy == entry.index, "GENESIS has the wrong copy number")
+                return sha256(label("log"), share.manifest) if entry.leaf.binding == log.id else log.id
+            case Heads():
+                return self._read_heads(entry.index, share)
+            case Erase(log=None):
+                require(share.target < entry.index, "ERASE of a leaf that is not before it")
+                if share.extent == 1:
+                    self.records.erased.add(share.target)
+                return log.tree.hashes[share.target]
+            case Erase():
+                require(log.manifest.prologue, "ERASE of a leaf of a log that this one does not continue")
+                return entry.leaf.binding
+            case Continues():
+                stated = Prologue(share.log, share.origin, share.size, share.root, share.reason)
+                require(stated == log.manifest.prologue, "CONTINUES is not the manifest's prologue")
+            case Policy():
+                self.records.policies[entry.index] = share.bundles
+            case Close():
+                self.records.close = share
+        return bytes(32)
+
+    def _read_heads(self, index: int, share: Heads) -> bytes:
+        require(cbor.ascending(head.log for head in share.heads), "the heads do not ascend")
+        for head in share.heads:
+            before = self.newest_heads.get(head.log)
+            require(head.log != self.log.id, "the log names its own head")
+            require(before is None or before.size < head.size or before == head, "a head goes back")
+            self.newest_heads[head.log] = head
+            self.records.heads.append((index, head))
+        newest = sorted(self.newest_heads.values())
+        return Tree(leaf_hash(label("heads"), head.log, u64(head.size), head.root) for head in newest).root()
+
+    def _note_roster(self, index: int, version: int, digest: bytes) -> None:
+        chain, named = self.log.chain, self.records.rosters
+        chain.named(version, digest)
+        if len(chain.versions[version]) == 1 and (not named or named[-1][1] < version):
+            named.append((index, version))
+
+    def _check_keys(self, share: KeyEpoch) -> None:
+        require(share.log_keys or share.encryption_period is not None, "KEY_EPOCH names no key")
+        listed = [period.keys for period in self.log.periods]
+        require(not share.log_keys or share.log_keys in listed, "KEY_EPOCH names keys that no roster lists")
+
+    def _judge(self, evidence: Evidence) -> None:
+        if (found := self.log.chain.listing(evidence.log)) is None:
+            raise Missing("evidence about a log that no roster lists")
+        listed = found[1]
+        require(note.convicts(evidence, listed.origin, listed.periods), "the evidence proves nothing")
+        raise Fault(f"evidence proves two histories of {listed.origin}", Verdict.DIVERGED)

@@ -1,0 +1,141 @@
+"""The steps of 10.4 in their order, the scope, and the verdict (10.5)."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from . import cbor
+from .bundle import Bundle, Source, Unreadable
+from .crypto import label, sha256
+from .logs import Logs, Request
+from .private import PrivateRecords
+from .public import PublicRecords
+from .replica import Replica
+from .rosters import Chain
+from .shapes import PolicyBundle
+from .verdict import Fault, Finding, Findings, Verdict, require
+
+
+@dataclass
+class LogSummary:
+    id: str
+    origin: str
+    size: int
+    root: str
+    in_scope: bool
+    size_in_scope: int
+    confirmed_size: int
+    verdict: Verdict
+    """By confirmations alone."""
+
+
+@dataclass
+class Result:
+    findings: list[Finding]
+    logs: list[LogSummary] = field(default_factory=list)
+
+    @property
+    def verdict(self) -> Verdict:
+        verdicts = [finding.verdict for finding in self.findings] + [log.verdict for log in self.logs if log.in_scope]
+        return max(verdicts, default=Verdict.INCOMPLETE)
+
+
+def replay(sources: Sequence[Source], request: Request) -> Result:
+    """Raises `Unreadable` if a source is not a bundle."""
+    findings = Findings()
+    bundles = _open(sources, request, findings)
+    if findings.items or not bundles:
+        return Result(findings.items)
+    with findings.step("consortium"):
+        require(request.consortium, "the consortium was not named", Verdict.UNANCHORED)
+    chain = _longest_chain(bundles, findings)
+    if not chain.in_force:
+        return Result(findings.items)
+    policies = _policy_bundles(bundles, findings)
+    replicas: list[Replica] = []
+    for bundle in bundles:
+        with findings.step("suspensions"):
+            chain.check_suspensions(bundle)
+        for listed in bundle.manifest.logs:
+            with findings.step(listed.origin, listed.id):
+                log = Replica(bundle, listed, chain, findings)
+                PublicRecords(log).check()
+                if listed.own:
+                    PrivateRecords(log, policies).check()
+                replicas.append(log)
+    logs = Logs(replicas, chain, request, findings)
+    logs.compare()
+    scope = _scope(bundles, logs)
+    for log_id in sorted(scope - logs.counted.keys()):
+        with findings.step(f"log {log_id.hex()}"):
+            raise Fault("it is in scope, but no bundle has a valid copy", Verdict.INCOMPLETE)
+    summaries = [_judge(log, logs, log.id in scope) for log in sorted(logs.counted.values(), key=lambda log: log.origin)]
+    counted = [f for f in findings.items if f.only_if_in_scope is None or f.only_if_in_scope in scope]
+    return Result(sorted(dict.fromkeys(counted), key=lambda finding: -finding.verdict), summaries)
+
+
+def _open(sources: Sequence[Source], request: Request, findings: Findings) -> list[Bundle]:
+    bundles: dict[bytes, Bundle] = {}
+    for number, source in enumerate(sources, 1):
+        try:
+            bundle = Bundle(source)
+            bundles[bundle.digest] = bundle
+        except Unreadable:
+            raise
+        except Fault as fault:
+            findings.items.append(Finding(fault.verdict, f"bundle {number}", str(fault), None))
+    with findings.step("consortium"):
+        named = {bundle.manifest.consortium for bundle in bundles.values()} | {request.consortium}
+        require(len(named - {None}) <= 1, "a bundle is of another consortium", Verdict.UNANCHORED)
+    return [bundles[digest] for digest in sorted(bundles)]
+
+
+def _longest_chain(bundles: list[Bundle], findings: Findings) -> Chain:
+    chains = [Chain(bundle, findings) for bundle in bundles]
+    longest = max(chains, key=lambda chain: (len(chain.versions), len(chain.digests)))
+    with findings.step("rosters"):
+        agree = all(chain.digests <= longest.digests for chain in chains)
+        require(agree, "the bundles have different rosters of one version", Verdict.DIVERGED)
+    return longest
+
+
+def _policy_bundles(bundles: list[Bundle], findings: Findings) -> dict[bytes, PolicyBundle]:
+    policies = {}
+    for bundle in bundles:
+        for path in bundle.below("policy/"):
+            with findings.step(path):
+                data = bundle.need(path)
+                digest = sha256(label("policy"), data)
+                require(path == f"policy/{digest.hex()}.cbor", "it is another policy bundle")
+                policies[digest] = cbor.parse(PolicyBundle, data)
+    return policies
+
+
+def _scope(bundles: list[Bundle], logs: Logs) -> set[bytes]:
+    scope: set[bytes] = set()
+    for name in logs.request.hubs:
+        hubs = [hub for hub in logs.chain.hubs if name.lower() in (hub.domain, hub.country.lower(), hub.id.hex())]
+        scope.update(log.id for hub in hubs for log in hub.logs)
+        with logs.findings.step("scope"):
+            require(hubs, f"no roster lists the hub {name!r}", Verdict.INCOMPLETE)
+    if logs.request.hubs:
+        return scope
+    own = [log for log in logs.replicas if log.is_own]
+    for log in own:
+        found = logs.chain.listing(log.id)
+        generations = [listed.id for listed in found[0].logs] if found else [log.id]
+        scope.update(generations[generations.index(log.id) :])
+    if len(own) < len(bundles):
+        scope.update(listed.id for bundle in bundles for listed in bundle.manifest.logs)
+        with logs.findings.step("scope"):
+            require(logs.request.public_only, "a bundle has no private records of its hub", Verdict.INCOMPLETE)
+    return scope
+
+
+def _judge(log: Replica, logs: Logs, in_scope: bool) -> LogSummary:
+    for check in (logs.check_coverage, logs.check_freshness):
+        with logs.findings.step(log.origin, log.id):
+            check(log)
+    needed, confirmed = logs.size_in_scope(log), logs.confirmed_size(log)
+    witnessed = Verdict.RECOVERED if log.manifest.prologue else Verdict.WITNESSED
+    verdict = witnessed if confirmed >= needed else Verdict.SIGNED_ONLY
+    return LogSummary(log.id.hex(), log.origin, log.size, log.tree.root().hex(), in_scope, needed, confirmed, verdict)

@@ -1,0 +1,123 @@
+"""The chain of rosters, its twins, and suspensions (5.4, 5.5, 5.7, and step 3 of 10.4)."""
+
+from collections import defaultdict
+from dataclasses import dataclass
+
+from . import cbor, roster_rules
+from .bundle import SUSPENSIONS, Bundle
+from .crypto import label, officer_signed, sha256, u64
+from .shapes import Hub, ListedLog, RosterBody, SignedRoster, SignedSuspension, Suspension
+from .verdict import Fault, Findings, Missing, Verdict, require
+
+CLOCK_SKEW_SECONDS_MAX = 300
+SUSPENSION_SECONDS_MAX = 172_800
+
+
+@dataclass
+class Roster:
+    digest: bytes
+    body: RosterBody
+    is_rescue: bool
+
+
+class Chain:
+    """The rosters of one bundle, as far as they verify."""
+
+    def __init__(self, bundle: Bundle, findings: Findings) -> None:
+        self.consortium, self._clock = bundle.manifest.consortium, bundle.manifest.created
+        self.versions: list[list[Roster]] = []
+        """All rosters by version: more than one are twins."""
+        self.in_force: list[Roster] = []
+        files: defaultdict[int, list[str]] = defaultdict(list)
+        for path in bundle.below("roster/"):
+            files[int(path[7:15])].append(path)
+        with findings.step("rosters"):
+            require(0 in files, "no roster leads from the consortium id", Verdict.UNANCHORED)
+            for version in range(len(files)):
+                if version not in files:
+                    raise Missing(f"roster version {version} is not in the bundle")
+                self._extend([bundle.need(path) for path in files[version]], findings)
+            require(len(self.versions[-1]) == 1, "nothing resolves the newest twins", Verdict.DIVERGED)
+
+    def _extend(self, files: list[bytes], findings: Findings) -> None:
+        version = len(self.versions)
+        try:
+            twins = list({roster.digest: roster for roster in map(self._verify, files)}.values())
+        except Fault as fault:
+            raise Fault(f"version {version}: {fault}", fault.verdict) from fault
+        if version > 1 and len(self.versions[-1]) > 1:
+            with findings.step("rosters"):
+                resolved = all(len(roster.body.predecessors) == 2 for roster in twins)
+                require(resolved, f"nothing resolves the twins of version {version - 1}", Verdict.DIVERGED)
+        self.versions.append(twins)
+        if len(twins) == 1:
+            self.in_force.append(twins[0])
+
+    def _verify(self, file: bytes) -> Roster:
+        signed = cbor.parse(SignedRoster, file)
+        body, digest = cbor.parse(RosterBody, signed.body), sha256(label("roster"), signed.body)
+        require(body.version == len(self.versions), "the file holds another version")
+        roster_rules.check_body(body)
+        signers, quorum = body, len(body.officers)
+        if body.version == 0:
+            founding = sha256(label("consortium"), signed.body) == self.consortium
+            require(founding and not signed.rescue, "it is not the founding roster of this consortium")
+        else:
+            before = self._predecessor(body, signed)
+            require(body.consortium == self.consortium, "it names another consortium")
+            require(body.issued <= self._clock + CLOCK_SKEW_SECONDS_MAX, "it is dated after the bundle")
+            roster_rules.check_succession(before.body, body)
+            if signed.rescue:
+                digests = before.digest, digest
+                roster_rules.check_rescue(signed.rescue, self.consortium, before.body, digests, body.version)
+            else:
+                signers, quorum = before.body, before.body.quorum
+        keys = {officer.role: officer.keys for officer in signers.officers}
+        message = label("roster-signature") + self.consortium + u64(body.version) + digest
+        require(cbor.ascending(entry.role for entry in signed.signatures), "the signatures do not ascend")
+        for entry in signed.signatures:
+            valid = entry.role in keys and officer_signed(keys[entry.role], message, entry.signatures)
+            require(valid, f"the signature of {entry.role!r} does not verify")
+        require(len(signed.signatures) >= quorum, f"{len(signed.signatures)} of {quorum} officers have signed")
+        return Roster(digest, body, signed.rescue is not None)
+
+    def _predecessor(self, body: RosterBody, signed: SignedRoster) -> Roster:
+        """The roster whose rules and officers `body` answers to."""
+        previous = {roster.digest: roster for roster in self.versions[-1]}
+        require(body.predecessors and set(body.predecessors) <= previous.keys(), "it has another predecessor")
+        if len(body.predecessors) == 1:
+            return previous[body.predecessors[0]]
+        require(signed.rescue or not any(twin.is_rescue for twin in previous.values()), "only a rescue resolves a rescue")
+        return self.in_force[-1]
+
+    @property
+    def digests(self) -> set[bytes]:
+        return {roster.digest for twins in self.versions for roster in twins}
+
+    @property
+    def hubs(self) -> list[Hub]:
+        return self.in_force[-1].body.hubs if self.in_force else []
+
+    def listing(self, log: bytes) -> tuple[Hub, ListedLog] | None:
+        return next(((hub, listed) for hub in self.hubs for listed in hub.logs if listed.id == log), None)
+
+    def named(self, version: int, digest: bytes) -> Roster:
+        """The roster that a record names."""
+        if version >= len(self.versions):
+            raise Missing(f"roster version {version} is not in the bundle")
+        for roster in self.versions[version]:
+            if roster.digest == digest:
+                return roster
+        raise Fault(f"it names another roster of version {version}")
+
+    def check_suspensions(self, bundle: Bundle) -> None:
+        rosters = {roster.digest: roster.body for twins in self.versions for roster in twins}
+        for signed in cbor.parse(list[SignedSuspension], bundle.get(SUSPENSIONS) or cbor.encode([])):
+            body = cbor.parse(Suspension, signed.body)
+            if (roster := rosters.get(body.roster_digest)) is None:
+                raise Missing("a suspension names a roster that is not in the bundle")
+            keys = next((officer.keys for officer in roster.officers if officer.role == body.role), None)
+            valid = keys and officer_signed(keys, label("suspension") + signed.body, signed.signatures)
+            require(valid and body.consortium == self.consortium, "no officer signed a suspension")
+            require(0 < body.until - body.issued <= SUSPENSION_SECONDS_MAX, "a suspension has an invalid duration")
+            require(any(hub.id == body.hub for hub in roster.hubs), "a suspension names an unknown hub")
