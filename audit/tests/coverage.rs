@@ -3,7 +3,7 @@
 
 mod support;
 
-use cresset_audit::replay::{Request, replay};
+use cresset_audit::replay::Request;
 use cresset_audit::report::Report;
 use cresset_audit::source::InMemory;
 use cresset_audit::verdict::Verdict;
@@ -11,7 +11,7 @@ use cresset_protocol::ids::UnixSeconds;
 
 use support::log::START;
 use support::story::Story;
-use support::{expect, expect_clean};
+use support::{expect, expect_clean, replay};
 
 fn of_austria(story: &Story, bundles: &[&InMemory], until: Option<u64>) -> Report {
     let (hubs, until) = (vec!["AT".to_owned()], until.map(UnixSeconds));

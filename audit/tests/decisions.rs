@@ -3,7 +3,6 @@
 
 mod support;
 
-use cresset_audit::replay::replay;
 use cresset_audit::report::Report;
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::envelope::{Addressing, Relay};
@@ -11,7 +10,7 @@ use cresset_protocol::ids::AudienceId;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use support::story::{Story, plan};
-use support::{expect, expect_clean, hub_id};
+use support::{expect, expect_clean, hub_id, replay};
 
 const AUDIENCE: AudienceId = AudienceId([0xaa; 32]);
 

@@ -4,7 +4,7 @@
 mod support;
 
 use cresset_audit::demand::{Demand, Fraction};
-use cresset_audit::replay::{Request, replay};
+use cresset_audit::replay::Request;
 use cresset_audit::report::Report;
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::{Binding, UnixSeconds};
@@ -14,6 +14,7 @@ use cresset_protocol::log::public::{KeyEpochShare, PublicShare, RosterShare};
 use cresset_protocol::signing::LogKeys;
 use cresset_protocol::suite::Suite;
 
+use support::replay;
 use support::signers::Signer;
 use support::story::Story;
 

@@ -5,7 +5,6 @@
 
 mod support;
 
-use cresset_audit::replay::replay;
 use cresset_audit::source::InMemory;
 use cresset_audit::verdict::Verdict::{self, Incomplete, Invalid, Unanchored};
 use cresset_policy::PolicyBundle;
@@ -20,7 +19,7 @@ use sha2::{Digest, Sha256};
 
 use support::log::START;
 use support::story::Story;
-use support::{expect_clean, reseal, with_manifest};
+use support::{expect_clean, replay, reseal, with_manifest};
 
 /// Seeds that every way is tried with.
 const SEEDS: u64 = 2;

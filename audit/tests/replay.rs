@@ -5,12 +5,13 @@ mod support;
 
 use cresset_audit::demand::{Demand, Fraction};
 use cresset_audit::flip::{POSITIONS_PER_FILE, Plan, flip_test};
-use cresset_audit::replay::{Request, replay};
+use cresset_audit::replay::Request;
 use cresset_audit::report::Report;
 use cresset_audit::source::Source;
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::ConsortiumId;
 
+use support::replay;
 use support::story::Story;
 
 fn audit(sources: Vec<&dyn Source>, consortium: ConsortiumId) -> Report {
@@ -75,4 +76,19 @@ fn every_turned_bit_behind_a_new_digest_changes_the_verdict() {
     let plan = Plan { flips: 0, per_file: 8, seed: 11, resealed: true };
     let report = flip_test(&bundle, plan, &mut once).unwrap();
     assert_eq!(report.unnoticed, [], "{report:?}");
+}
+
+#[test]
+fn no_seeded_edit_of_a_bundle_panics_or_goes_unnoticed() {
+    use proptest::prelude::any;
+    use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+    use support::mutation::{EDIT_BYTES, check_bundle};
+
+    let config = Config { cases: 200, failure_persistence: None, ..Config::default() };
+    TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha))
+        .run(&proptest::collection::vec(any::<[u8; EDIT_BYTES]>(), 1..3), |edits| {
+            check_bundle(edits.as_flattened(), replay);
+            Ok(())
+        })
+        .unwrap();
 }

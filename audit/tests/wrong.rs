@@ -8,7 +8,7 @@ use std::slice;
 
 use cresset_audit::demand::{Demand, WitnessPolicy};
 use cresset_audit::departure::Account;
-use cresset_audit::replay::{Request, replay};
+use cresset_audit::replay::Request;
 use cresset_audit::report::Report;
 use cresset_audit::source::InMemory;
 use cresset_audit::verdict::Verdict;
@@ -38,7 +38,7 @@ use cresset_protocol::suite::Suite;
 
 use support::log::{Log, START};
 use support::story::{Story, policy};
-use support::{domain, expect, hub_id, reseal, with_manifest};
+use support::{domain, expect, hub_id, replay, reseal, with_manifest};
 
 fn request<'s>(story: &Story, bundle: &'s InMemory) -> Request<'s> {
     story.consortium.request(&[bundle])

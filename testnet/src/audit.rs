@@ -1,7 +1,9 @@
 //! Exporting bundles and replaying them with `cresset-audit`.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -31,19 +33,32 @@ pub(crate) struct Replay {
 /// Replays bundles against a consortium id, and demands one confirmation by another Member State for everything up to
 /// `until`, if given: with fewer than four hubs no majority of the others can be had.
 pub(crate) fn replay(programs: &Programs, bundles: &[PathBuf], consortium: &str, until: Option<u64>) -> Result<Replay> {
-    let mut command = programs.command("cresset-audit");
-    command.arg("replay").args(bundles).args(["--json", "--consortium", consortium]);
+    let mut arguments: Vec<OsString> = bundles.iter().map(Into::into).collect();
+    arguments.extend(["--json", "--consortium", consortium].map(Into::into));
     if let Some(until) = until {
-        command.args(["--confirmed-by", "any", "--until", &until.to_string()]);
+        arguments.extend(["--confirmed-by", "any", "--until", &until.to_string()].map(Into::into));
     }
-    let output = output(&mut command).context("cannot run cresset-audit")?;
+    let mut command = programs.command("cresset-audit");
+    let output = output(command.arg("replay").args(&arguments)).context("cannot run cresset-audit")?;
     let code = output.status.code().unwrap_or(-1);
     if code != 0 && code < VERDICT_MIN {
         bail!("cresset-audit ended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
     }
     let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is no JSON")?;
     let verdict = report.get("verdict").and_then(Value::as_str).context("the audit report has no verdict")?.to_owned();
+    compare_with_second_verifier(&arguments, &verdict, code)?;
     Ok(Replay { verdict, code, report })
+}
+
+/// Where the tests provide the Python verifier, it must come to the same verdict.
+fn compare_with_second_verifier(arguments: &[OsString], verdict: &str, code: i32) -> Result<()> {
+    let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON") else { return Ok(()) };
+    let second = output(Command::new(python).args(["-m", "cresset_verify"]).args(arguments))?;
+    if second.status.code() != Some(code) {
+        let said = [second.stdout, second.stderr].concat();
+        bail!("cresset-audit says {verdict}, but the Python verifier:\n{}", String::from_utf8_lossy(&said));
+    }
+    Ok(())
 }
 
 /// Exports every hub's bundle into `directory` (`at`, `lu`, ...) until the hubs' heartbeats have confirmed everything up to

@@ -1,58 +1,23 @@
 """The files of a bundle and its manifest (2.13, 10.3, and step 1 of 10.4)."""
 
-import os
 import re
-from collections.abc import Iterable
-from pathlib import Path
-from typing import Protocol
 
 from . import cbor
 from .crypto import label, sha256
 from .note import NOTE_BYTES_MAX, split_origin
-from .shapes import BundledFile, BundleManifest, SealedManifest
+from .shapes import BundledFile, BundledLog, BundleManifest, SealedManifest
+from .sources import MANIFEST, Source, Unreadable
 from .tree import TILE_WIDTH, tile_name
 from .verdict import Fault, Missing, require
 
-MANIFEST = "manifest.cbor"
 MANIFEST_BYTES_MAX = 2**27
+SIGNATURE_BYTES_MAX = 2**16
 SUSPENSIONS = "officers/suspensions.cbor"
-ROSTER = re.compile(r"roster/([0-9]{8})(?:\.twin-([1-9][0-9]*))?\.cbor")
+ROSTER = re.compile(r"roster/([0-9]{8})(?:\.twin-([0-9]))?\.cbor")
 POLICY = re.compile(r"policy/([0-9a-f]{64})\.cbor")
 IN_LOG = re.compile(r"logs/([0-9a-f]{64})/(.+)")
 NUMBERED = re.compile(r"(checkpoints|backup)/([0-9]{15})|(audit)/([0-9]{15})\.cbor|evidence/[0-9]{6}\.cbor")
 TILED = re.compile(r"(beside|tile/entries|tile/[0-5])/((?:x[0-9]{3}/)*[0-9]{3})(\.p/[0-9]+)?")
-
-
-class Unreadable(Missing):
-    """There is no bundle to judge."""
-
-
-class Source(Protocol):
-    def paths(self) -> Iterable[str]: ...
-
-    def read(self, path: str, limit: int) -> bytes | None:
-        """At most `limit` + 1 bytes of a file, or None if it is absent."""
-
-
-class Directory:
-    def __init__(self, root: Path) -> None:
-        self.root = root.resolve()
-
-    def paths(self) -> Iterable[str]:
-        for folder, _, names in os.walk(self.root):
-            yield from (Path(folder, name).relative_to(self.root).as_posix() for name in names)
-
-    def read(self, path: str, limit: int) -> bytes | None:
-        file = self.root / path
-        try:
-            if not os.path.lexists(file):
-                return None
-            if Path(os.path.realpath(file)) != file or not file.is_file():
-                raise Unreadable(f"{file} is a link or not a regular file")
-            with file.open("rb") as stream:
-                return stream.read(min(limit, file.stat().st_size) + 1)
-        except OSError as error:
-            raise Unreadable(f"cannot read {file}: {error.strerror}") from error
 
 
 class Bundle:
@@ -68,7 +33,7 @@ class Bundle:
         item = cbor.decode(sealed.manifest)
         if isinstance(item, dict) and type(item.get(0)) is int and item[0] > 1:
             raise Unreadable(f"the bundle has layout {item[0]}: use a newer verifier")
-        self.digest, self.manifest = sealed.digest, cbor.read(BundleManifest, item)
+        self.digest, self.manifest = sha256(label("bundle"), data), cbor.read(BundleManifest, item)
         logs, files = self.manifest.logs, self.manifest.files
         require(self.manifest.layout == 1, "the bundle has no valid layout")
         require(cbor.ascending(log.id for log in logs), "the manifest's logs do not ascend")
@@ -79,6 +44,7 @@ class Bundle:
         self._sizes = {log.id.hex(): log.size for log in logs}
         self.files: dict[str, BundledFile] = {file.path: file for file in files}
         self._check_files()
+        self.signature = source.read("signature.cbor", SIGNATURE_BYTES_MAX)
 
     def _check_files(self) -> None:
         for file in self.files.values():
@@ -88,7 +54,8 @@ class Bundle:
         if absent := [path for path in self.files if self.get(path) is None]:
             raise Missing(f"{absent[0]} is missing")
         for path in self._source.paths():
-            if path not in self.files and self._limit(path) is not None:
+            of_layout = self._limit(path) is not None or re.fullmatch("logs/[0-9a-f]{64}/checkpoint", path)
+            if of_layout and path not in self.files:
                 raise Missing(f"{path} is not listed in the manifest")
 
     def _limit(self, path: str) -> int | None:
@@ -116,6 +83,10 @@ class Bundle:
             raise Missing(f"{path} is missing")
         return data
 
+    def is_own(self, log: BundledLog) -> bool:
+        """The manifest's mark counts only together with an audit part, which no other hub has (10.2)."""
+        return log.own and bool(self.below(f"logs/{log.id.hex()}/audit/"))
+
     def below(self, prefix: str) -> list[str]:
         return [path for path in self.files if path.startswith(prefix)]
 
@@ -129,7 +100,7 @@ def _limit_in_log(path: str, size: int) -> int | None:
             return NOTE_BYTES_MAX if number <= size else None
         if kind is None:
             return 16384
-        return (2**22 + 64 if kind == "audit" else 2**29) if number < size else None
+        return (2**22 + 64 if kind == "audit" else 9 * 2**20) if number < size else None
     if match := TILED.fullmatch(path):
         row, number = match[1], int(re.sub("[x/]", "", match[2]))
         count = size >> 8 * int(row[-1]) if row[-1].isdigit() else size

@@ -6,14 +6,14 @@ A dataclass is a map whose keys number its fields, and a NamedTuple is an array.
 import dataclasses
 import types
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache
 from itertools import pairwise
 from typing import Annotated, Any, Literal, NamedTuple, TypeVar
 
 import cbor2
 
-from .verdict import Fault, require
+from .verdict import Fault, UnknownMember, require
 
 T = TypeVar("T")
 Reader = Callable[[Any], Any]
@@ -53,7 +53,9 @@ def decode(data: bytes) -> object:
 def _check_profile(value: object, depth: int) -> None:
     require(depth <= NESTING_DEPTH_MAX, "CBOR is nested too deeply")
     if type(value) is dict:
-        require(all(type(key) is int and 0 <= key < 2**64 for key in value), "a CBOR map key is not an unsigned integer")
+        require(
+            all(type(key) is int and 0 <= key < 2**64 for key in value), "a CBOR map key is not an unsigned integer"
+        )
         value = list(value.values())
     if type(value) is list:
         for item in value:
@@ -130,8 +132,9 @@ def _map_reader(shape: Any) -> Reader:
     required = {key for key, (_, optional) in members.items() if not optional}
 
     def reader(value: Any) -> Any:
-        fits = type(value) is dict and required <= value.keys()
-        require(fits and all(key in members or key >= EXTENSION_KEY_MIN for key in value), f"malformed {shape.__name__}")
+        require(type(value) is dict and required <= value.keys(), f"malformed {shape.__name__}")
+        if any(key not in members and key < EXTENSION_KEY_MIN for key in value):
+            raise UnknownMember(f"{shape.__name__} has an unknown member")
         return shape(*(member(value[key]) if key in value else None for key, (member, _) in members.items()))
 
     return reader
@@ -148,6 +151,6 @@ def _array_reader(shape: Any) -> Reader:
     return reader
 
 
-def ascending(values: typing.Iterable[Any]) -> bool:
-    """Whether the values strictly ascend."""
-    return all(a < b for a, b in pairwise(values))
+def ascending(*sequences: Iterable[Any]) -> bool:
+    """Whether each sequence strictly ascends."""
+    return all(a < b for values in sequences for a, b in pairwise(values))

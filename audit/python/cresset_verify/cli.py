@@ -8,9 +8,9 @@ from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
 
-from .bundle import Directory, Unreadable
 from .logs import Request
 from .replay import Result, replay
+from .sources import Unreadable, locate
 
 USAGE_ERROR = 2
 FINDINGS_SHOWN = 50
@@ -59,7 +59,7 @@ def to_text(result: Result) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="cresset-verify", description="Verify Cresset audit bundles, offline.")
     add = parser.add_argument
-    add("bundles", metavar="BUNDLE", nargs="+", type=Path, help="a directory that `cresset export` wrote")
+    add("bundles", metavar="BUNDLE", nargs="+", type=Path, help="a directory or tar file that `cresset export` wrote")
     add("--consortium", metavar="ID", type=consortium_id, help="from a source that you trust: hexadecimal, or a file")
     add("--confirmed-by", choices=["any", "majority", "full"], default="majority", help="of the other Member States")
     add("--public-only", action="store_true", help="audit only the public records")
@@ -69,7 +69,7 @@ def main() -> int:
     options = parser.parse_args()
     request = Request(options.consortium, options.confirmed_by, options.public_only, options.until, options.hub)
     try:
-        result = replay([Directory(path) for path in options.bundles], request)
+        result = replay([locate(path) for path in options.bundles], request)
     except Unreadable as error:
         print(f"cresset-verify: {error}", file=sys.stderr)
         return USAGE_ERROR

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, mldsa
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 
-from .shapes import OfficerKeys, OfficerSignatures
+from .shapes import LogKeys, LogSignatures, OfficerKeys, OfficerSignatures
 
 P384_SPKI_PREFIX = bytes.fromhex("3076301006072a8648ce3d020106052b81040022036200")
 ML_DSA_65_KEY_BYTES = 1952
@@ -56,6 +56,6 @@ def ml_dsa_verifies(key: bytes, message: bytes, signature: bytes) -> bool:
     return True
 
 
-def officer_signed(keys: OfficerKeys, message: bytes, signatures: OfficerSignatures) -> bool:
+def both_verify(keys: OfficerKeys | LogKeys, message: bytes, signatures: OfficerSignatures | LogSignatures) -> bool:
     classical = p384_verifies(keys.p384, message, signatures.p384)
     return classical and ml_dsa_verifies(keys.ml_dsa, message, signatures.ml_dsa)

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from dataclasses import dataclass
+from itertools import pairwise
 
 from . import cbor
 from .cbor import ascending
@@ -13,8 +14,9 @@ from .rosters import CLOCK_SKEW_SECONDS_MAX
 from .shapes import Answer, DecisionTable, Label, Marking, PolicyBundle, Release, RosterBody
 from .verdict import Fault, Verdict, require
 
-ENGINES = {f"cedar-policy/4.14 cresset-policy/{number}" for number in (3,)}
+ENGINES = {"cedar-policy/4.14 cresset-policy/3"}
 CONSORTIUM_LAYER, SECOND_PERSON = 1, 1
+EXERCISE = 9
 ATTRIBUTES_MAX = 2**22
 QUEUED_HEADS_MAX = 3
 
@@ -34,9 +36,9 @@ def check_share(log: Replica, entry: Entry, share: Release) -> RosterBody:
     """Checks a RELEASE against the leaves before it, and returns its roster."""
     policy = next((bundles for at, bundles in reversed(log.records.policies.items()) if at < entry.index), None)
     require(policy == share.bundles, "the bundles are not those of the last POLICY leaf")
-    roster = log.chain.named(share.roster_version, share.roster_digest).body
-    newer = (at for at, version in log.records.rosters if at < entry.index and version > share.roster_version)
-    if (at := next(newer, None)) is not None:
+    roster = log.name_roster(entry.index, share.roster_version, share.roster_digest)
+    newer = (at for version, at in log.records.rosters.items() if at < entry.index and version > share.roster_version)
+    if (at := min(newer, default=None)) is not None:
         heads = sum(later.leaf.kind == Kind.HEADS for later in log.entries[at + 1 : entry.index])
         queued = entry.leaf.time <= log.entries[at].leaf.time and heads <= QUEUED_HEADS_MAX
         require(queued, f"decided under an older roster than leaf {at} names")
@@ -59,10 +61,13 @@ def permitted_views(
     require(about == (share.uuid, share.version, share.bundles), "table and share are not about the same release")
     require(table.situation.now <= entry.leaf.time + CLOCK_SKEW_SECONDS_MAX, "the decision is dated after its leaf")
     require(table.situation.lane == bool(entry.leaf.flags & URGENT), "the decision is for another lane")
+    exercise = table.classes[table.runs[0].marking_class].get(EXERCISE) is True
+    require(table.situation.exercise == exercise, "the decision and the container differ on exercise data")
     _check_recipients(table, roster, log.manifest.hub)
     _check_approval(table, item, log.chain.digests)
-    require(all(digest in bundles for digest in table.bundles), "a policy bundle is absent", Verdict.INCOMPLETE)
-    agreed = [digest for digest in table.bundles if bundles[digest].layer == CONSORTIUM_LAYER]
+    # The first is a baseline, which is part of the specification and need not be in the bundle.
+    require(all(digest in bundles for digest in table.bundles[1:]), "a policy bundle is absent", Verdict.INCOMPLETE)
+    agreed = [digest for digest in table.bundles[1:] if bundles[digest].layer == CONSORTIUM_LAYER]
     require(agreed == ([roster.policy] if roster.policy else []), "the consortium's bundle is not the roster's")
     return _views(table)
 
@@ -73,7 +78,7 @@ def _check_form(table: DecisionTable) -> None:
     rules = (
         ascending(map(cbor.encode, table.classes)) and ascending(hub.id for hub in table.recipients),
         all(hub.named == (hub.id in table.named) for hub in table.recipients),
-        set(used) == set(classes) and all(a != b for a, b in zip(used, used[1:], strict=False)),
+        set(used) == set(classes) and all(a != b for a, b in pairwise(used)),
         sum(run.units for run in table.runs) <= ATTRIBUTES_MAX,
         len(table.decisions) == len(classes) * len(table.recipients) and len(table.relay) == len(classes),
         list(dict.fromkeys(table.decisions)) == list(range(len(answers))) and len(set(answers)) == len(answers),
@@ -86,7 +91,9 @@ def _check_recipients(table: DecisionTable, roster: RosterBody, own: bytes) -> N
     others = [hub for hub in roster.hubs if hub.id != own]
     require([hub.id for hub in others] == [hub.id for hub in table.recipients], "the recipients are not the roster's")
     for hub, recorded in zip(others, table.recipients, strict=True):
-        same = all(getattr(hub, name) == getattr(recorded, name) for name in ("country", "jurisdiction", "roles", "custody"))
+        same = all(
+            getattr(hub, name) == getattr(recorded, name) for name in ("country", "jurisdiction", "roles", "custody")
+        )
         require(same and hub.status in (ACTIVE, recorded.status), f"{hub.domain} is not recorded as the roster has it")
 
 

@@ -75,7 +75,9 @@ class Leaf:
 
     @property
     def is_known(self) -> bool:
-        return self.kind in LEAF_KINDS and not self.flags & ~(HEADER_FOLLOWS | URGENT | REASON_BITS) and self.reason <= 4
+        return (
+            self.kind in LEAF_KINDS and not self.flags & ~(HEADER_FOLLOWS | URGENT | REASON_BITS) and self.reason <= 4
+        )
 
 
 def commitment(consortium: bytes, log: bytes, kind: int, flags: int, opening: Opening) -> bytes:

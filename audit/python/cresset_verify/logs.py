@@ -9,6 +9,7 @@ from .replica import Entry, Replica
 from .roster_rules import ACTIVE
 from .rosters import Chain
 from .shapes import Received
+from .slots import ADMITTED, HELD
 from .verdict import Fault, Findings, Verdict, require
 
 STALE_SECONDS = 1800
@@ -42,12 +43,24 @@ class Logs:
             with self.findings.step(log.origin):
                 same = self.longest[log.id].tree.root(log.size) == log.tree.root()
                 require(same, "two replicas have different roots", Verdict.DIVERGED)
+            self._compare_predecessors(log)
             self._compare_heads(log)
             self._compare_statements(log)
 
+    def _compare_predecessors(self, log: Replica) -> None:
+        prologue = log.manifest.prologue
+        if prologue and (before := self.longest.get(prologue.log)) and prologue.size <= before.size:
+            with self.findings.step(log.origin):
+                require(before.tree.root(prologue.size) == prologue.root, "it continues another root", Verdict.DIVERGED)
+        for target in log.records.targets:
+            if before := self.longest.get(target.log):
+                with self.findings.step(log.origin):
+                    there = before.tree.hashes[target.index : target.index + 1]
+                    require(there == [target.leaf], f"its target is not leaf {target.index} of {before.origin}")
+
     def _compare_heads(self, witness: Replica) -> None:
         found = self.chain.listing(witness.id)
-        country = found[0].country if found and found[0].status == ACTIVE else None
+        country = found[0].country if found else None
         for index, head in witness.records.heads:
             log = self.longest.get(head.log)
             with self.findings.step(witness.at(index), head.log):
@@ -72,9 +85,7 @@ class Logs:
                     late = not self.request.covers(statement.time)
                     require(late, f"{stating.origin} received it, but it is not shown", Verdict.INCOMPLETE)
                 elif log.is_own:
-                    hubs = log.records.recipients.get(target.index, frozenset())
-                    given = hubs is None or stating.manifest.hub in hubs
-                    require(given, f"{stating.origin} received it, but no RELEASE gives it to that hub")
+                    require(_may_receive(log, stating, statement), f"no RELEASE gives it to {stating.origin}")
 
     def check_coverage(self, log: Replica) -> None:
         request, incomplete = self.request, Verdict.INCOMPLETE
@@ -84,7 +95,9 @@ class Logs:
         uncovered = any(leaf.kind not in quiet and request.covers(leaf.time) for leaf in further)
         require(not uncovered, "another bundle has further leaves of it", incomplete)
         if request.until is not None and self._should_grow(log):
-            require(log.signed_time + STALE_SECONDS >= request.until, "it ends before the audited period", incomplete)
+            require(
+                self._newest_time(log) + STALE_SECONDS >= request.until, "it ends before the audited period", incomplete
+            )
         if log.is_own:
             continued = {p.log: p.size for other in self.replicas if (p := other.manifest.prologue)}
             for _, head in log.records.heads:
@@ -93,15 +106,18 @@ class Logs:
                 require(shown, f"it confirms leaves of log {head.log.hex()} that no bundle has", incomplete)
 
     def check_freshness(self, log: Replica) -> None:
-        others = [other.signed_time for other in self.replicas if other.bundle is log.bundle]
-        now = max(log.bundle.manifest.created, *others)
+        signed = max(other.signed_time for other in self.replicas)
         if self.request.until is not None:
-            now = min(now, self.request.until)
-        fresh = log.signed_time + STALE_SECONDS >= now
+            signed = min(signed, self.request.until)
+        fresh = self._newest_time(log) + STALE_SECONDS >= max(log.bundle.manifest.created, signed)
         require(fresh or not self._should_grow(log), "its newest checkpoint is too old", Verdict.STALE)
 
+    def _newest_time(self, log: Replica) -> int:
+        return max(other.signed_time for other in self.replicas if other.id == log.id)
+
     def _should_grow(self, log: Replica) -> bool:
-        current = any(hub.status == ACTIVE and hub.logs[-1].id == log.id for hub in self.chain.hubs)
+        found = self.chain.listing(log.id)
+        current = not found or (found[0].status == ACTIVE and found[0].logs[-1].id == log.id)
         return current and log.records.close is None
 
     def confirmed_size(self, log: Replica) -> int:
@@ -109,11 +125,20 @@ class Logs:
         states = {hub.country for hub in self.chain.hubs if hub.status == ACTIVE} - {found[0].country if found else ""}
         sizes = sorted((self.votes[log.id].get(state, 0) for state in states), reverse=True)
         needed = {"any": 1, "majority": len(sizes) // 2 + 1, "full": 2 * len(sizes) // 3 + 1}[self.request.demand]
-        return min(sizes[needed - 1], log.size) if len(sizes) >= (1 if self.request.demand == "any" else 3) else 0
+        return sizes[needed - 1] if len(sizes) >= (1 if self.request.demand == "any" else 3) else 0
 
     def size_in_scope(self, log: Replica) -> int:
         def needs_confirmation(entry: Entry) -> bool:
-            may_be_slot = entry.record == Kind.SLOT or (entry.leaf.kind == Kind.PRIVATE and not log.is_own)
+            unopened = entry.leaf.kind == Kind.PRIVATE and entry.opening is None
+            may_be_slot = entry.record == Kind.SLOT or (unopened and (self.request.public_only or not log.marked_own))
             return entry.leaf.kind != Kind.HEADS and not may_be_slot and self.request.covers(entry.leaf.time)
 
         return next((entry.index + 1 for entry in reversed(log.entries) if needs_confirmation(entry)), 0)
+
+
+def _may_receive(log: Replica, receiver: Replica, statement: Received) -> bool:
+    if statement.target.index in log.records.recipients:
+        hubs = log.records.recipients[statement.target.index]
+        return hubs is None or receiver.manifest.hub in hubs
+    # A hub may refuse what is not a view, and a leaf without its opening may be one.
+    return statement.outcome not in (ADMITTED, HELD) or not log.has_all_openings

@@ -50,6 +50,10 @@ def key_ids(origin: str, keys: LogKeys) -> list[bytes]:
     return [sha256(origin.encode(), b"\n\xff", long_id, key)[:4] for long_id, key in halves]
 
 
+def keys_at(periods: Sequence[KeyPeriod], time: int) -> LogKeys | None:
+    return next((p.keys for p in periods if p.start <= time and (p.end is None or time < p.end)), None)
+
+
 def signed_bytes(origin: str, time: int, size: int, root: bytes) -> bytes:
     name = bytes([len(origin)]) + origin.encode()
     return b"subtree/v1\n\0" + name + u64(time) + name + u64(0) + u64(size) + root
@@ -78,13 +82,17 @@ def verify(note: bytes, origin: str, periods: Sequence[KeyPeriod]) -> Checkpoint
         message = signed_bytes(origin, time, size, root)
         require(p384_verifies(period.keys.p384, message, classical[0][8:]), "the P-384 signature does not verify")
         require(ml_dsa_verifies(period.keys.ml_dsa, message, pq[0][8:]), "the ML-DSA-65 signature does not verify")
-        require(time >= period.start, "the checkpoint is dated before its keys")
-        return Checkpoint(size, root, time, number, late=period.end is not None and time >= period.end)
+        dated = time >= period.start and keys_at(periods, time)
+        require(dated, "the checkpoint is dated before its keys, or outside every key period")
+        return Checkpoint(size, root, time, number, late=keys_at([period], time) is None)
     raise Fault("the checkpoint lacks the signature of a log key")
 
 
 def convicts(evidence: Evidence, origin: str, periods: Sequence[KeyPeriod]) -> bool:
-    older, newer = (verify(note.encode(), origin, periods) for note in (evidence.older, evidence.newer))
+    try:
+        older, newer = (verify(note.encode(), origin, periods) for note in (evidence.older, evidence.newer))
+    except Fault:
+        return False
     if older.size > newer.size or older.period != newer.period or older.late or newer.late:
         return False
     if fork := evidence.fork:

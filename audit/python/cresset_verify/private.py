@@ -6,10 +6,11 @@ from . import cbor, decisions, slots
 from .decisions import View, label_of
 from .leaf import Kind
 from .replica import Entry, Replica
-from .shapes import AudienceHeader, KeyGrant, PolicyBundle, Publish, PublishAudit, Release, Slot, Withdraw
+from .shapes import Header, KeyGrant, PolicyBundle, Publish, PublishAudit, Release, Slot, Withdraw
 from .verdict import Fault, Verdict, require
 
 RED = 4
+AUDIENCE, GRANT = 1, 2
 RECORDS = frozenset(kind for kind in Kind if kind >= Kind.PUBLISH and kind != Kind.PRIVATE)
 
 
@@ -32,16 +33,17 @@ class Released:
 
 
 class PrivateRecords:
-    def __init__(self, log: Replica, bundles: dict[bytes, PolicyBundle]) -> None:
-        self.log, self.bundles = log, bundles
+    def __init__(self, log: Replica, bundles: dict[bytes, PolicyBundle], public_only: bool) -> None:
+        self.log, self.bundles, self.public_only = log, bundles, public_only
         self.releases: dict[bytes, Released] = {}
         self.current: Released | None = None
         """The RELEASE that only grants and views have followed so far."""
-        self.hidden: set[bytes] = set()
-        """Commitments of the leaves so far whose opening is absent."""
+        self.has_absent = False
+        """Whether an opening was absent so far, erased or not."""
         self.grants: dict[bytes, frozenset[bytes]] = {}
         self.announced: list[tuple[Entry, list[View]]] = []
-        self.all_slots_shown = True
+        self.has_gap = False
+        """Whether an opening is absent that no ERASE covers."""
 
     def check(self) -> None:
         log = self.log
@@ -55,12 +57,14 @@ class PrivateRecords:
         for entry, views in self.announced:
             with log.findings.step(log.at(entry.index), log.id):
                 self._check_audience(entry, views)
+        if self.public_only:
+            return
         for release in self.releases.values():
             with log.findings.step(log.at(release.index), log.id):
                 require(release.published >= release.share.views, "a view has no PUBLISH leaf", Verdict.INCOMPLETE)
         if log.records.close and log.records.close.destruction is not None:
             with log.findings.step(log.origin, log.id):
-                slots.check_departure(log.records.statements, log.records.close.destruction == 1, self.all_slots_shown)
+                slots.check_departure(log.records.statements, log.records.close.destruction == 1, not self.has_gap)
 
     def _check_record(self, entry: Entry) -> None:
         if entry.opening is None:
@@ -78,26 +82,32 @@ class PrivateRecords:
             case Kind.PUBLISH:
                 self._check_view(entry, cbor.read(Publish, share))
             case Kind.KEYGRANT:
-                grant = cbor.read(KeyGrant, share)
-                members = frozenset(grant.members) - {self.log.manifest.hub}
-                require(self.grants.setdefault(grant.audience, members) == members, "an audience is granted again")
+                self._check_grant(entry, cbor.read(KeyGrant, share))
             case Kind.WITHDRAW:
                 self._check_withdrawal(entry, cbor.read(Withdraw, share))
             case Kind.SLOT if entry.audit is not None:
                 self.log.records.statements += slots.statements(cbor.read(Slot, share), entry.audit)
-            case Kind.SLOT:
-                self.all_slots_shown = False
         require(entry.audit is not None, "the audit part is not shown", Verdict.INCOMPLETE)
 
     def _check_absent(self, entry: Entry) -> None:
-        self.hidden.add(entry.leaf.commitment)
-        self.log.records.recipients[entry.index] = None
-        release, direct = self.current, entry.leaf.kind == Kind.PRIVATE
-        erased = entry.index in self.log.records.erased and (direct or entry.leaf.kind == Kind.PUBLISH)
-        if not (erased and release and release.lacks(direct)):
-            self.all_slots_shown &= not direct
-            raise Fault("the opening is neither shown nor that of an erased view", Verdict.INCOMPLETE)
-        self._count_view(entry, release, [view for view in release.views or [] if (view.label.tlp == RED) == direct])
+        erased, kind = entry.index in self.log.records.erased, entry.leaf.kind
+        self.has_absent, self.has_gap = True, self.has_gap or not erased
+        release, direct, is_view = self.current, kind == Kind.PRIVATE, False
+        if release and (direct or kind == Kind.PUBLISH) and release.lacks(direct):
+            self._count_view(
+                entry, release, [view for view in release.views or [] if (view.label.tlp == RED) == direct]
+            )
+            is_view = True
+        elif kind != Kind.KEYGRANT:
+            self.current = None
+        excused = self.public_only or (erased and is_view)
+        require(excused, "the opening is neither shown nor that of an erased view", Verdict.INCOMPLETE)
+
+    def _check_grant(self, entry: Entry, grant: KeyGrant) -> None:
+        header = _header(entry)
+        require((header.kind, header.audience) == (GRANT, grant.audience), "the header names another audience")
+        members = frozenset(grant.members) - {self.log.manifest.hub}
+        require(self.grants.setdefault(grant.audience, members) == members, "an audience is granted again")
 
     def _check_release(self, entry: Entry, share: Release) -> None:
         self.current = self.releases[entry.leaf.commitment] = release = Released(entry.index, share)
@@ -111,10 +121,10 @@ class PrivateRecords:
         if entry.audit is None:
             return
         audit = cbor.parse(PublishAudit, entry.audit)
-        require(audit.release not in self.hidden, "the RELEASE of this view is not shown", Verdict.INCOMPLETE)
         release = self.releases.get(audit.release)
         if release is None or release.published >= release.share.views:
-            raise Fault("no RELEASE before this view leaves room for it")
+            verdict = Verdict.INCOMPLETE if self.has_absent else Verdict.INVALID
+            raise Fault("no RELEASE that is shown before this view leaves room for it", verdict)
         require((share.uuid, share.version) == (release.share.uuid, release.share.version), "another object's RELEASE")
         whole = label_of(audit.strictest)
         require(label.tlp <= whole.tlp and label.pap <= whole.pap, "the view is stricter than its object")
@@ -131,10 +141,9 @@ class PrivateRecords:
                 self.announced.append((entry, candidates))
 
     def _check_audience(self, entry: Entry, candidates: list[View]) -> None:
-        try:
-            header = cbor.parse(AudienceHeader, entry.header or b"")
-        except Fault as fault:
-            raise Fault("the header names no audience that can be checked", Verdict.INCOMPLETE) from fault
+        header = _header(entry)
+        if header.kind != AUDIENCE or header.audience is None:
+            raise Fault("the header is not that of a view for an audience")
         require(header.audience in self.grants, "the KEYGRANT of this view is not shown", Verdict.INCOMPLETE)
         view = next((view for view in candidates if view.hubs == self.grants[header.audience]), None)
         if view is None:
@@ -146,6 +155,11 @@ class PrivateRecords:
         leaf = entry.leaf
         if leaf.kind == Kind.WITHDRAW:
             require((share.leaf, share.reason) == (leaf.binding, leaf.reason), "the share contradicts its leaf")
-        if share.log is None:
-            earlier = share.target < entry.index and self.log.tree.hashes[share.target] == share.leaf
-            require(earlier, "WITHDRAW of a leaf that is not before it")
+        self.log.check_target(entry, share.log, share.target, share.leaf)
+
+
+def _header(entry: Entry) -> Header:
+    try:
+        return cbor.parse(Header, entry.header or b"")
+    except Fault as fault:
+        raise Fault("the header cannot be read, so the audience is unknown", Verdict.INCOMPLETE) from fault

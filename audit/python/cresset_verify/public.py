@@ -15,11 +15,12 @@ from .shapes import (
     KeyEpoch,
     Policy,
     Prologue,
+    RosterBody,
     RosterShare,
     Share,
 )
 from .tree import Tree, leaf_hash
-from .verdict import Fault, Missing, Verdict, require
+from .verdict import Fault, UnknownMember, Verdict, require
 
 SHARES: dict[int, type[Share]] = {
     Kind.GENESIS: Genesis,
@@ -48,7 +49,7 @@ class PublicRecords:
         for path in log.bundle.below(f"{log.folder}/evidence/"):
             with log.findings.step(log.origin, log.id):
                 evidence = cbor.parse(Evidence, log.bundle.need(path))
-                require((evidence.kind, evidence.log) == (Kind.EVIDENCE, log.id), f"{path} is about another log")
+                require(evidence.kind == Kind.EVIDENCE, f"{path} is not evidence")
                 self._judge(evidence)
 
     def _check_leaf(self, entry: Entry) -> None:
@@ -61,13 +62,16 @@ class PublicRecords:
             earlier = self.positions.get(leaf.binding, index) < index
             require(earlier or continues, "WITHDRAW of a leaf that is not before it")
         if leaf.is_public and entry.opening:
-            share = cbor.parse(SHARES[leaf.kind], entry.opening.share)
+            try:
+                share = cbor.parse(SHARES[leaf.kind], entry.opening.share)
+            except UnknownMember as fault:
+                raise Fault(f"{fault}: use a newer verifier", Verdict.INCOMPLETE) from fault
             require(share.kind == leaf.kind, "the share is of another kind")
             require(self._read_share(entry, share) == leaf.binding, "the share contradicts the leaf's binding")
             if isinstance(share, KeyEpoch | RosterShare | Heads | Continues):
-                self._note_roster(index, share.roster_version, share.roster_digest)
-            if isinstance(share, KeyEpoch):
-                self._check_keys(share)
+                roster = self.log.name_roster(index, share.roster_version, share.roster_digest)
+                if isinstance(share, KeyEpoch):
+                    self._check_keys(share, roster, leaf.time)
             if isinstance(share, Evidence):
                 self._judge(share)
 
@@ -77,16 +81,14 @@ class PublicRecords:
         match share:
             case Genesis():
                 require(share.copy == entry.index, "GENESIS has the wrong copy number")
-                return sha256(label("log"), share.manifest) if entry.leaf.binding == log.id else log.id
+                require(sha256(label("log"), share.manifest) == log.id, "GENESIS has another log's manifest")
+                return log.id
             case Heads():
                 return self._read_heads(entry.index, share)
-            case Erase(log=None):
-                require(share.target < entry.index, "ERASE of a leaf that is not before it")
-                if share.extent == 1:
-                    self.records.erased.add(share.target)
-                return log.tree.hashes[share.target]
             case Erase():
-                require(log.manifest.prologue, "ERASE of a leaf of a log that this one does not continue")
+                log.check_target(entry, share.log, share.target, entry.leaf.binding)
+                if share.extent == 1 and share.log is None:
+                    self.records.erased.add(share.target)
                 return entry.leaf.binding
             case Continues():
                 stated = Prologue(share.log, share.origin, share.size, share.root, share.reason)
@@ -102,26 +104,29 @@ class PublicRecords:
         for head in share.heads:
             before = self.newest_heads.get(head.log)
             require(head.log != self.log.id, "the log names its own head")
-            require(before is None or before.size < head.size or before == head, "a head goes back")
-            self.newest_heads[head.log] = head
+            require(before is None or before.size <= head.size, "a head goes back")
+            if before is None or before.size < head.size:
+                self.newest_heads[head.log] = head
             self.records.heads.append((index, head))
         newest = sorted(self.newest_heads.values())
         return Tree(leaf_hash(label("heads"), head.log, u64(head.size), head.root) for head in newest).root()
 
-    def _note_roster(self, index: int, version: int, digest: bytes) -> None:
-        chain, named = self.log.chain, self.records.rosters
-        chain.named(version, digest)
-        if len(chain.versions[version]) == 1 and (not named or named[-1][1] < version):
-            named.append((index, version))
-
-    def _check_keys(self, share: KeyEpoch) -> None:
+    def _check_keys(self, share: KeyEpoch, roster: RosterBody, time: int) -> None:
         require(share.log_keys or share.encryption_period is not None, "KEY_EPOCH names no key")
-        listed = [period.keys for period in self.log.periods]
-        require(not share.log_keys or share.log_keys in listed, "KEY_EPOCH names keys that no roster lists")
+        listings = [(hub, log) for hub in roster.hubs for log in hub.logs if log.id == self.log.id]
+        for hub, listed in listings:
+            period = next((key.period for key in reversed(hub.encryption_keys) if key.start <= time), None)
+            if share.log_keys in (None, note.keys_at(listed.periods, time)) and share.encryption_period in (
+                None,
+                period,
+            ):
+                return
+        raise Fault("KEY_EPOCH names a key that its roster does not list for this time")
 
     def _judge(self, evidence: Evidence) -> None:
-        if (found := self.log.chain.listing(evidence.log)) is None:
-            raise Missing("evidence about a log that no roster lists")
-        listed = found[1]
-        require(note.convicts(evidence, listed.origin, listed.periods), "the evidence proves nothing")
-        raise Fault(f"evidence proves two histories of {listed.origin}", Verdict.DIVERGED)
+        """Any roster in force counts: a later one may have ended the key period before the notes' time."""
+        hubs = (hub for roster in reversed(self.log.chain.in_force) for hub in roster.body.hubs)
+        for listed in (log for hub in hubs for log in hub.logs if log.id == evidence.log):
+            if note.convicts(evidence, listed.origin, listed.periods):
+                raise Fault(f"evidence proves two histories of {listed.origin}", Verdict.DIVERGED)
+        raise Fault("the evidence proves nothing")

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from . import cbor
-from .bundle import Bundle, Source, Unreadable
+from .bundle import Bundle
 from .crypto import label, sha256
 from .logs import Logs, Request
 from .private import PrivateRecords
@@ -12,6 +12,7 @@ from .public import PublicRecords
 from .replica import Replica
 from .rosters import Chain
 from .shapes import PolicyBundle
+from .sources import Source, Unreadable
 from .verdict import Fault, Finding, Findings, Verdict, require
 
 
@@ -55,12 +56,14 @@ def replay(sources: Sequence[Source], request: Request) -> Result:
     for bundle in bundles:
         with findings.step("suspensions"):
             chain.check_suspensions(bundle)
+        with findings.step("signature.cbor"):
+            chain.check_signature(bundle)
         for listed in bundle.manifest.logs:
             with findings.step(listed.origin, listed.id):
                 log = Replica(bundle, listed, chain, findings)
                 PublicRecords(log).check()
                 if listed.own:
-                    PrivateRecords(log, policies).check()
+                    PrivateRecords(log, policies, request.public_only).check()
                 replicas.append(log)
     logs = Logs(replicas, chain, request, findings)
     logs.compare()
@@ -68,7 +71,9 @@ def replay(sources: Sequence[Source], request: Request) -> Result:
     for log_id in sorted(scope - logs.counted.keys()):
         with findings.step(f"log {log_id.hex()}"):
             raise Fault("it is in scope, but no bundle has a valid copy", Verdict.INCOMPLETE)
-    summaries = [_judge(log, logs, log.id in scope) for log in sorted(logs.counted.values(), key=lambda log: log.origin)]
+    summaries = [
+        _judge(log, logs, log.id in scope) for log in sorted(logs.counted.values(), key=lambda log: log.origin)
+    ]
     counted = [f for f in findings.items if f.only_if_in_scope is None or f.only_if_in_scope in scope]
     return Result(sorted(dict.fromkeys(counted), key=lambda finding: -finding.verdict), summaries)
 
@@ -114,12 +119,14 @@ def _scope(bundles: list[Bundle], logs: Logs) -> set[bytes]:
     scope: set[bytes] = set()
     for name in logs.request.hubs:
         hubs = [hub for hub in logs.chain.hubs if name.lower() in (hub.domain, hub.country.lower(), hub.id.hex())]
-        scope.update(log.id for hub in hubs for log in hub.logs)
+        named = {log.id for hub in hubs for log in hub.logs}
+        named |= {log.id for log in logs.replicas if log.origin.startswith(f"{name.lower()}/")}
+        scope |= named
         with logs.findings.step("scope"):
-            require(hubs, f"no roster lists the hub {name!r}", Verdict.INCOMPLETE)
+            require(named, f"no roster lists the hub {name!r}", Verdict.INCOMPLETE)
     if logs.request.hubs:
         return scope
-    own = [log for log in logs.replicas if log.is_own]
+    own = [log for bundle in bundles for log in bundle.manifest.logs if bundle.is_own(log)]
     for log in own:
         found = logs.chain.listing(log.id)
         generations = [listed.id for listed in found[0].logs] if found else [log.id]

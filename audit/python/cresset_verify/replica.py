@@ -14,8 +14,10 @@ from .shapes import (
     Genesis,
     Head,
     KeyPeriod,
+    LeafRef,
     LogManifest,
     Opening,
+    RosterBody,
     Sidecar,
     Statement,
 )
@@ -42,8 +44,10 @@ class Records:
 
     heads: list[tuple[int, Head]] = field(default_factory=list)
     """With the index of the HEADS leaf."""
-    rosters: list[tuple[int, int]] = field(default_factory=list)
-    """Leaf index and version, for each public leaf that names a newer roster in force than those before."""
+    rosters: dict[int, int] = field(default_factory=dict)
+    """By version of a roster in force: the first leaf that names it."""
+    targets: list[LeafRef] = field(default_factory=list)
+    """Leaves of earlier generations that WITHDRAW and ERASE name."""
     policies: dict[int, list[bytes]] = field(default_factory=dict)
     erased: set[int] = field(default_factory=set)
     """Leaves whose opening an ERASE leaf covers."""
@@ -60,7 +64,7 @@ class Replica:
         self.bundle, self.chain, self.findings = bundle, chain, findings
         self.id, self.origin, self.size, self.marked_own = listed.id, listed.origin, listed.size, listed.own
         self.folder = f"logs/{self.id.hex()}"
-        self.is_own = listed.own and bool(bundle.below(f"{self.folder}/audit/"))
+        self.is_own = bundle.is_own(listed)
         self.records = Records()
         self.entries: list[Entry] = []
         self.tree = Tree(self._read_leaves())
@@ -70,14 +74,33 @@ class Replica:
         self.signed_size, self.signed_time = self._check_checkpoints()
         for entry in self.entries:
             self._check_entry(entry)
+        self.has_all_openings = all(entry.opening for entry in self.entries)
         with findings.step(self.origin, self.id):
             require(self.signed_size == self.size, "no checkpoint in time covers the last leaves", Verdict.INCOMPLETE)
 
     def at(self, index: int) -> str:
         return f"{self.origin}, leaf {index}"
 
+    def name_roster(self, index: int, version: int, digest: bytes) -> RosterBody:
+        """The roster that a leaf names."""
+        body, named = self.chain.named(version, digest).body, self.records.rosters
+        if len(self.chain.versions[version]) == 1:
+            named[version] = min(index, named.get(version, index))
+        return body
+
+    def check_target(self, entry: Entry, log: bytes | None, index: int, leaf: bytes) -> None:
+        """The leaf that a WITHDRAW or an ERASE is about."""
+        if log is None:
+            require(index < entry.index and self.tree.hashes[index] == leaf, "its target is not a leaf before it")
+            return
+        found = self.chain.listing(self.id)
+        generations = [listed.id for listed in found[0].logs] if found else [self.id]
+        continued = self.manifest.prologue and self.manifest.prologue.log == log
+        require(continued or log in generations[: generations.index(self.id)], "its target is in another hub's log")
+        self.records.targets.append(LeafRef(log, index, leaf))
+
     def _read_leaves(self) -> list[bytes]:
-        hashes = []
+        hashes: list[bytes] = []
         for first in range(0, self.size, TILE_WIDTH):
             name, width = tile_name(first // TILE_WIDTH, self.size), min(TILE_WIDTH, self.size - first)
             data = self.bundle.need(f"{self.folder}/tile/entries/{name}")
@@ -87,7 +110,8 @@ class Replica:
                 require(int.from_bytes(data[start : start + 2]) == len(leaf), f"entry bundle {name} is malformed")
                 self.entries.append(Entry(len(hashes), Leaf.parse(leaf)))
                 hashes.append(leaf_hash(leaf))
-            items = cbor.parse(Sidecar, self.bundle.need(f"{self.folder}/beside/{name}")).items
+            path = f"{self.folder}/beside/{name}"
+            items = cbor.parse(Sidecar, self.bundle.need(path)).items if first == 0 or path in self.bundle.files else []
             require(cbor.ascending([*(item.position for item in items), width]), f"sidecar {name} is out of order")
             for item in items:
                 entry = self.entries[first + item.position]
@@ -100,7 +124,9 @@ class Replica:
         data = cbor.parse(Genesis, self.entries[0].opening.share).manifest
         require(sha256(label("log"), data) == self.id, "the log's manifest does not give its id")
         manifest = cbor.parse(LogManifest, data)
-        require((manifest.consortium, manifest.origin) == (self.chain.consortium, self.origin), "another log's manifest")
+        require(
+            (manifest.consortium, manifest.origin) == (self.chain.consortium, self.origin), "another log's manifest"
+        )
         continued = note.split_origin(manifest.prologue.origin)[1] if manifest.prologue else 0
         require(note.split_origin(self.origin)[1] == continued + 1, "the prologue does not fit the generation")
         return manifest
@@ -108,7 +134,11 @@ class Replica:
     def _key_periods(self) -> list[KeyPeriod]:
         if found := self.chain.listing(self.id):
             hub, listed = found
-            same = (hub.id, listed.origin, listed.periods[0].keys) == (self.manifest.hub, self.origin, self.manifest.keys)
+            same = (hub.id, listed.origin, listed.periods[0].keys) == (
+                self.manifest.hub,
+                self.origin,
+                self.manifest.keys,
+            )
             require(same, "the roster lists this log with another hub, origin or key")
             return listed.periods
         with self.findings.step(self.origin, self.id):
@@ -148,7 +178,7 @@ class Replica:
             require(not leaf.is_public, f"{where}: the public opening is absent")
             require(audit is None, f"{where}: an audit part without its opening")
             return
-        require(self.marked_own or (leaf.is_public and audit is None), f"{where}: a private record of another hub")
+        require(self.marked_own or leaf.is_public, f"{where}: a private record of another hub")
         opens = commitment(consortium, self.id, leaf.kind, leaf.flags, entry.opening) == leaf.commitment
         require(opens, f"{where}: the opening does not give the commitment")
         if audit is not None:

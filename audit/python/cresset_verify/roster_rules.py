@@ -2,6 +2,7 @@
 
 import ipaddress
 import re
+import unicodedata
 from collections import Counter
 from itertools import pairwise
 
@@ -22,11 +23,13 @@ STANZA_BYTES, GROUP_PLAINTEXT_BYTES = 1713, 5120
 ROLE = re.compile("[a-z0-9]([a-z0-9-]*[a-z0-9])?")
 DNS_NAME = re.compile(rf"{note.DNS_LABEL}(\.{note.DNS_LABEL})*")
 COUNTRY = re.compile("[A-Z]{2}")
-PROOF_FILE = re.compile(r"c2sp\.org/tlog-proof@v1\nextra (\S+)\nindex (0|[1-9][0-9]{0,14})\n((?:\S+\n)*)\n(.+)", re.DOTALL)
+PROOF_FILE = re.compile(
+    r"c2sp\.org/tlog-proof@v1\nextra (\S+)\nindex (0|[1-9][0-9]{0,14})\n((?:\S+\n)*)\n(.+)", re.DOTALL
+)
 
 
 def is_plain(text: str) -> bool:
-    return bool(text) and text == text.strip() and text.isprintable()
+    return bool(text) and text == text.strip() and not any(unicodedata.category(c) == "Cc" for c in text)
 
 
 def check_body(body: RosterBody) -> None:
@@ -39,7 +42,7 @@ def check_body(body: RosterBody) -> None:
     require(body.versions.low <= body.versions.high, "invalid range of protocol versions")
     roles, names = [officer.role for officer in body.officers], [associate.name for associate in associates]
     ids = [hub.id for hub in body.hubs], [group.id for group in body.groups]
-    require(all(map(ascending, (roles, names, body.predecessors, *ids))), "a list does not ascend")
+    require(ascending(roles, names, body.predecessors, *ids), "a list does not ascend")
     require(all(map(ROLE.fullmatch, roles + names)) and not set(roles) & set(names), "invalid role")
     require(all(map(is_plain, [body.name, *body.exceptions])), "invalid text")
     keys: list[object] = [associate.encryption_key for associate in associates]
@@ -70,7 +73,7 @@ def _check_hub(hub: Hub) -> None:
     origins = [note.split_origin(log.origin) for log in hub.logs]
     lists = hub.roles, hub.tls_keys, [generation for _, generation in origins]
     periods, starts = [key.period for key in hub.encryption_keys], [key.start for key in hub.encryption_keys]
-    require(all(map(ascending, (*lists, periods, starts))), f"a list of {hub.domain} does not ascend")
+    require(ascending(*lists, periods, starts), f"a list of {hub.domain} does not ascend")
     require(origins[-1][0] == hub.domain, f"the newest log of {hub.domain} is under another domain")
     for log in hub.logs:
         ordered = all(a.end is not None and a.end <= b.start for a, b in pairwise(log.periods))
@@ -111,7 +114,9 @@ def _keeps_past(old: ListedLog, new: ListedLog, issued: int) -> bool:
     )
 
 
-def check_rescue(rescue: Rescue, consortium: bytes, before: RosterBody, digests: tuple[bytes, bytes], version: int) -> None:
+def check_rescue(
+    rescue: Rescue, consortium: bytes, before: RosterBody, digests: tuple[bytes, bytes], version: int
+) -> None:
     """`digests` are those of `before` and of the roster that follows it as `version`."""
     certificate = rescue.endorsement.certificate
     require(sha256(certificate) == before.root_certificate, "the rescue has another root certificate")

@@ -5,8 +5,17 @@ from dataclasses import dataclass
 
 from . import cbor, roster_rules
 from .bundle import SUSPENSIONS, Bundle
-from .crypto import label, officer_signed, sha256, u64
-from .shapes import Hub, ListedLog, RosterBody, SignedRoster, SignedSuspension, Suspension
+from .crypto import both_verify, label, sha256, u64
+from .shapes import (
+    BundleSignature,
+    ExportStatement,
+    Hub,
+    ListedLog,
+    RosterBody,
+    SignedRoster,
+    SignedSuspension,
+    Suspension,
+)
 from .verdict import Fault, Findings, Missing, Verdict, require
 
 CLOCK_SKEW_SECONDS_MAX = 300
@@ -36,19 +45,16 @@ class Chain:
             for version in range(len(files)):
                 if version not in files:
                     raise Missing(f"roster version {version} is not in the bundle")
-                self._extend([bundle.need(path) for path in files[version]], findings)
+                self._extend([bundle.need(path) for path in files[version]])
             require(len(self.versions[-1]) == 1, "nothing resolves the newest twins", Verdict.DIVERGED)
 
-    def _extend(self, files: list[bytes], findings: Findings) -> None:
+    def _extend(self, files: list[bytes]) -> None:
         version = len(self.versions)
         try:
-            twins = list({roster.digest: roster for roster in map(self._verify, files)}.values())
+            twins = [self._verify(file) for file in files]
+            require(len({roster.digest for roster in twins}) == len(twins), "a roster is there twice")
         except Fault as fault:
             raise Fault(f"version {version}: {fault}", fault.verdict) from fault
-        if version > 1 and len(self.versions[-1]) > 1:
-            with findings.step("rosters"):
-                resolved = all(len(roster.body.predecessors) == 2 for roster in twins)
-                require(resolved, f"nothing resolves the twins of version {version - 1}", Verdict.DIVERGED)
         self.versions.append(twins)
         if len(twins) == 1:
             self.in_force.append(twins[0])
@@ -76,7 +82,7 @@ class Chain:
         message = label("roster-signature") + self.consortium + u64(body.version) + digest
         require(cbor.ascending(entry.role for entry in signed.signatures), "the signatures do not ascend")
         for entry in signed.signatures:
-            valid = entry.role in keys and officer_signed(keys[entry.role], message, entry.signatures)
+            valid = entry.role in keys and both_verify(keys[entry.role], message, entry.signatures)
             require(valid, f"the signature of {entry.role!r} does not verify")
         require(len(signed.signatures) >= quorum, f"{len(signed.signatures)} of {quorum} officers have signed")
         return Roster(digest, body, signed.rescue is not None)
@@ -84,10 +90,13 @@ class Chain:
     def _predecessor(self, body: RosterBody, signed: SignedRoster) -> Roster:
         """The roster whose rules and officers `body` answers to."""
         previous = {roster.digest: roster for roster in self.versions[-1]}
-        require(body.predecessors and set(body.predecessors) <= previous.keys(), "it has another predecessor")
-        if len(body.predecessors) == 1:
-            return previous[body.predecessors[0]]
-        require(signed.rescue or not any(twin.is_rescue for twin in previous.values()), "only a rescue resolves a rescue")
+        named = len(body.predecessors) == min(len(previous), 2) and set(body.predecessors) <= previous.keys()
+        require(named, "it has other predecessors")
+        if len(previous) == 1:
+            return self.in_force[-1]
+        require(
+            signed.rescue or not any(twin.is_rescue for twin in previous.values()), "only a rescue resolves a rescue"
+        )
         return self.in_force[-1]
 
     @property
@@ -108,7 +117,9 @@ class Chain:
         for roster in self.versions[version]:
             if roster.digest == digest:
                 return roster
-        raise Fault(f"it names another roster of version {version}")
+        # Of several twins a bundle need have only two.
+        verdict = Verdict.INVALID if len(self.versions[version]) == 1 else Verdict.INCOMPLETE
+        raise Fault(f"it names another roster of version {version}", verdict)
 
     def check_suspensions(self, bundle: Bundle) -> None:
         rosters = {roster.digest: roster.body for twins in self.versions for roster in twins}
@@ -117,7 +128,25 @@ class Chain:
             if (roster := rosters.get(body.roster_digest)) is None:
                 raise Missing("a suspension names a roster that is not in the bundle")
             keys = next((officer.keys for officer in roster.officers if officer.role == body.role), None)
-            valid = keys and officer_signed(keys, label("suspension") + signed.body, signed.signatures)
+            valid = keys and both_verify(keys, label("suspension") + signed.body, signed.signatures)
             require(valid and body.consortium == self.consortium, "no officer signed a suspension")
             require(0 < body.until - body.issued <= SUSPENSION_SECONDS_MAX, "a suspension has an invalid duration")
+            require(body.issued <= bundle.manifest.created + CLOCK_SKEW_SECONDS_MAX, "a suspension is dated ahead")
             require(any(hub.id == body.hub for hub in roster.hubs), "a suspension names an unknown hub")
+
+    def check_signature(self, bundle: Bundle) -> None:
+        """The exporting hub's signature, if there is one (2.13)."""
+        if bundle.signature is None:
+            return
+        signed = cbor.parse(BundleSignature, bundle.signature)
+        statement = cbor.parse(ExportStatement, signed.statement)
+        require(statement.manifest == bundle.digest, "it is over another manifest")
+        if (found := self.listing(statement.log)) is None:
+            raise Fault("no roster lists the log that signed")
+        hub, log = found
+        own = {listed.id for listed in bundle.manifest.logs if listed.own}
+        require(own <= {listed.id for listed in hub.logs}, "it is by another hub than the one marked as own")
+        message = label("bundle-signature") + signed.statement
+        require(
+            any(both_verify(period.keys, message, signed.signatures) for period in log.periods), "it does not verify"
+        )

@@ -250,6 +250,31 @@ class BundleManifest:
 
 
 @dataclass
+class LogSignatures:
+    p384: P384Signature
+    ml_dsa: Annotated[bytes, Range(3309, 3309)]
+
+
+class BundleSignature(NamedTuple):
+    statement: bytes
+    signatures: LogSignatures
+
+
+@dataclass
+class Period:
+    since: int | None
+    until: int | None
+
+
+@dataclass
+class ExportStatement:
+    manifest: Hash
+    log: Hash
+    period: Period
+    hubs: list[Id]
+
+
+@dataclass
 class SidecarItem:
     position: Annotated[int, Range(0, 255)]
     header: Annotated[bytes, Range(0, 512)] | None
@@ -265,12 +290,17 @@ class Sidecar:
 
 
 @dataclass
-class AudienceHeader:
-    kind: Annotated[Literal[1], Key(2)]
+class Header:
+    kind: Annotated[Literal[1, 2, 3], Key(2)]
     suite: int
     relay: Relay
-    audience: Hash
-    salt: Annotated[Hash, Key(11)]
+    audience: Hash | None
+    serial: int | None
+    roster_version: int | None
+    roster_digest: Hash | None
+    period: int | None
+    stanzas: Annotated[int, Range(1, 256)] | None
+    salt: Hash
     padded_length: Annotated[int, Range(512, 2**28)]
     segment_length: Literal[65536]
     key_commitment: Hash

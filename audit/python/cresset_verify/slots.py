@@ -17,7 +17,9 @@ def statements(share: Slot, audit: bytes) -> list[Statement]:
     count = 1 << max(len(slot.statements) - 1, 0).bit_length()
     encoded = [cbor.encode(statement) for statement in slot.statements] + [b""] * (count - len(slot.statements))
     hashes = (leaf_hash(label("slot"), mac(slot.seed, label("slot"), u64(n)), data) for n, data in enumerate(encoded))
-    require((share.root, share.padded_count) == (Tree(sorted(hashes)).root(), count), "the statements give another slot")
+    require(
+        (share.root, share.padded_count) == (Tree(sorted(hashes)).root(), count), "the statements give another slot"
+    )
     return [_statement(item) for item in slot.statements]
 
 
@@ -29,7 +31,8 @@ def _statement(item: list[object]) -> Statement:
 
 def check_departure(stated: list[Statement], some_kept: bool, all_shown: bool) -> None:
     held = {s.target for s in stated if isinstance(s, Received) and s.outcome in (ADMITTED, HELD)}
-    kept = {s.target: s.kept_on is not None for s in stated if isinstance(s, Destroyed)}
+    destroyed = {s.target for s in stated if isinstance(s, Destroyed) and s.kept_on is None}
+    kept = {s.target for s in stated if isinstance(s, Destroyed)} - destroyed
     verdict = Verdict.INVALID if all_shown else Verdict.INCOMPLETE
-    require(held <= kept.keys(), "no slot says what became of an object that the hub held", verdict)
-    require(any(kept.values()) == some_kept, "CLOSE contradicts the slots about what is kept", verdict)
+    require(held <= destroyed | kept, "no slot says what became of an object that the hub held", verdict)
+    require(bool(kept) == some_kept or not all_shown, "CLOSE contradicts the slots about what is kept")

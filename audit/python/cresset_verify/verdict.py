@@ -42,6 +42,10 @@ class Missing(Fault):
         super().__init__(what, Verdict.INCOMPLETE)
 
 
+class UnknownMember(Fault):
+    """A map has a key that its shape lacks: a later version may have written it."""
+
+
 def require(condition: object, otherwise: str, verdict: Verdict = Verdict.INVALID) -> None:
     if not condition:
         raise Fault(otherwise, verdict)

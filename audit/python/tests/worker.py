@@ -6,10 +6,10 @@ A request is a line of JSON followed by the files that it lists. The answer is a
 import json
 import sys
 
-from cresset_verify.bundle import Unreadable
 from cresset_verify.cli import to_json
 from cresset_verify.logs import Request
 from cresset_verify.replay import replay
+from cresset_verify.sources import Unreadable
 
 
 class InMemory:

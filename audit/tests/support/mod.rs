@@ -8,6 +8,8 @@
 )]
 
 pub mod log;
+pub mod mutation;
+pub mod second;
 pub mod signers;
 pub mod story;
 
@@ -36,6 +38,8 @@ use cresset_protocol::signing::{EncryptionPublicKey, MlDsa65PublicKey};
 use cresset_protocol::suite::Suite;
 
 use log::{Log, START};
+#[allow(unused_imports, reason = "not every test replays")]
+pub use second::replay;
 use signers::Signer;
 
 pub const COUNTRIES: [&str; 4] = ["AT", "LU", "EE", "FI"];

@@ -16,6 +16,9 @@ mod behaviour;
 mod codec;
 mod dialer;
 mod frame;
+#[cfg(any(test, feature = "test-util"))]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::missing_panics_doc, reason = "test code")]
+pub mod fuzzing;
 mod gated;
 mod gossip;
 mod handle;

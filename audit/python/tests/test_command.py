@@ -1,0 +1,43 @@
+"""The command on bundles that real hubs of the first release exported."""
+
+import json
+import subprocess
+import sys
+import tarfile
+import tempfile
+import unittest
+from pathlib import Path
+
+from cresset_verify.bundle import Bundle
+from cresset_verify.sources import Directory
+
+RELEASE = Path(__file__).parents[3] / "testnet/releases/cb76ec7/files.tar.gz"
+
+
+class Command(unittest.TestCase):
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        subprocess.run(["tar", "-xzf", RELEASE, "-C", self.folder, "./bundles"], check=True)
+        self.bundles = sorted(self.folder.glob("bundles/*"))
+        self.consortium = Bundle(Directory(self.bundles[0])).manifest.consortium.hex()
+
+    def run_on(self, *bundles):
+        options = ["--consortium", self.consortium, "--confirmed-by", "any", "--json"]
+        command = [sys.executable, "-m", "cresset_verify", *bundles, *options]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    def test_honest_bundles_are_witnessed_and_a_changed_one_is_invalid(self):
+        honest = self.run_on(*self.bundles)
+        self.assertEqual((honest.returncode, json.loads(honest.stdout)["verdict"]), (0, "WITNESSED"))
+        (self.bundles[0] / "roster/00000001.cbor").write_bytes(b"")
+        self.assertEqual(self.run_on(*self.bundles).returncode, 40)
+
+    def test_an_archive_counts_like_its_directory_and_a_damaged_one_gets_no_verdict(self):
+        archive = self.folder / "at.tar"
+        with tarfile.open(archive, "w") as tar:
+            tar.add(self.bundles[0], "at")
+        self.assertEqual(self.run_on(archive, *self.bundles[1:]).stdout, self.run_on(*self.bundles).stdout)
+        archive.write_bytes(archive.read_bytes()[:9000])
+        for path in (archive, self.folder / "absent"):
+            result = self.run_on(path)
+            self.assertEqual((result.returncode, result.stdout), (2, ""), result.stderr)

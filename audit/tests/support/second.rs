@@ -1,0 +1,77 @@
+//! Gives every replay of the tests to the Python verifier too, which must come to the same result.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::{LazyLock, Mutex, PoisonError};
+
+use cresset_audit::demand::{Demand, Fraction};
+use cresset_audit::replay::Request;
+use cresset_audit::report::Report;
+use cresset_audit::source::InMemory;
+use serde_json::{Value, json};
+
+/// Words of the one finding that takes Cedar to make.
+const NEEDS_CEDAR: &str = "comes out as";
+
+/// One Python process for all replays of this test process. It ends with its standard input.
+static WORKER: LazyLock<Option<Mutex<(ChildStdin, BufReader<ChildStdout>)>>> = LazyLock::new(|| {
+    let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON") else {
+        cresset_test_support::skip("verifier", "the Python verifier (CRESSET_VERIFIER_PYTHON)");
+        return None;
+    };
+    let mut command = Command::new(python);
+    command.args(["-m", "tests.worker"]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/python"));
+    #[expect(clippy::zombie_processes, reason = "it lives as long as the test process")]
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    Some(Mutex::new((child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()))))
+});
+
+/// Replays with both verifiers, and asserts that they agree on the verdict and on how far each log is confirmed.
+#[track_caller]
+pub fn replay(request: &Request<'_>) -> Report {
+    let report = cresset_audit::replay::replay(request);
+    let Some(second) = second_result(request) else { return report };
+    let verdict = report.verdict().name();
+    let mut decisive = report.findings.iter().filter(|finding| finding.verdict == verdict).peekable();
+    let needs_cedar = decisive.peek().is_some() && decisive.all(|finding| finding.what.contains(NEEDS_CEDAR));
+    assert!(second["verdict"] == verdict || needs_cedar, "the verifiers disagree:\n{second:#}\n{}", report.to_text());
+    if report.findings.is_empty() {
+        let ours = serde_json::to_value(&report.logs).unwrap();
+        let summary = |logs: &Value, confirmed: &str| {
+            let row = |log: &Value| json!([log["origin"], log["size"], log["in_scope"], log.pointer(confirmed)]);
+            let mut rows: Vec<String> = logs.as_array().unwrap().iter().map(|log| row(log).to_string()).collect();
+            rows.sort();
+            rows
+        };
+        assert_eq!(summary(&second["logs"], "/confirmed_size"), summary(&ours, "/confirmations/confirmed_size"));
+    }
+    report
+}
+
+fn second_result(request: &Request<'_>) -> Option<Value> {
+    let demand = match request.demand {
+        Demand::Fraction(Fraction::Any) => "any",
+        Demand::Fraction(Fraction::Majority) => "majority",
+        Demand::Fraction(Fraction::Full) => "full",
+        // The Python verifier does not read witness policy files.
+        Demand::Policy(_) => return None,
+    };
+    let mut worker = WORKER.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
+    let bundles: Vec<InMemory> =
+        request.sources.iter().map(|source| InMemory::load(*source, 1 << 20, 1 << 30).unwrap()).collect();
+    let lengths = |bundle: &InMemory| bundle.0.iter().map(|(path, content)| json!([path, content.len()])).collect();
+    let header = json!({
+        "bundles": bundles.iter().map(lengths).collect::<Vec<Vec<Value>>>(),
+        "consortium": request.consortium.map(|id| id.to_string()),
+        "demand": demand,
+        "public_only": request.public_only,
+        "until": request.until.map(|time| time.0),
+        "hubs": request.hubs,
+    });
+    let mut message = format!("{header}\n").into_bytes();
+    bundles.iter().flat_map(|bundle| bundle.0.values()).for_each(|content| message.extend(content));
+    worker.0.write_all(&message).expect("the Python verifier runs");
+    let mut line = String::new();
+    worker.1.read_line(&mut line).unwrap();
+    Some(serde_json::from_str(&line).expect("the Python verifier answers"))
+}
