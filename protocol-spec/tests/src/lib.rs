@@ -4,6 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
+use cresset_crypto::Verifier;
+use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
+use cresset_protocol::signing::LogKeys;
 use serde_json::Value;
 
 /// Root of the workspace.
@@ -62,4 +65,21 @@ pub fn check_vectors(name: &str, generated: &Value) {
     // Compared as values: the order of keys means nothing.
     let stored: Value = serde_json::from_str(&text(&format!("protocol-spec/vectors/{name}"))).expect("a JSON file");
     assert_eq!(&stored, generated, "{name}: the code gives other values than the stored vectors");
+}
+
+/// The note of a checkpoint among the real signatures of `vectors/signatures.json`, verified, and the keys that signed it.
+///
+/// # Panics
+/// If there is none for this checkpoint, or if it does not verify.
+pub fn signed_note(checkpoint: &Checkpoint) -> (String, LogKeys) {
+    let vector: Value = serde_json::from_str(&text("protocol-spec/vectors/signatures.json")).expect("a JSON file");
+    let key = |name: &str| unhex(vector[name].as_str().expect("a key"));
+    let keys = LogKeys {
+        p384: key("p384_public_key").as_slice().try_into().expect("a P-384 key"),
+        ml_dsa_65: key("ml_dsa_65_public_key").as_slice().try_into().expect("an ML-DSA-65 key"),
+    };
+    let note = vector["notes"][checkpoint.size.to_string()].as_str().expect("a note of this size");
+    let signed = SignedCheckpoint::open(note, &checkpoint.origin, &keys, &Verifier).expect("both signatures verify");
+    assert_eq!((&signed.checkpoint, signed.to_note(&keys).as_str()), (checkpoint, note));
+    (note.to_owned(), keys)
 }

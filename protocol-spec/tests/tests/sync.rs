@@ -7,18 +7,17 @@ use std::collections::BTreeMap;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Binding, ConsortiumId, LeafIndex, LogId, PolicyDigest, TreeSize, UnixSeconds};
 use cresset_protocol::limits::FRAME_BYTES_MAX;
-use cresset_protocol::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
+use cresset_protocol::log::checkpoint::{Checkpoint, Origin};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::public::PolicyShare;
 use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
-use cresset_protocol::signing::{LogKeys, LogSignatures};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::announcement::Announcement;
 use cresset_protocol::sync::{comparison, engine, envelope_queue, heartbeat};
-use cresset_spec_tests::{cells, check_vectors, hex, section, text};
+use cresset_spec_tests::{cells, check_vectors, hex, section, signed_note, text};
 use serde_json::json;
 
 const CHAPTER: &str = "protocol-spec/09-sync.md";
@@ -50,9 +49,7 @@ fn announcement() -> Announcement {
     after.append(entry().leaf.hash());
     let checkpoint =
         Checkpoint { origin: Origin::parse("hub.at.example/prov/1").unwrap(), size: TreeSize(3), root: after.root() };
-    let signatures = LogSignatures { p384: [0x0d; 96].into(), ml_dsa_65: [0x0e; 3309].into() };
-    let keys = LogKeys { p384: [3; 97].into(), ml_dsa_65: [4; 1952].into() };
-    let note = SignedCheckpoint { checkpoint, timestamp: TIME, signatures }.to_note(&keys);
+    let (note, _) = signed_note(&checkpoint);
     let frontier = before.hashes().to_vec();
     Announcement { log: LOG, note, first: LeafIndex(2), frontier, entries: vec![entry()], inline: Vec::new() }
 }
@@ -84,7 +81,7 @@ fn every_value_of_the_example_is_in_the_chapter() {
             "announcement": hex(&bytes),
             "note": announcement.note,
             "message_id": message_id,
-            "signatures": "placeholders: every rule of 9.3 but the last holds",
+            "signatures": "by the log keys of signatures.json",
         }),
     );
 }

@@ -19,6 +19,8 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::merkle::{Frontier, MemoryTree, prove_consistency, prove_inclusion};
 use cresset_protocol::log::note::KeyHint;
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening, empty_audit};
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
@@ -27,7 +29,7 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::view::verify;
 use cresset_protocol::signing::{LogKeys, LogSignatures, MlDsa65PublicKey, P384PublicKey};
 use cresset_protocol::suite::Suite;
-use cresset_spec_tests::{check_vectors, hex, text, unhex};
+use cresset_spec_tests::{check_vectors, hex, signed_note, text, unhex};
 use serde_json::{Value, json};
 
 const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
@@ -154,10 +156,7 @@ fn trees_and_checkpoints() {
     let origin = Origin::parse("hub.at.example/prov/1").unwrap();
     let hint = |long_id, key: &[u8]| hex(KeyHint::of(origin.as_str(), long_id, key).0);
     let checkpoint = Checkpoint { origin: origin.clone(), size: TreeSize(9), root: frontier.root() };
-    let signatures = LogSignatures { p384: [0x0d; 96].into(), ml_dsa_65: [0x0e; 3309].into() };
-    let signed = SignedCheckpoint { checkpoint: checkpoint.clone(), timestamp: TIME, signatures };
-    let note = signed.to_note(&keys());
-    assert_eq!(SignedCheckpoint::parse(&note, &origin, &keys()), Ok(signed));
+    let (note, keys) = signed_note(&checkpoint);
     check_vectors(
         "tree.json",
         &json!({
@@ -167,14 +166,15 @@ fn trees_and_checkpoints() {
             "consistency": { "from": 6, "to": 9, "proof": consistency.iter().map(hex).collect::<Vec<_>>() },
             "checkpoint": {
                 "text": checkpoint.to_text(), "time": TIME.0, "signed_octets": hex(checkpoint.bytes_to_sign(TIME)),
-                "p384_key_id": hint(LONG_ID_P384, &[3; 97]), "ml_dsa_65_key_id": hint(LONG_ID_ML_DSA_65, &[4; 1952]),
-                "note": note, "signatures": "placeholders of the right length",
+                "p384_key_id": hint(LONG_ID_P384, keys.p384.as_bytes()),
+                "ml_dsa_65_key_id": hint(LONG_ID_ML_DSA_65, keys.ml_dsa_65.as_bytes()),
+                "note": note, "signatures": "by the log keys of signatures.json",
             },
         }),
     );
 }
 
-/// The one vector that is not computed anew: its keys are gone, so that nobody can sign with them.
+/// This vector is not computed anew: its keys are gone, so that nobody can sign with them.
 #[test]
 fn a_signed_note_verifies_and_no_other_octets_do() {
     let vector: Value = serde_json::from_str(&text("protocol-spec/vectors/signed-note.json")).unwrap();
@@ -206,6 +206,19 @@ fn a_signed_note_verifies_and_no_other_octets_do() {
     ] {
         assert!(other.verify(&keys, &Verifier).is_err());
     }
+}
+
+/// The Python verifier's library made these signatures.
+#[test]
+fn the_signed_rosters_form_a_chain() {
+    let vector: Value = serde_json::from_str(&text("protocol-spec/vectors/signatures.json")).unwrap();
+    let roster = |version: usize| -> SignedRoster {
+        codec::decode(&unhex(vector["rosters"][version]["signed_roster"].as_str().unwrap()), 1 << 20).unwrap()
+    };
+    let consortium = ConsortiumId::from_hex(vector["consortium_id"].as_str().unwrap()).unwrap();
+    let mut chain = RosterChain::found(&consortium, &roster(0), &Verifier).unwrap();
+    chain.accept(&roster(1), TIME, &Verifier).unwrap();
+    assert_eq!(vector["rosters"][1]["digest"], hex(chain.current().digest()));
 }
 
 #[test]
