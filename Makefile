@@ -71,8 +71,8 @@ lint: setup ## formatting, clippy, shellcheck, ruff and mypy
 	cargo clippy --release --all-targets -- -D warnings
 	./.ci/lint-scripts
 
-fuzz-check: setup ## the fuzz targets still compile
-	cargo check --release --locked --quiet --manifest-path protocol-spec/fuzz/Cargo.toml
+fuzz-check: setup ## the fuzz targets still compile; FUZZ=--all-features includes hello, frames and bundle
+	cargo check --release --locked --quiet --manifest-path protocol-spec/fuzz/Cargo.toml $(FUZZ)
 
 docs: setup ## API documentation, warnings are errors
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --no-deps --quiet
