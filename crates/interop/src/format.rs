@@ -34,6 +34,20 @@ pub trait Format {
         false
     }
 
+    /// Puts a file that has no identity of its own into a document with this title, and says whether it did. By default a file is
+    /// the document.
+    ///
+    /// # Errors
+    /// A file that the format cannot hold.
+    fn wrap(&self, file: Vec<u8>, _title: &str) -> Result<(Vec<u8>, bool), IntakeError> {
+        Ok((file, false))
+    }
+
+    /// The file in a rebuilt document of a format that [wraps](Format::wrap) files: empty if it is withheld. `None` in other formats.
+    fn file_in(&self, _document: &serde_json::Value) -> Option<Vec<u8>> {
+        None
+    }
+
     /// Parses a document that may hold several objects.
     ///
     /// # Errors
@@ -343,6 +357,14 @@ pub enum Warning {
         line: usize,
         /// What is wrong, control characters escaped.
         cause: String,
+    },
+    /// A YARA rule that a plain scanner cannot compile.
+    #[error("rule `{rule}` needs the external variable `{name}`: rule sets have it only with `externals=true`")]
+    ExternalVariable {
+        /// The rule.
+        rule: String,
+        /// A name that is neither a module nor an earlier rule of the file.
+        name: String,
     },
     /// No usable version.
     #[error("event has no usable `timestamp`: version 0")]

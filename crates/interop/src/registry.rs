@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
+use crate::files::{FileFormat, FileKind};
 use crate::format::{Format, RebuildError};
 use crate::intake::Sample;
 use crate::intelmq::IntelMqFormat;
@@ -18,7 +19,13 @@ pub struct Formats(Arc<[Arc<dyn Format + Send + Sync>]>);
 
 impl Default for Formats {
     fn default() -> Self {
-        Self(Arc::new([])).with(MispFormat).with(SightingsFormat).with(IntelMqFormat)
+        Self(Arc::new([]))
+            .with(MispFormat)
+            .with(SightingsFormat)
+            .with(IntelMqFormat)
+            .with(FileFormat(FileKind::Yara))
+            .with(FileFormat(FileKind::Sigma))
+            .with(FileFormat(FileKind::File))
     }
 }
 
@@ -50,6 +57,14 @@ impl Formats {
 
     /// The first format that recognises a decoded file.
     pub fn recognise(&self, text: &[u8]) -> Option<&(dyn Format + Send + Sync)> {
+        // An event can have hundreds of megabytes, and its first key says enough.
+        if text
+            .trim_ascii_start()
+            .strip_prefix(b"{")
+            .is_some_and(|rest| rest.trim_ascii_start().starts_with(b"\"Event\""))
+        {
+            return self.get(MispFormat.media_type()).ok();
+        }
         let sample = Sample::of(text);
         self.0.iter().find(|format| format.recognises(&sample)).map(Arc::as_ref)
     }

@@ -1,65 +1,133 @@
 //! The files and folders that `cresset publish` is given. All of them are checked before any is sent.
 
-use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use clap::Args;
+use cresset_hub::publish::file::import;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
-use cresset_interop::misp::intake::{self, IntakeError};
+use cresset_interop::intake::{Context, IntakeError};
+use cresset_interop::{About, Formats, Imported, intake, misp};
 
-use super::{CommandError, files};
+use super::{CommandError, files, folder};
 
-/// Files of one command. The largest public MISP feeds have a few thousand.
-const FILES_MAX: usize = 200_000;
 /// Text that is sent in one request, and kept in memory between check and request; a larger file goes alone.
 const BATCH_BYTES: usize = 16 << 20;
-/// What a file in a folder must end in, before an optional `.gz`.
-const EXTENSIONS: [&str; 3] = [".json", ".jsonl", ".ndjson"];
-/// The index of a MISP feed. Its `hashes.csv` is left out by its extension.
-const MANIFEST: &str = "manifest.json";
 
-/// Files that hold MISP events and nothing else.
-pub(super) struct Documents(Vec<Document>);
+/// What the publisher says about the files.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct FileOptions {
+    /// Read the files as this format: misp, stix, csaf, intelmq, list, sigma, yara, or file to share them unchanged [default: by content].
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) format: Option<String>,
+    /// Title of a list, a rule file or a signed file [default: its file name].
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) title: Option<String>,
+}
 
-struct Document {
-    path: PathBuf,
-    events: usize,
+/// Checked files, those of one format together.
+pub(super) struct Documents {
+    formats: Formats,
+    options: FileOptions,
+    pub(super) files: Vec<Document>,
+    /// Files that fail alone.
+    pub(super) failed: Vec<CommandError>,
+}
+
+#[derive(Default)]
+pub(super) struct Document {
+    pub(super) path: PathBuf,
+    /// As `--format` names it.
+    pub(super) format: &'static str,
+    /// As a request names it.
+    pub(super) media_type: Option<&'static str>,
+    pub(super) objects: usize,
+    /// What of the file is left out.
+    pub(super) notes: Vec<String>,
+    takes_sequence: bool,
     bytes: usize,
     /// Its text, unless it is read again when its turn comes.
     text: Option<Vec<u8>>,
 }
 
+impl Document {
+    pub(super) fn is_misp(&self) -> bool {
+        self.format == "misp"
+    }
+}
+
 impl Documents {
-    /// Reads and checks each file, and each event file in a folder.
-    pub(super) fn check(paths: &[PathBuf]) -> Result<Self, CommandError> {
+    /// Reads and checks each file, and each file in a folder. With MISP files one bad file stops all; otherwise it fails alone.
+    pub(super) fn check(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
+        let mut all =
+            Self { formats: Formats::default(), options: options.clone(), files: Vec::new(), failed: Vec::new() };
         let mut files = Vec::new();
         for path in paths {
-            if path.is_dir() { files.extend(event_files(path)?) } else { files.push(path.clone()) }
+            if path.is_dir() {
+                files.extend(folder::files_in(path, options.format.as_deref())?)
+            } else {
+                files.push(path.clone())
+            }
         }
-        let (mut documents, mut total) = (Vec::new(), 0);
+        let (mut total, mut has_misp, mut has_other) = (0, false, false);
         for path in files {
-            let text = read(&path)?;
-            let (events, bytes) = (intake::check(&text).map_err(|error| refused(&path, &error))?, text.len());
-            total += bytes;
-            // A pipe cannot be read twice.
-            let is_kept = documents.is_empty() || total <= BATCH_BYTES || !path.is_file() || path == Path::new("-");
-            documents.push(Document { path, events, bytes, text: is_kept.then_some(text) });
+            let file = files::read(&path, DOCUMENT_BYTES_MAX)?;
+            let checked = import(&all.formats, file, about(&all.options, &path)).and_then(|imported| {
+                *if imported.name == "misp" { &mut has_misp } else { &mut has_other } = true;
+                checked(&path, imported)
+            });
+            match checked {
+                Ok(mut document) => {
+                    total += document.bytes;
+                    // A pipe cannot be read twice.
+                    let is_kept =
+                        all.files.is_empty() || total <= BATCH_BYTES || !path.is_file() || path == Path::new("-");
+                    document.text = document.text.filter(|_| is_kept);
+                    all.files.push(document);
+                }
+                Err(error) => all.failed.push(refused(&path, &error)),
+            }
+            if has_misp && !all.failed.is_empty() {
+                return Err(all.failed.remove(0));
+            }
         }
-        Ok(Self(documents))
+        if all.files.is_empty() && (all.failed.len() == 1 || (!has_other && !all.failed.is_empty())) {
+            return Err(all.failed.remove(0));
+        }
+        all.files.sort_by_key(|document| document.media_type);
+        Ok(all)
     }
 
-    /// All files.
-    pub(super) fn all(&self) -> Range<usize> {
-        0..self.0.len()
+    /// All files as the one request that a plan covers.
+    pub(super) fn one_batch(&mut self) -> Result<Range<usize>, CommandError> {
+        if !self.failed.is_empty() {
+            return Err(self.failed.remove(0));
+        }
+        match self
+            .files
+            .windows(2)
+            .find_map(|pair| pair.get(1).filter(|next| !pair.first().is_some_and(|it| joins(it, next))))
+        {
+            Some(other) => Err(CommandError::input(
+                &other.path,
+                "it cannot be in one plan with the other files",
+                "plan it by itself",
+            )),
+            None => Ok(0..self.files.len()),
+        }
     }
 
     /// The files of each request.
     pub(super) fn batches(&self) -> Vec<Range<usize>> {
         let (mut batches, mut bytes) = (Vec::<Range<usize>>::new(), 0);
-        for (at, document) in self.0.iter().enumerate() {
+        for (at, document) in self.files.iter().enumerate() {
             bytes += document.bytes;
             match batches.last_mut() {
-                Some(batch) if bytes <= BATCH_BYTES => batch.end += 1,
+                Some(batch)
+                    if bytes <= BATCH_BYTES && self.files.get(batch.start).is_some_and(|it| joins(it, document)) =>
+                {
+                    batch.end += 1;
+                }
                 _ => {
                     batches.push(at..at + 1);
                     bytes = document.bytes;
@@ -69,64 +137,67 @@ impl Documents {
         batches
     }
 
-    /// All files as one document, as a plan needs them.
-    pub(super) fn joined(&self) -> Result<Vec<u8>, CommandError> {
-        self.body(Vec::new(), self.all())
-    }
-
     /// Appends some files to the beginning of a request, as a sequence of JSON texts.
     pub(super) fn body(&self, mut body: Vec<u8>, batch: Range<usize>) -> Result<Vec<u8>, CommandError> {
         let start = body.len();
-        for document in self.0.get(batch).unwrap_or_default() {
+        for document in self.files.get(batch).unwrap_or_default() {
+            let path = &document.path;
             body.extend((body.len() > start).then_some(b'\n'));
             if body.len() - start + document.bytes > DOCUMENT_BYTES_MAX {
                 let cause = format!("with this file the plan would cover more than {DOCUMENT_BYTES_MAX} bytes");
-                return Err(input(&document.path, cause, "plan fewer files at a time"));
+                return Err(CommandError::input(path, cause, "plan fewer files at a time"));
             }
             match &document.text {
                 Some(text) => body.extend(text),
-                None => body.extend(read(&document.path)?),
+                None => {
+                    let imported =
+                        import(&self.formats, files::read(path, DOCUMENT_BYTES_MAX)?, about(&self.options, path));
+                    body.extend(imported.map_err(|error| refused(path, &error))?.document);
+                }
             }
         }
         Ok(body)
     }
 
     pub(super) fn path(&self, file: usize) -> &Path {
-        self.0.get(file).map_or(Path::new(""), |document| &document.path)
+        self.files.get(file).map_or(Path::new(""), |document| &document.path)
     }
 
-    /// The file of each event, in order.
-    pub(super) fn paths_of_events(&self) -> impl Iterator<Item = &Path> {
-        self.0.iter().flat_map(|document| std::iter::repeat_n(document.path.as_path(), document.events))
+    /// The media type of a request that begins with this file.
+    pub(super) fn media_type(&self, file: usize) -> Option<&'static str> {
+        self.files.get(file)?.media_type
     }
 }
 
-/// The event files directly in a folder, by name.
-fn event_files(folder: &Path) -> Result<Vec<PathBuf>, CommandError> {
-    let unreadable = |source| CommandError::file(folder, source);
-    let mut files = Vec::new();
-    for entry in fs::read_dir(folder).map_err(unreadable)? {
-        let entry = entry.map_err(unreadable)?;
-        let name = entry.file_name().to_string_lossy().to_lowercase();
-        let name = name.strip_suffix(".gz").unwrap_or(&name);
-        let is_event = !name.starts_with('.') && name != MANIFEST && EXTENSIONS.iter().any(|end| name.ends_with(end));
-        if is_event && !entry.path().is_dir() {
-            files.push(entry.path());
-        }
-        if files.len() > FILES_MAX {
-            return Err(input(folder, format!("it has more than {FILES_MAX} event files"), "publish it in parts"));
-        }
-    }
-    if files.is_empty() {
-        let hint = "name the folder that has the *.json, *.jsonl or *.ndjson files; subfolders are not read";
-        return Err(input(folder, "it has no event files".to_owned(), hint));
-    }
-    files.sort();
-    Ok(files)
+fn joins(one: &Document, other: &Document) -> bool {
+    one.takes_sequence && one.media_type == other.media_type
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, CommandError> {
-    decode(path, files::read(path, DOCUMENT_BYTES_MAX)?)
+fn about<'a>(options: &'a FileOptions, path: &'a Path) -> About<'a> {
+    let file_name = path.file_name().and_then(|name| name.to_str()).filter(|name| *name != "-");
+    About { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
+}
+
+/// Passes a document through its format's intake, as the hub will.
+fn checked(path: &Path, imported: Imported<'_>) -> Result<Document, IntakeError> {
+    let (media_type, format) = (imported.stated_media_type(), imported.format);
+    let objects = match media_type {
+        None => misp::intake::check(&imported.document)?,
+        Some(_) => {
+            let normalised = format.normalise(imported.document.clone(), &Context { secret: &[0; 32], groups: &[] })?;
+            format.summarise(&normalised.document)?.len()
+        }
+    };
+    Ok(Document {
+        path: path.to_owned(),
+        format: imported.name,
+        media_type,
+        objects,
+        notes: imported.notes,
+        takes_sequence: format.takes_sequence(),
+        bytes: imported.document.len(),
+        text: Some(imported.document),
+    })
 }
 
 /// The text of a file, however it was saved.
@@ -135,16 +206,22 @@ pub(super) fn decode(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandErro
 }
 
 fn refused(path: &Path, error: &IntakeError) -> CommandError {
-    input(path, error.to_string(), error.hint)
-}
-
-fn input(path: &Path, cause: String, hint: &str) -> CommandError {
-    CommandError::Input { path: path.to_owned(), cause, hint: Some(hint.to_owned()) }
+    CommandError::input(path, error.to_string(), error.hint)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+
+    fn check(folder: &tempfile::TempDir, format: Option<&str>) -> Result<Documents, CommandError> {
+        Documents::check(&[folder.path().to_owned()], &FileOptions { format: format.map(str::to_owned), title: None })
+    }
+
+    fn names(documents: &Documents) -> Vec<(&str, usize)> {
+        documents.files.iter().map(|it| (it.path.file_name().unwrap().to_str().unwrap(), it.objects)).collect()
+    }
 
     fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
@@ -158,28 +235,60 @@ mod tests {
             ("b.JSON", "\u{feff}{\"info\":\"b\"}"),
             ("a.jsonl", "{\"info\":\"a1\"}\r\n{\"info\":\"a2\"}\r\n"),
             ("manifest.json", "{}"),
+            ("rule.yar", "rule a { condition: true }"),
             ("hashes.csv", "x,y"),
             ("._b.json", "\0\0"),
         ]);
-        let documents = Documents::check(&[feed.path().to_owned()]).unwrap();
-        let names: Vec<_> = documents.paths_of_events().map(|path| path.file_name().unwrap()).collect();
-        assert_eq!(names, ["a.jsonl", "a.jsonl", "b.JSON"]);
-        assert_eq!((documents.batches().len(), intake::check(&documents.joined().unwrap())), (1, Ok(3)));
+        let documents = check(&feed, None).unwrap();
+        assert_eq!(names(&documents), [("a.jsonl", 2), ("b.JSON", 1)]);
+        assert_eq!(
+            (documents.batches().len(), misp::intake::check(&documents.body(Vec::new(), 0..2).unwrap())),
+            (1, Ok(3))
+        );
     }
 
     #[test]
     fn one_bad_file_stops_all_and_is_named_with_line_and_column() {
         let feed = folder(&[("a.json", "{\"info\":\"a\"}"), ("b.json", "{\n \"info\": \"b\",\n}")]);
-        let error = Documents::check(&[feed.path().to_owned()]).err().unwrap().to_string();
+        let error = check(&feed, None).err().unwrap().to_string();
         assert!(error.ends_with("b.json`: invalid JSON: unexpected `}` (line 3, column 1)"), "{error}");
         let empty = folder(&[("notes.txt", "")]);
-        assert!(Documents::check(&[empty.path().to_owned()]).err().unwrap().to_string().contains("no event files"));
+        assert!(check(&empty, None).err().unwrap().to_string().contains("no event files"));
+    }
+
+    #[test]
+    fn a_bad_rule_file_fails_alone_and_formats_go_in_requests_of_their_own() {
+        let sigma = "title: T\nlogsource: {product: p}\ndetection: {a: [x], condition: a}\n";
+        let yara = "rule a { condition: true }";
+        let rules = folder(&[
+            ("a.yar", yara),
+            ("b.yml", sigma),
+            ("c.yar", "rule c {\n}"),
+            ("d.yar", yara),
+            ("e.txt", "a.example"),
+        ]);
+        let mut documents = check(&rules, None).unwrap();
+        assert_eq!(
+            (names(&documents), documents.batches()),
+            (vec![("b.yml", 1), ("a.yar", 1), ("d.yar", 1)], vec![0..1, 1..3])
+        );
+        let error = documents.one_batch().unwrap_err().to_string();
+        assert!(error.ends_with("c.yar`: invalid YARA: syntax error (line 2, column 1)"), "{error}");
+        assert_eq!(names(&check(&rules, Some("list")).unwrap()), [("e.txt", 1)]);
+    }
+
+    #[test]
+    fn a_classification_mark_in_a_comment_refuses_a_list() {
+        let lists = folder(&[("a.txt", "# RESTREINT UE/EU RESTRICTED\na.example\n")]);
+        assert!(check(&lists, Some("list")).err().unwrap().to_string().contains("classification mark"));
     }
 
     #[test]
     fn batches_are_bounded_and_a_large_file_goes_alone() {
-        let document = |bytes| Document { path: PathBuf::new(), events: 1, bytes, text: None };
-        let documents = Documents([1, BATCH_BYTES - 1, 1, 3 * BATCH_BYTES, 1, 1].map(document).into());
+        let document = |bytes| Document { bytes, takes_sequence: true, ..Document::default() };
+        let files = [1, BATCH_BYTES - 1, 1, 3 * BATCH_BYTES, 1, 1].map(document).into();
+        let documents =
+            Documents { formats: Formats::default(), options: FileOptions::default(), files, failed: Vec::new() };
         assert_eq!(documents.batches(), [0..2, 2..3, 3..4, 4..6]);
     }
 }

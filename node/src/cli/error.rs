@@ -226,6 +226,11 @@ impl CommandError {
         causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
     }
 
+    /// A file that cannot be published.
+    pub(crate) fn input(path: &Path, cause: impl Into<String>, hint: &str) -> Self {
+        Self::Input { path: path.to_owned(), cause: cause.into(), hint: Some(hint.to_owned()) }
+    }
+
     /// The exit code.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {

@@ -26,6 +26,8 @@ pub(super) const HELP: Help = Help {
         "cresset publish event.json --dry-run",
         "cresset publish event.json --group energy --hold 5m",
         "cresset publish red.json --to EE,FI --lane urgent",
+        "cresset publish indicators.csv --label green --title \"Phishing wave\"",
+        "cresset publish playbook.pdf --format file --label green",
         "cresset publish waiting",
         "cresset publish undo 7",
         "cresset withdraw 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --class error --reason \"false positive\"",

@@ -15,6 +15,7 @@ mod evidence;
 mod exit_code;
 mod export;
 mod files;
+mod folder;
 mod fsck;
 mod gate;
 mod generation;

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
 use super::client::{Client, Query};
-use super::documents::Documents;
+use super::documents::{Documents, FileOptions};
 use super::exit_code::ExitCode;
 use super::output::{Output, plans};
 use super::{CommandError, Outcome, block_on, files};
@@ -26,6 +26,8 @@ pub(crate) struct PlanShowArguments {
     pub(crate) plan: PathBuf,
     /// The document, to check that the plan is for it and is still valid.
     pub(crate) file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) options: FileOptions,
 }
 
 #[derive(Debug, Args)]
@@ -35,6 +37,8 @@ pub(crate) struct PlanApproveArguments {
     /// The document that you reviewed.
     #[arg(required = true)]
     pub(crate) file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) options: FileOptions,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
@@ -43,11 +47,11 @@ pub(crate) struct PlanApproveArguments {
 pub(crate) fn run(client: &Client, command: &PlanCommand, output: Output) -> Outcome {
     let answer: PlanAnswer = match command {
         PlanCommand::Show(arguments) => {
-            let (query, body) = read(&arguments.plan, &arguments.file)?;
+            let (query, body) = read(&arguments.plan, &arguments.file, &arguments.options)?;
             block_on(client.post("/v1/plans", query, body))?
         }
         PlanCommand::Approve(arguments) => {
-            let (query, body) = read(&arguments.plan, &arguments.file)?;
+            let (query, body) = read(&arguments.plan, &arguments.file, &arguments.options)?;
             let query = query.with("reason", arguments.reason.as_ref());
             block_on(client.post("/v1/plans/approve", query, body))?
         }
@@ -57,12 +61,13 @@ pub(crate) fn run(client: &Client, command: &PlanCommand, output: Output) -> Out
 }
 
 /// A plan with the document behind it, and the query that tells them apart.
-fn read(plan: &Path, documents: &[PathBuf]) -> Result<(Query, Vec<u8>), CommandError> {
-    let mut body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
+fn read(plan: &Path, documents: &[PathBuf], options: &FileOptions) -> Result<(Query, Vec<u8>), CommandError> {
+    let body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
     if documents.is_empty() {
         return Ok((Query::default(), body));
     }
     let query = Query::default().with("plan_bytes", Some(body.len()));
-    body.extend(Documents::check(documents)?.joined()?);
-    Ok((query, body))
+    let mut documents = Documents::check(documents, options)?;
+    let all = documents.one_batch()?;
+    Ok((query, documents.body(body, all)?))
 }

@@ -12,8 +12,9 @@ use data_encoding::BASE64;
 use serde::Serialize;
 
 use super::client::{Client, ClientError, Query};
-use super::documents::Documents;
+use super::documents::{Documents, FileOptions};
 use super::exit_code::ExitCode;
+use super::output::publish::FileOutcome;
 use super::output::{self, Output};
 use super::{CommandError, Outcome, block_on, files, policy};
 use crate::control::holds::{HoldsAnswer, UndoRequest};
@@ -26,10 +27,12 @@ const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timesta
 pub(crate) struct PublishArguments {
     #[command(subcommand)]
     pub(crate) command: Option<PublishCommand>,
-    /// MISP events as JSON or JSON Lines, optionally gzipped; a directory of such files; or `-` for standard input.
+    /// MISP, STIX, CSAF, IntelMQ, Sigma or YARA files, or indicator lists as text or CSV, optionally gzipped; a directory of JSON or rule files; or `-` for standard input.
     #[arg(required = true)]
     pub(crate) file: Vec<PathBuf>,
-    /// TLP for events that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
+    #[command(flatten)]
+    pub(crate) options: FileOptions,
+    /// TLP for objects that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
     #[arg(long, value_name = "TLP")]
     pub(crate) label: Option<String>,
     /// Replace a narrower MISP distribution of your own events: connected, all. Never changes a label; recorded for the auditor.
@@ -105,24 +108,40 @@ struct Report {
     /// Each request is held by itself.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     further_holds: Vec<HoldAnswer>,
+    /// What became of each file, unless all are MISP's.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    files: Vec<FileOutcome>,
 }
 
 fn publish(client: &Client, arguments: &PublishArguments, output: Output) -> Outcome {
-    let documents = Documents::check(&arguments.file)?;
+    let mut documents = Documents::check(&arguments.file, &arguments.options)?;
     let plan = arguments.plan.as_ref().map(|plan| files::read(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
     let policies = arguments.policy.as_deref().map(Source::read).transpose()?;
     let is_one_plan = plan.is_some() || arguments.plan_out.is_some();
-    let batches = if is_one_plan { vec![documents.all()] } else { documents.batches() };
+    let mut batches = if is_one_plan { vec![documents.one_batch()?] } else { documents.batches() };
+    let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
+    let is_only_file = documents.files.len() == 1 && documents.failed.is_empty();
     let sender = Sender { client, arguments, documents: &documents, plan, policies };
-    if batches.len() > 1 && !arguments.dry_run {
+    if is_all_or_nothing && batches.len() > 1 && !arguments.dry_run {
         // The hub checks a request as a whole; across requests it takes a dry run.
-        batches.iter().try_for_each(|batch| sender.send(batch.clone(), true).map(drop))?;
+        batches.iter().try_for_each(|batch| sender.send_all(batch.clone(), true).map(drop))?;
     }
     let answer = PublishAnswer { objects: Vec::new(), plan: None, hold: None };
-    let (mut report, mut failure) = (Report { answer, further_holds: Vec::new() }, None);
-    for batch in batches {
-        match sender.send(batch, arguments.dry_run) {
-            Ok(answer) => report.add(answer),
+    let files = documents.failed.iter().map(FileOutcome::failed).collect();
+    let (mut report, mut failure) = (Report { answer, further_holds: Vec::new(), files }, None);
+    batches.reverse();
+    while let Some(batch) = batches.pop() {
+        let send = if is_all_or_nothing { Sender::send_all } else { Sender::send };
+        match send(&sender, batch.clone(), arguments.dry_run) {
+            Ok(answer) => report.add(answer, &sender, batch),
+            Err(error) if !is_all_or_nothing && !is_only_file && sender.is_fault_of_a_file(&error) => {
+                // Halving finds the files that the hub refuses, and the others go.
+                let middle = batch.start + batch.len() / 2;
+                match batch.len() {
+                    1 => report.files.push(FileOutcome::failed(&sender.of_file(batch.start, error))),
+                    _ => batches.extend([middle..batch.end, batch.start..middle]),
+                }
+            }
             Err(error) if report.answer.objects.is_empty() => return Err(error),
             // What is out by now is still reported.
             Err(error) => {
@@ -131,10 +150,8 @@ fn publish(client: &Client, arguments: &PublishArguments, output: Output) -> Out
             }
         }
     }
-    for (object, path) in report.answer.objects.iter_mut().zip(documents.paths_of_events()) {
-        if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
-            *command = completed(command, arguments, path);
-        }
+    if documents.failed.is_empty() && documents.files.iter().all(|document| document.is_misp()) {
+        report.files.clear();
     }
     if let Some(path) = &arguments.plan_out {
         let plan = report.answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
@@ -142,13 +159,26 @@ fn publish(client: &Client, arguments: &PublishArguments, output: Output) -> Out
     }
     output.print(&report, |report| {
         let holds = report.further_holds.iter().map(output::holds::on_hold);
-        std::iter::once(output::publish::text(&report.answer)).chain(holds).collect()
+        std::iter::once(output::publish::with_files(&report.answer, &report.files)).chain(holds).collect()
     });
-    failure.map_or_else(|| Ok(exit_code(&report.answer)), Err)
+    let has_failed_file = report.files.iter().any(|file| file.error.is_some());
+    failure.map_or_else(|| Ok(if has_failed_file { ExitCode::Failure } else { exit_code(&report.answer) }), Err)
 }
 
 impl Report {
-    fn add(&mut self, answer: PublishAnswer) {
+    fn add(&mut self, mut answer: PublishAnswer, sender: &Sender<'_>, batch: Range<usize>) {
+        let mut objects = answer.objects.iter_mut();
+        for document in sender.documents.files.get(batch).unwrap_or_default() {
+            let mut uuids = Vec::new();
+            for object in objects.by_ref().take(document.objects) {
+                if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
+                    *command = completed(command, sender.arguments, &document.path);
+                }
+                object.warnings.extend(document.notes.iter().cloned());
+                uuids.push(object.uuid.clone());
+            }
+            self.files.push(FileOutcome::read(&document.path, document.format, uuids));
+        }
         self.answer.objects.extend(answer.objects);
         self.answer.plan = answer.plan;
         match self.answer.hold {
@@ -172,28 +202,42 @@ impl Sender<'_> {
         let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
         let query = self
             .query(dry_run)
+            .with("media_type", self.documents.media_type(batch.start))
             .with("hold_s", self.arguments.hold)
             .with("policy_bytes", self.policies.as_ref().map(|policies| policies.text().len()))
             .with("plan_out", Some(self.arguments.plan_out.is_some()))
             .with("plan_bytes", self.plan.as_ref().map(Vec::len));
-        let body = self.documents.body(front.unwrap_or_default(), batch.clone())?;
-        block_on(self.client.post("/v1/publish", query, body)).map_err(|error| {
-            self.policies.iter().for_each(|source| policy::check::point_out(self.client, source));
-            let is_refusal = matches!(&error, CommandError::Client(ClientError::Refused(no)) if no.code == "refused");
-            (is_refusal && batch.len() > 1).then(|| self.refused_file(batch)).flatten().unwrap_or(error)
+        let body = self.documents.body(front.unwrap_or_default(), batch)?;
+        block_on(self.client.post("/v1/publish", query, body))
+            .inspect_err(|_| self.policies.iter().for_each(|source| policy::check::point_out(self.client, source)))
+    }
+
+    /// As [`Self::send`], and an error names the first of several files that the hub refuses by itself.
+    fn send_all(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishAnswer, CommandError> {
+        self.send(batch.clone(), dry_run).map_err(|error| {
+            let mut files = if batch.len() > 1 && self.is_fault_of_a_file(&error) { batch } else { 0..0 };
+            let refusal = |file: usize| {
+                let body = self.documents.body(Vec::new(), file..file + 1).ok()?;
+                let error = self.try_out(body, self.documents.media_type(file)).err()?;
+                matches!(error, CommandError::Client(ClientError::Refused(_))).then(|| self.of_file(file, error))
+            };
+            files.find_map(refusal).unwrap_or(error)
         })
     }
 
-    /// The first of several files that the hub refuses by itself.
-    fn refused_file(&self, mut batch: Range<usize>) -> Option<CommandError> {
-        let try_out = |body| block_on(self.client.post::<PublishAnswer>("/v1/publish", self.query(true), body));
-        try_out(PROBE.to_vec()).ok()?;
-        batch.find_map(|file| match self.documents.body(Vec::new(), file..file + 1).and_then(try_out) {
-            Err(CommandError::Client(ClientError::Refused(no))) => {
-                Some(CommandError::Input { path: self.documents.path(file).to_owned(), cause: no.error, hint: no.hint })
-            }
-            _ => None,
-        })
+    fn try_out(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishAnswer, CommandError> {
+        block_on(self.client.post("/v1/publish", self.query(true).with("media_type", media_type), body))
+    }
+
+    fn is_fault_of_a_file(&self, error: &CommandError) -> bool {
+        let is_refusal = matches!(error, CommandError::Client(ClientError::Refused(no)) if no.code == "refused");
+        is_refusal && self.try_out(PROBE.to_vec(), None).is_ok()
+    }
+
+    /// The hub's refusal, as an error of one file.
+    fn of_file(&self, file: usize, error: CommandError) -> CommandError {
+        let CommandError::Client(ClientError::Refused(no)) = error else { return error };
+        CommandError::Input { path: self.documents.path(file).to_owned(), cause: no.error, hint: no.hint }
     }
 
     fn query(&self, dry_run: bool) -> Query {
@@ -216,6 +260,8 @@ impl Sender<'_> {
 /// The command that the hub suggests, with the file's name and the options that were given already.
 fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
     let mut words = Vec::new();
+    let given = [("--format", &arguments.options.format), ("--title", &arguments.options.title)];
+    words.extend(given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));
     if suggested.starts_with("cresset publish ") {
         let given = [
             ("--label", &arguments.label),

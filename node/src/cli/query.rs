@@ -24,6 +24,9 @@ pub(crate) struct ShowArguments {
     /// Also write a proof (C2SP tlog-proof) that the object is in its publisher's log.
     #[arg(long, value_name = "FILE")]
     pub(crate) proof: Option<PathBuf>,
+    /// Also save its content as this hub holds it: the rule file, the signed file or the JSON document.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -60,6 +63,18 @@ pub(crate) fn show(client: &Client, arguments: &ShowArguments, output: Output) -
         let leaf = &answer.summary.leaf;
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
         files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
+    }
+    if let Some(path) = &arguments.out {
+        match answer.file() {
+            Some(file) if file.is_empty() => {
+                let hint = "its publisher has not released the content to this hub";
+                return Err(CommandError::input(path, "nothing to write: the content is withheld", hint));
+            }
+            Some(file) => files::write_private(path, &file)?,
+            None => {
+                files::write_private(path, &serde_json::to_vec_pretty(&answer.native).map_err(CommandError::Json)?)?
+            }
+        }
     }
     output.print(&answer, views::object);
     Ok(if answer.included || answer.anchoring.level == "pending" { ExitCode::Ok } else { ExitCode::Integrity })

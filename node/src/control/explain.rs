@@ -34,6 +34,9 @@ pub(crate) struct ExplainQuery {
     pub(crate) object: Option<String>,
     /// As for `publish`.
     #[serde(default)]
+    pub(crate) media_type: Option<String>,
+    /// As for `publish`.
+    #[serde(default)]
     pub(crate) group: Option<String>,
     /// As for `publish`.
     #[serde(default)]
@@ -49,8 +52,8 @@ pub(crate) struct ExplainQuery {
 impl ExplainQuery {
     /// How the document would be addressed.
     pub(crate) fn addressing(&self) -> PublishQuery {
-        let (group, to) = (self.group.clone(), self.to.clone());
-        PublishQuery { group, to, only: self.only, lane: self.lane, ..PublishQuery::default() }
+        let (media_type, group, to) = (self.media_type.clone(), self.group.clone(), self.to.clone());
+        PublishQuery { media_type, group, to, only: self.only, lane: self.lane, ..PublishQuery::default() }
     }
 
     /// Whether it says how.

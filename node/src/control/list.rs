@@ -10,6 +10,7 @@ use axum::{Json, Router};
 use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
+use cresset_interop::short_name;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
@@ -343,12 +344,6 @@ pub(crate) fn parse_tlps(text: &str) -> Result<Vec<Tlp>, String> {
         found.ok_or_else(|| format!("invalid TLP `{word}`: expected clear, green, amber, amber+strict or red"))
     };
     text.split(',').map(parse).collect()
-}
-
-/// `misp` for `application/vnd.misp.event+json`, `stix` for `application/stix+json`.
-fn short_name(media_type: &str) -> &str {
-    let subtype = media_type.split_once('/').map_or(media_type, |(_, subtype)| subtype);
-    subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::membership::Membership;
 use cresset_hub::publish::response::{LeafPosition, UnitLabel};
+use cresset_interop::Formats;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::Unit;
@@ -72,6 +73,13 @@ pub(crate) struct ObjectAnswer {
     pub(crate) anchoring: Anchoring,
     /// Proof that the leaf is in the owner's log, verified just now.
     pub(crate) included: bool,
+}
+
+impl ObjectAnswer {
+    /// The rule file or signed file that the document wraps; empty if it is withheld.
+    pub(crate) fn file(&self) -> Option<Vec<u8>> {
+        Formats::default().get(&self.summary.media_type).ok()?.file_in(&self.native)
+    }
 }
 
 /// What these routes need.

@@ -51,6 +51,6 @@ impl Publishing {
         body: Vec<u8>,
         query: PublishQuery,
     ) -> Result<PublishAnswer, ServiceError> {
-        self.publisher.publish(caller.uid, body, query).await
+        self.publisher.publish_file(caller.uid, body, query).await
     }
 }

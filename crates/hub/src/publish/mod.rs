@@ -3,6 +3,7 @@
 mod again;
 pub mod approvals;
 mod error;
+pub mod file;
 mod gateways;
 pub mod history;
 pub mod hold;

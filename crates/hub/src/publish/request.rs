@@ -2,13 +2,19 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/publish?media_type=&group=&to=&only=&label=&distribution=&lane=&hold_s=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&group=&to=&only=&label=&distribution=&lane=&hold_s=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishQuery {
     /// The format of the document. Without a registered media type it is MISP.
     #[serde(default)]
     pub media_type: Option<String>,
+    /// For `publish_file`, instead of `media_type`: the name of the file's format. Without both it is recognised by its content.
+    #[serde(default)]
+    pub format: Option<String>,
+    /// For `publish_file`: the title of a list, a rule file or a signed file.
+    #[serde(default)]
+    pub title: Option<String>,
     /// Sharing groups by name or hexadecimal id, comma-separated.
     #[serde(default)]
     pub group: Option<String>,

@@ -212,6 +212,9 @@ const EVENT_FIELDS: [&str; 3] = ["info", "threat_level_id", "analysis"];
 const ELEMENTS: [&str; 8] =
     ["Attribute", "Object", "ShadowAttribute", "Note", "Opinion", "Relationship", "GalaxyCluster", "EventReport"];
 
+/// Why a JSON object that has nothing of MISP is refused.
+pub(crate) const FOREIGN_JSON: &str = "neither an `Event` nor the fields of one";
+
 fn single<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
     match (&value.kind, value.get(WRAPPER)) {
         (Kind::Object(_), Some(Value { kind: Kind::Object(_), .. })) => Ok(value),
@@ -223,7 +226,7 @@ fn single<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
         (Kind::Object(_), None) if ELEMENTS.iter().any(|element| value.get(element).is_some()) => {
             Err(not_misp("it holds elements without their event"))
         }
-        (Kind::Object(_), None) => Err(not_misp("neither an `Event` nor the fields of one")),
+        (Kind::Object(_), None) => Err(not_misp(FOREIGN_JSON)),
         _ => Err(not_misp("a member of the list is not an object")),
     }
 }

@@ -3,29 +3,79 @@
 //! Hubs that get the same are one block, units that fare alike are one line, and each rule is explained once.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use cresset_hub::publish::response::{HubRelease, LeafPosition, PublishAnswer, PublishedObject, UnitLabel};
 use cresset_hub::text::clean;
+use serde::Serialize;
 
 use super::holds::on_hold;
 use super::table::Table;
 use super::{bytes, quality};
+use crate::cli::CommandError;
+
+/// What became of one file of a command.
+#[derive(Default, Serialize)]
+pub(crate) struct FileOutcome {
+    path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    format: Option<&'static str>,
+    /// The UUIDs of its objects.
+    objects: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hint: Option<String>,
+}
+
+impl FileOutcome {
+    pub(crate) fn read(path: &Path, format: &'static str, objects: Vec<String>) -> Self {
+        Self { path: path.display().to_string(), format: Some(format), objects, ..Self::default() }
+    }
+
+    pub(crate) fn failed(error: &CommandError) -> Self {
+        match error {
+            CommandError::Input { path, cause, hint } => Self {
+                path: path.display().to_string(),
+                error: Some(cause.clone()),
+                hint: hint.clone(),
+                ..Self::default()
+            },
+            other => Self { error: Some(other.to_string()), ..Self::default() },
+        }
+    }
+}
 
 /// The whole answer.
 pub(crate) fn text(answer: &PublishAnswer) -> String {
-    let objects = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
-    format!("{objects}{}{}", totals(&answer.objects), answer.hold.as_ref().map(on_hold).unwrap_or_default())
+    with_files(answer, &[])
+}
+
+/// The whole answer, then a line for each file; those that failed come last.
+pub(crate) fn with_files(answer: &PublishAnswer, files: &[FileOutcome]) -> String {
+    let mut out = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
+    out.push_str(if files.is_empty() || out.is_empty() { "" } else { "\n" });
+    for file in files.iter().filter(|file| file.error.is_none()) {
+        let (path, format) = (clean(&file.path), file.format.unwrap_or_default());
+        out.push_str(&format!("{path}: read as {format}, {}\n", file.objects.join(", ")));
+    }
+    for (file, error) in files.iter().filter_map(|file| Some((file, file.error.as_ref()?))) {
+        out.push_str(&format!("{}: NOT PUBLISHED: {}\n", clean(&file.path), clean(error)));
+        out.extend(file.hint.iter().map(|hint| format!("  hint: {}\n", clean(hint))));
+    }
+    out.push_str(&totals(&answer.objects, if files.is_empty() { "events" } else { "objects" }));
+    out + &answer.hold.as_ref().map(on_hold).unwrap_or_default()
 }
 
 /// One line under several objects.
-fn totals(objects: &[PublishedObject]) -> String {
+fn totals(objects: &[PublishedObject], noun: &str) -> String {
     if objects.len() < 2 {
         return String::new();
     }
     let refused = objects.iter().filter(|object| object.refused.is_some()).count();
     let at_home = objects.iter().filter(|object| object.refused.is_none() && object.not_released.is_some()).count();
     let (all, shared) = (objects.len(), objects.len() - refused - at_home);
-    format!("\n{all} events: {shared} for other hubs, {at_home} for none, {refused} refused\n")
+    format!("\n{all} {noun}: {shared} for other hubs, {at_home} for none, {refused} refused\n")
 }
 
 /// What a hub gets of the object, as far as it is the same for several hubs.

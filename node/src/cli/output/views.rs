@@ -17,6 +17,10 @@ pub(crate) fn object(answer: &ObjectAnswer) -> String {
     facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
     facts.row(["from", &format!("{} ({})", summary.country, summary.origin)]);
     facts.row(["format", &summary.media_type]);
+    let file = answer.file();
+    if let Some(title) = file.as_ref().and(answer.native["title"].as_str()) {
+        facts.row(["title", title]);
+    }
     facts.row(["strictest", &summary.tlp]);
     facts.row(["stored", &time(summary.stored_at)]);
     facts.row(["leaf", &format!("{}, {}", leaf(&summary.leaf), anchoring(&answer.anchoring))]);
@@ -27,7 +31,12 @@ pub(crate) fn object(answer: &ObjectAnswer) -> String {
         units.row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
     }
     // JSON strings escape control characters by themselves; what reorders text is made visible line by line.
-    let native = serde_json::to_string_pretty(&answer.native).unwrap_or_default();
+    let native = match file.map(String::from_utf8) {
+        None => serde_json::to_string_pretty(&answer.native).unwrap_or_default(),
+        Some(Ok(text)) if text.is_empty() => "The content is withheld.".to_owned(),
+        Some(Ok(text)) if !text.contains('\0') => text.replace('\t', "    "),
+        Some(_) => "A binary file; `--out FILE` saves it.".to_owned(),
+    };
     let native: Vec<String> = native.lines().map(clean).collect();
     format!("{}\n{}\n{}\n", facts.render(), units.render(), native.join("\n"))
 }

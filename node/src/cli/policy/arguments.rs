@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use cresset_policy::Layer;
 
+use crate::cli::documents::FileOptions;
 use crate::cli::publish::LaneArgument;
 
 #[derive(Debug, Subcommand)]
@@ -112,6 +113,8 @@ pub(crate) struct PolicyExplainArguments {
     pub(crate) object: String,
     /// Country, domain or hub id.
     pub(crate) hub: String,
+    #[command(flatten)]
+    pub(crate) options: FileOptions,
     /// For a file: like `publish --group`.
     #[arg(long, value_name = "GROUP,..")]
     pub(crate) group: Option<String>,

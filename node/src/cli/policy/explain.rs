@@ -1,16 +1,16 @@
 //! `cresset policy explain` and `why-not`.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use clap::ValueEnum;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::limits::OBJECT_BYTES_MAX;
 
 use crate::cli::client::{Client, Query};
+use crate::cli::documents::Documents;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, explain};
 use crate::cli::policy::arguments::PolicyExplainArguments;
-use crate::cli::{CommandError, Outcome, block_on, files};
+use crate::cli::{CommandError, Outcome, block_on};
 use crate::control::explain::ExplainAnswer;
 
 pub(super) fn explain(client: &Client, arguments: &PolicyExplainArguments, output: Output) -> Outcome {
@@ -33,6 +33,7 @@ fn ask(client: &Client, route: &str, arguments: &PolicyExplainArguments) -> Resu
     if ObjectUuid::parse_hyphenated(&arguments.object).is_ok() {
         return block_on(client.get(route, query.with("object", Some(&arguments.object))));
     }
-    let native = files::read(Path::new(&arguments.object), usize::try_from(OBJECT_BYTES_MAX).unwrap_or(usize::MAX))?;
-    block_on(client.post(route, query, native))
+    let mut documents = Documents::check(&[PathBuf::from(&arguments.object)], &arguments.options)?;
+    let all = documents.one_batch()?;
+    block_on(client.post(route, query.with("media_type", documents.media_type(0)), documents.body(Vec::new(), all)?))
 }

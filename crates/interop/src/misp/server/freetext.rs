@@ -42,7 +42,8 @@ pub fn indicators(text: &str) -> impl Iterator<Item = Indicator> {
     words.filter_map(indicator).filter(move |found| seen.insert(found.value.clone()))
 }
 
-fn indicator(word: &str) -> Option<Indicator> {
+/// The indicator that a word is.
+pub(crate) fn indicator(word: &str) -> Option<Indicator> {
     let observable = Observable::read(word);
     let mut value = observable.to_string();
     let (type_name, alternatives, category): (_, &[&str], _) = match &observable {

@@ -68,6 +68,7 @@ pub use document::DocumentWriter;
 pub use edits::{Addition, Edit, Element, ElementList};
 pub use element::is_true;
 pub use for_server::unstamp_deleted_objects;
+pub(crate) use freetext::indicator;
 pub use freetext::{Indicator, indicators};
 pub use galaxies::Galaxies;
 pub use history::History;

@@ -1,0 +1,73 @@
+//! Publishing a file of any kind: its format is recognised, or named by the publisher.
+
+use std::sync::Arc;
+
+use cresset_interop::intake::IntakeError;
+use cresset_interop::{About, Formats, Imported};
+use cresset_policy::detectors::refuse_classified;
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+
+use super::intake::DOCUMENT_BYTES_MAX;
+use super::request::PublishQuery;
+use super::response::PublishAnswer;
+use super::{PublishError, Publisher};
+use crate::error::ServiceError;
+
+/// [`Formats::import`], which also refuses a list with a classification mark in a line that does not become part of its event.
+pub fn import<'f>(formats: &'f Formats, file: Vec<u8>, about: About<'_>) -> Result<Imported<'f>, IntakeError> {
+    let mut imported = formats.import(file, about, DOCUMENT_BYTES_MAX)?;
+    if let Some(text) = imported.list_text.take() {
+        let field =
+            Attribute { path: vec![PathStep::Key("text".into())], value: serde_json::Value::from(text).to_string() };
+        let (type_name, marking) = ("list".to_owned(), Marking::unlabelled());
+        let unit = Unit { kind: UnitKind::Other, type_name, uuid: None, marking, attributes: vec![field] };
+        refuse_classified(&vec![unit].into())
+            .map_err(|error| IntakeError::new(error.to_string(), "use a network that is approved for it"))?;
+    }
+    Ok(imported)
+}
+
+impl Publisher {
+    /// As [`Publisher::publish`], for a file that is not known to be a MISP document. What of the file is left out is among the
+    /// warnings of its object.
+    pub async fn publish_file(
+        self: &Arc<Self>,
+        user: Option<u32>,
+        mut body: Vec<u8>,
+        mut query: PublishQuery,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let front =
+            query.policy_bytes.or(query.plan_bytes).and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
+        let file = if front == 0 { std::mem::take(&mut body) } else { body.split_off(front.min(body.len())) };
+        let (mut document, notes) = self.import(file, &mut query).await?;
+        document.splice(..0, body);
+        let mut answer = self.publish(user, document, query).await?;
+        answer.objects.iter_mut().take(1).for_each(|object| object.warnings.extend(notes.iter().cloned()));
+        Ok(answer)
+    }
+
+    /// Turns a file into a document and sets the query's media type, unless the query has one. Also gives what is left out.
+    pub async fn import(
+        self: &Arc<Self>,
+        file: Vec<u8>,
+        query: &mut PublishQuery,
+    ) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
+        let (format, title) = (query.format.take(), query.title.take());
+        match (&query.media_type, format.is_some() || title.is_some()) {
+            (Some(_), true) => return Err(ServiceError::usage("`media_type` goes with neither `format` nor `title`")),
+            (Some(_), false) => return Ok((file, Vec::new())),
+            (None, _) => {}
+        }
+        let formats = self.catalog.formats.clone();
+        let imported = tokio::task::spawn_blocking(move || {
+            let about = About { format: format.as_deref(), title: title.as_deref(), file_name: None };
+            let imported = import(&formats, file, about).map_err(PublishError::Intake)?;
+            Ok::<_, ServiceError>((imported.stated_media_type(), imported.document, imported.notes))
+        });
+        let (media_type, document, notes) =
+            imported.await.map_err(|_| ServiceError::internal("publishing stopped"))??;
+        query.media_type = media_type.map(str::to_owned);
+        Ok((document, notes))
+    }
+}

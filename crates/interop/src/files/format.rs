@@ -1,0 +1,219 @@
+//! The [`Format`] of wrapped files, and the meaning of its fields.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
+use cresset_protocol::object::view::VerifiedView;
+use serde::Deserialize;
+
+use super::document::{Document, FileKind, KIND_KEY, derived_uuid, digest, invalid};
+use super::part::PartKind;
+use super::units::{self, Marked};
+use super::{sigma, yara};
+use crate::correction::{CorrectError, Corrected, Correction};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
+
+/// The format of Sigma files, of YARA files or of any file.
+#[derive(Clone, Copy, Debug)]
+pub struct FileFormat(pub FileKind);
+
+impl Schema for FileFormat {
+    fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
+        let path = field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path);
+        let Some(PathStep::Key(key)) = path.last() else { return FieldRoles::NONE };
+        // A text names its author and cannot be changed, so an obligation on either withholds all of it.
+        let content = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION;
+        match key.as_str() {
+            KIND_KEY | "needs" => FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC,
+            "title" => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
+            "tag" => FieldRoles::LABEL | FieldRoles::VOCABULARY,
+            "name" => content | FieldRoles::NAME | FieldRoles::DESCRIPTION,
+            "mentions" => content | FieldRoles::PROSE,
+            // Unrelated rules share references and licences: of a rule only `mentions` counts as prose.
+            "text" => {
+                content | FieldRoles::BODY | FieldRoles::DESCRIPTION | FieldRoles::PROSE.when(unit.type_name == "file")
+            }
+            // What looks like a telephone number in Base64 is none.
+            "base64" => content | FieldRoles::ATTACHMENT | FieldRoles::PUBLIC,
+            _ => FieldRoles::NONE,
+        }
+    }
+
+    fn value_type(&self, _: &Unit) -> Option<ValueType> {
+        None
+    }
+}
+
+impl Format for FileFormat {
+    fn media_type(&self) -> &'static str {
+        self.0.media_type()
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        self
+    }
+
+    fn recognises(&self, sample: &Sample<'_>) -> bool {
+        if sample.json().is_some() {
+            return sample.text_of(KIND_KEY).is_some_and(|kind| kind == self.0.name());
+        }
+        let text = sample.text.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        match self.0 {
+            FileKind::Sigma => sigma::is_sigma(text),
+            FileKind::Yara => yara::is_yara(text),
+            FileKind::File => false,
+        }
+    }
+
+    fn takes_sequence(&self) -> bool {
+        true
+    }
+
+    fn wrap(&self, file: Vec<u8>, title: &str) -> Result<(Vec<u8>, bool), IntakeError> {
+        if self.0 != FileKind::File && file.trim_ascii_start().starts_with(b"{") {
+            return Ok((file, false));
+        }
+        let mut wrapped = Vec::new();
+        Document::of(self.0, title, file)?.write(&mut wrapped);
+        Ok((wrapped, true))
+    }
+
+    fn file_in(&self, document: &serde_json::Value) -> Option<Vec<u8>> {
+        Some(Document::deserialize(document).ok()?.into_file().unwrap_or_default())
+    }
+
+    fn normalise(&self, text: Vec<u8>, hub: &Context<'_>) -> Result<Normalised, IntakeError> {
+        let mut normalised = Normalised { document: Vec::new(), lacks_timestamp: false };
+        for document in Document::each(self.0, &text) {
+            let (mut document, _) = document?;
+            let identity = identity(&document, &Marked::of(&document)?);
+            document.uuid.get_or_insert_with(|| derived_uuid(&[hub.secret, &identity]).hyphenated());
+            normalised.lacks_timestamp |= document.version.is_none();
+            document.write(&mut normalised.document);
+        }
+        if normalised.document.is_empty() { Err(invalid("it is empty")) } else { Ok(normalised) }
+    }
+
+    fn summarise(&self, native: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+        let summary = |(document, line): (Document, &[u8])| {
+            Ok(Summary {
+                uuid: uuid_of(&document),
+                timestamp: document.version,
+                digest: Some(digest(&[line])),
+                label: stated_label(&Marked::of(&document)?),
+                distribution: None,
+            })
+        };
+        Document::each(self.0, native).map(|document| summary(document?)).collect()
+    }
+
+    fn amend(&self, native: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+        let mut amended = Vec::new();
+        for (document, amendment) in Document::each(self.0, &native).zip(amendments) {
+            let (mut document, _) = document?;
+            document.tlp = amendment.label.map(|tlp| tlp.label().to_owned()).or(document.tlp);
+            document.version = amendment.timestamp.or(document.version);
+            document.write(&mut amended);
+        }
+        Ok(amended)
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+        let parse = |(document, line): (Document, &[u8])| {
+            let marked = Marked::of(&document).map_err(|_| self.not_normalised())?;
+            let uuid = uuid_of(&document).ok_or(ParseError::NoUuid("file"))?;
+            let object = CtiObject {
+                uuid,
+                version: ObjectVersion(document.version.unwrap_or(0)),
+                media_type: self.media_type().to_owned(),
+                kind: ObjectKind::Intelligence,
+                source: None,
+                marking: marked.container.marking()?,
+                units: marked.units(uuid)?,
+                native_digest: NATIVE.digest(&[line]),
+            };
+            Ok(Parsed { object, warnings: marked.warnings })
+        };
+        Document::each(self.0, native).map(|document| parse(document.map_err(|_| self.not_normalised())?)).collect()
+    }
+
+    fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
+        let lines = Document::each(self.0, native).map(|document| document.map_err(|_| self.not_normalised()));
+        lines.map(|document| document.map(|(_, line)| (NATIVE.digest(&[line]), line))).collect()
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        let (mut document, _) = units::rebuild(self.0, view.units())?;
+        (document.uuid, document.version) = (Some(view.share().uuid.hyphenated()), Some(view.share().version.0));
+        let mut native = Vec::new();
+        document.write(&mut native);
+        Ok(native)
+    }
+
+    fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
+        let left_out = units::rebuild(self.0, view.units()).map_or(0, |(_, left_out)| left_out);
+        Vec::from_iter((left_out > 0).then(|| Loss { what: format!("{left_out} rules that need a withheld rule") }))
+    }
+
+    fn correct(&self, native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+        let (mut document, _) =
+            Document::each(self.0, native).next().and_then(Result::ok).ok_or(CorrectError::Unsupported)?;
+        let at_the_source = match correction {
+            Correction::Label(tlp) => {
+                match Marked::of(&document).map(|marked| stated_label(&marked)) {
+                    Ok(StatedLabel::Absent) => {}
+                    Ok(StatedLabel::InText(stated)) if *tlp >= stated => {}
+                    Ok(StatedLabel::Tag(_) | StatedLabel::InText(_)) => return Err(CorrectError::Labelled),
+                    Ok(StatedLabel::Unreadable) | Err(_) => return Err(CorrectError::Unsupported),
+                }
+                document.tlp = Some(tlp.label().to_owned());
+                format!("publish it with `--label {tlp}`")
+            }
+            Correction::Role { elements, role } => {
+                let tag = role.tag().ok_or(CorrectError::NoRole)?;
+                document.answers.extend(elements.iter().map(|element| (element.hyphenated(), tag.to_owned())));
+                format!("write `{tag}` in a comment of each such rule or file")
+            }
+        };
+        document.version = Some(document.version.ok_or(CorrectError::NoVersion)?.saturating_add(1));
+        let mut native = Vec::new();
+        document.write(&mut native);
+        Ok(Corrected { native, at_the_source })
+    }
+}
+
+impl FileFormat {
+    /// Intake has the details: what reaches the parser has passed it.
+    const fn not_normalised(self) -> ParseError {
+        ParseError::NotThisFormat { format: self.0.name(), reason: "it is not a wrapped file that passed intake" }
+    }
+}
+
+/// A rule file replaces an earlier one with the same title and first rule. Any other file is known by its content.
+fn identity(document: &Document, marked: &Marked<'_>) -> [u8; 32] {
+    let content = match (document.kind, &document.text, &document.base64) {
+        (FileKind::File, Some(content), _) | (FileKind::File, _, Some(content)) => Some(content),
+        _ => marked.parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),
+    };
+    let [title, content] = [document.title.as_ref(), content].map(|text| text.map_or(&[][..], |text| text.as_bytes()));
+    digest(&[document.kind.name().as_bytes(), title, content])
+}
+
+fn uuid_of(document: &Document) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(document.uuid.as_deref()?).ok()
+}
+
+fn stated_label(marked: &Marked<'_>) -> StatedLabel {
+    let stated = &marked.container;
+    match (stated.held, stated.tlp, stated.floor) {
+        (Some(_), ..) => StatedLabel::Unreadable,
+        (None, Some(tlp), floor) => StatedLabel::Tag(floor.map_or(tlp, |floor| floor.max(tlp))),
+        (None, None, Some(floor)) if floor > Tlp::Clear => StatedLabel::InText(floor),
+        (None, None, _) => StatedLabel::Absent,
+    }
+}

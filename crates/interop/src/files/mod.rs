@@ -1,0 +1,21 @@
+//! Files that travel as they are: Sigma rules, YARA rules, and anything else as a signed file.
+//!
+//! A file is wrapped in a small JSON document that adds identity, version, title and label
+//! (`protocol-spec/04-object.md`). A rule file is linted and cut into one unit per rule; the texts of the units, one after another,
+//! are the file again. [`RuleSet`] joins the rule files of many objects into one that their tools load.
+
+mod document;
+mod format;
+mod part;
+mod set;
+mod sigma;
+#[cfg(test)]
+mod tests;
+mod units;
+mod yaml;
+mod yara;
+mod yara_tokens;
+
+pub use document::{FILE_BYTES_MAX, FileKind};
+pub use format::FileFormat;
+pub use set::RuleSet;

@@ -1,0 +1,224 @@
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{CtiObject, UnitKind};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::units::Units;
+
+use super::*;
+use crate::intake::{Amendment, Context, IntakeError};
+use crate::{About, Format, Formats};
+
+const YARA: &str = r#"/* Licence: DRL 1.1
+   TLP:GREEN */
+
+import "pe"
+
+rule loader { strings: $a = "evil.example" $b = { 4d 5a } condition: pe.is_pe and all of them } // first
+
+// red-canary
+private rule secret { meta: tlp = "red" strings: $ = /}"\// condition: any of them }
+rule uses_secret { condition: secret or loader }
+rule any_secret { condition: any of (sec*) }
+rule tagged : TLP_AMBER { condition: for any i in (0..3) : (uint8(i) == 0) }
+"#;
+
+const SIGMA: &str = "# Licence: DRL 1.1
+
+title: Failed logon
+name: failed
+tags: [tlp.green]
+logsource: { product: windows }
+detection:
+    selection_a: { EventID: 4625, User|contains: ü }
+    condition: 1 of selection_*
+# red-canary
+---
+title: Secret
+id: '0b7e4f0c-58d1-4c0e-9a55-0d6f6c1f2a01'
+tags: [tlp.red]
+logsource: { product: linux }
+detection: { keywords: [x], condition: keywords }
+---
+title: Many
+tags: [tlp.green]
+correlation:
+    type: temporal
+    rules: [failed, 0B7E4F0C-58D1-4C0E-9A55-0D6F6C1F2A01]
+    timespan: 5m
+";
+
+fn take_in(file: &[u8], format: Option<&str>, label: Option<Tlp>) -> Result<CtiObject, IntakeError> {
+    let formats = Formats::default();
+    let imported = formats.import(file.to_vec(), About { format, title: None, file_name: Some("file") }, usize::MAX)?;
+    let document = imported.format.normalise(imported.document, &Context { secret: &[0; 32], groups: &[] })?.document;
+    let takes = imported.format.summarise(&document)?.remove(0);
+    let amendment =
+        Amendment { label: label.filter(|label| takes.takes_label(*label)), timestamp: Some(1), distribution: None };
+    Ok(imported.format.parse(&imported.format.amend(document, &[amendment])?).unwrap())
+}
+
+fn object(text: &str) -> CtiObject {
+    take_in(text.as_bytes(), None, Some(Tlp::Green)).unwrap()
+}
+
+/// The label of the container and of each rule.
+fn labels(object: &CtiObject) -> Vec<Tlp> {
+    object.units.iter().filter(|unit| unit.kind != UnitKind::Other).map(|unit| unit.marking.tlp).collect()
+}
+
+fn up_to(tlp: Tlp, object: &CtiObject) -> Units {
+    object.units.iter().filter(|unit| unit.marking.tlp <= tlp).map(|unit| unit.into_owned()).collect()
+}
+
+fn file_of(kind: FileKind, units: &Units) -> Vec<u8> {
+    units::rebuild(kind, units).unwrap().0.into_file().unwrap()
+}
+
+fn set(kind: FileKind, with_externals: bool, files: &[&str]) -> String {
+    let mut set = RuleSet::new(kind, with_externals);
+    (1..).zip(files).map(|(number, text)| set.add(ObjectUuid([number; 16]), "AT", &object(text).units)).collect()
+}
+
+#[test]
+fn a_rule_has_its_own_label_and_those_of_the_rules_that_it_needs() {
+    use Tlp::{Amber, Green, Red};
+    let cases = [
+        (FileKind::Yara, YARA, vec![Green, Green, Red, Red, Red, Amber]),
+        (FileKind::Sigma, SIGMA, vec![Green, Green, Red, Red]),
+    ];
+    for (kind, text, expected) in cases {
+        let object = take_in(text.as_bytes(), None, None).unwrap();
+        assert_eq!((object.media_type.as_str(), labels(&object)), (kind.media_type(), expected));
+        assert_eq!(file_of(kind, &object.units), text.as_bytes());
+        let green = String::from_utf8(file_of(kind, &up_to(Green, &object))).unwrap();
+        assert!(
+            green.contains("DRL 1.1") && !green.contains("canary") && !green.to_lowercase().contains("secret"),
+            "{green}"
+        );
+        assert_eq!(labels(&self::object(&green)), [Green, Green]);
+    }
+}
+
+#[test]
+fn comments_restrict_and_the_publishers_label_never_widens() {
+    use Tlp::{Amber, AmberStrict, Green, Red};
+    let rule = |name: &str| format!("rule {name} {{ condition: true }}\n");
+    let (a, b, c) = (rule("a"), rule("b"), rule("c"));
+    assert_eq!(labels(&object(&format!("{a}// TLP:RED from here on\n{b}{c}"))), [Green, Green, Red, Red]);
+    assert_eq!(labels(&object(&format!("// TLP:AMBER\n{a}{b}"))), [AmberStrict, Amber, AmberStrict]);
+    assert_eq!(labels(&object(&format!("{a}{b}\n// TLP:RED\n"))), [Red; 3]);
+    assert_eq!(labels(&object(&format!("{a}global rule g {{ meta: tlp = \"red\" condition: true }}"))), [Red; 3]);
+    assert!(object("rule a { meta: tlp = \"purple\" condition: true }").marking.held.is_some());
+    assert_eq!(take_in(b"Steps. TLP:RED", Some("file"), Some(Green)).unwrap().marking.tlp, Red);
+}
+
+#[test]
+fn a_rule_whose_helper_is_withheld_for_any_reason_is_left_out() {
+    let object = object(
+        "rule a { condition: true }\nrule b { condition: a }\nrule c { condition: b }\nrule d { condition: true }",
+    );
+    let units: Units =
+        object.units.iter().enumerate().filter(|(at, _)| *at != 1).map(|(_, unit)| unit.into_owned()).collect();
+    let (document, left_out) = units::rebuild(FileKind::Yara, &units).unwrap();
+    assert_eq!((document.text.as_deref(), left_out), (Some("rule d { condition: true }"), 2));
+}
+
+#[test]
+fn faults_are_named_with_their_line() {
+    let sigma = |from: &str, to: &str| SIGMA.replacen(from, to, 1);
+    let cases = [
+        (YARA.replace("secret or loader", "secret or or"), "invalid YARA: syntax error (line 10,"),
+        (YARA.replace("all of them", "$a"), "does not use `$b` (line 6,"),
+        (YARA.replace("all of them", "$a and $b and $c"), "`$c` names no string of the rule (line 6,"),
+        (YARA.replace("import \"pe\"", ""), "module `pe` is not imported (line 6,"),
+        (YARA.replace("import \"pe\"", "include \"x.yar\""), "other hubs do not have (line 4, column 1)"),
+        (YARA.replace("any_secret", "loader"), "two rules named `loader` (line 11, column 6)"),
+        (format!("rule a {{ condition: 1{} }}", "+1".repeat(100_000)), "more than 4000 operators (line 1,"),
+        (sigma("contains", "contians"), "unknown modifier `contians` (line 8, column 35)"),
+        (sigma("selection_*", "filter_*"), "no selection matches `filter_*` (line 9,"),
+        (sigma("condition: keywords", "condition: keywords and"), "incomplete (line 16,"),
+        (sigma("[failed,", "[other,"), "`other` is not among the other rules of this file (line 22,"),
+        (sigma("name: failed", "title: Again"), "`title` stands twice (line 4, column 1)"),
+        (sigma("    condition: 1", "  condition: 1"), "invalid YAML"),
+        (sigma("[x]", "[&a x, *a]"), "aliases and tags are not supported (line 16,"),
+        (sigma("title: Many", "level: severe\ntitle: Many"), "`level` must be one of informational"),
+    ];
+    for (text, expected) in cases {
+        let error = take_in(text.as_bytes(), None, None).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}, not {expected}");
+    }
+}
+
+#[test]
+fn a_yara_set_keeps_files_apart() {
+    let first = "import \"pe\"\nrule a { condition: pe.is_pe }\nrule thor { condition: filename == \"x\" }\nrule b { condition: thor }";
+    let second = "import \"pe\"\nrule a { condition: true }\nrule all_a { condition: any of (a*) }\nglobal rule small { condition: filesize < 9 }";
+    let expected = "
+// TLP:GREEN, object 01010101-0101-0101-0101-010101010101 from AT
+import \"pe\"
+rule a { condition: pe.is_pe }
+// Left out: thor needs `filename`.
+// Left out: b needs `filename`.
+
+// TLP:GREEN, object 02020202-0202-0202-0202-020202020202 from AT
+ rule small { condition: filesize < 9 }
+rule a_02020202 { condition: small and (true) }
+rule all_a { condition: small and (any of (a_02020202)) }
+";
+    assert_eq!(set(FileKind::Yara, false, &[first, second, first]), expected);
+    assert!(set(FileKind::Yara, true, &[first]).ends_with("rule b { condition: thor }\n"));
+}
+
+#[test]
+fn a_sigma_set_renames_ids_and_names_with_their_references() {
+    let set = set(FileKind::Sigma, false, &[SIGMA, &format!("---\n{}...\n", SIGMA.replace("4625", "4771"))]);
+    assert_eq!((set.matches("---\n").count(), set.matches("DRL 1.1").count()), (6, 2));
+    assert!(set.contains("name: failed_02020202\n") && set.contains("rules: [failed_02020202, "), "{set}");
+    // Reading it as one file finds each reference, and no id or name twice.
+    let needs: Vec<_> = sigma::read(&set).unwrap().into_iter().map(|item| item.part.needs).collect();
+    assert_eq!(needs, [vec![], vec![], vec![0, 1], vec![], vec![], vec![3, 4]]);
+}
+
+#[test]
+fn any_file_comes_out_byte_for_byte() {
+    for file in [&b"\x1f\x8b\x00\xff"[..], b"\xef\xbb\xbf{\"a\": 1}\r\n", b"a\0b"] {
+        assert_eq!(file_of(FileKind::File, &take_in(file, Some("file"), None).unwrap().units), file);
+    }
+    assert!(take_in(&vec![0; FILE_BYTES_MAX + 1], Some("file"), None).unwrap_err().cause.contains("32 MiB"));
+}
+
+#[test]
+fn a_changed_rule_file_is_a_version_of_the_same_object() {
+    assert_eq!(object(YARA).uuid, object(&YARA.replace("evil", "worse")).uuid);
+    assert_ne!(object(YARA).uuid, object(&YARA.replace("loader", "dropper")).uuid);
+    assert!(FileFormat(FileKind::Yara).parse_all(b"rule a { condition: true }").is_err());
+}
+
+#[test]
+fn a_damaged_file_is_refused_or_comes_out_equal() {
+    for (kind, text) in [(FileKind::Yara, YARA), (FileKind::Sigma, SIGMA)] {
+        for (at, _) in text.char_indices() {
+            let (before, after) = text.split_at(at);
+            for damaged in
+                [before.to_owned(), after.to_owned(), format!("{before}\"{after}"), format!("{before}\né{after}")]
+            {
+                if let Ok(object) = take_in(damaged.as_bytes(), Some(kind.name()), None) {
+                    assert_eq!(file_of(kind, &object.units), damaged.as_bytes());
+                    assert!(!RuleSet::new(kind, false).add(object.uuid, "AT", &object.units).is_empty());
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn each_rule_file_of_the_corpus_comes_out_equal() {
+    for kind in [FileKind::Sigma, FileKind::Yara] {
+        let Some(corpus) = cresset_test_support::data(&format!("corpus/{}", kind.name())) else { continue };
+        for path in cresset_test_support::files_under(&corpus) {
+            let (file, path) = (std::fs::read(&path).unwrap(), path.display());
+            let object = take_in(&file, None, Some(Tlp::Green)).unwrap_or_else(|error| panic!("{path}: {error}"));
+            assert!(labels(&object).iter().all(|tlp| *tlp == Tlp::Green), "{path}");
+            assert!(object.media_type == kind.media_type() && file_of(kind, &object.units) == file, "{path}");
+        }
+    }
+}

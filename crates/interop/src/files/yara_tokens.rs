@@ -1,0 +1,78 @@
+//! The tokens of a YARA file with their places, which the parser's syntax tree does not keep.
+
+use std::ops::Range;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Space,
+    Comment,
+    /// A keyword, a name or a number.
+    Word,
+    /// `$a`, `$a*`, `#a`, `@a`, `!a`.
+    Pattern,
+    /// A string or a regular expression.
+    Literal,
+    Mark,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Token<'t> {
+    pub(super) kind: Kind,
+    pub(super) text: &'t str,
+    pub(super) start: usize,
+}
+
+impl Token<'_> {
+    pub(super) const fn range(&self) -> Range<usize> {
+        self.start..self.start + self.text.len()
+    }
+
+    pub(super) fn is_code(&self) -> bool {
+        !matches!(self.kind, Kind::Space | Kind::Comment)
+    }
+}
+
+/// All tokens from an offset on. Invalid text gives tokens too: the parser finds the fault.
+pub(super) fn tokens(text: &str, mut start: usize) -> impl Iterator<Item = Token<'_>> + Clone {
+    std::iter::from_fn(move || {
+        let rest = text.get(start..)?;
+        let (kind, length) = next(rest)?;
+        let token = Token { kind, text: rest.get(..length)?, start };
+        start += length;
+        Some(token)
+    })
+}
+
+fn next(rest: &str) -> Option<(Kind, usize)> {
+    let run = |from: usize, is_part: fn(&u8) -> bool| from + rest.bytes().skip(from).take_while(is_part).count();
+    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+    Some(match rest.as_bytes() {
+        [] => return None,
+        [b'/', b'/', ..] => (Kind::Comment, run(2, |byte| !b"\r\n".contains(byte))),
+        [b'/', b'*', ..] => (Kind::Comment, rest.get(2..)?.find("*/").map_or(rest.len(), |end| end + 4)),
+        [b'"', ..] => (Kind::Literal, quoted(rest, b'"')),
+        // YARA divides with a backslash, so any other slash begins a regular expression.
+        [b'/', ..] => (Kind::Literal, run(quoted(rest, b'/'), |flag| b"is".contains(flag))),
+        [b'!', b'=', ..] => (Kind::Mark, 2),
+        [b'.', b'.', ..] => (Kind::Mark, 2),
+        [b'$', ..] => {
+            let name = run(1, is_word);
+            (Kind::Pattern, name + usize::from(rest.as_bytes().get(name) == Some(&b'*')))
+        }
+        [b'#' | b'@' | b'!', ..] => (Kind::Pattern, run(1, is_word)),
+        [first, ..] if is_word(first) => (Kind::Word, run(1, is_word)),
+        [first, ..] if first.is_ascii_whitespace() => (Kind::Space, run(1, u8::is_ascii_whitespace)),
+        _ => (Kind::Mark, rest.chars().next()?.len_utf8()),
+    })
+}
+
+/// Up to the closing quote, or to the end of the line without one.
+fn quoted(rest: &str, quote: u8) -> usize {
+    let mut is_escaped = false;
+    let end = rest.bytes().skip(1).position(|byte| {
+        let is_end = byte == b'\n' || (byte == quote && !is_escaped);
+        is_escaped = byte == b'\\' && !is_escaped;
+        is_end
+    });
+    end.map_or(rest.len(), |end| end + 2)
+}

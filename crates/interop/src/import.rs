@@ -1,0 +1,198 @@
+//! From a file of any kind, as an analyst saved it, to a document of a registered format.
+
+use crate::files::FileKind;
+use crate::format::Format;
+use crate::intake::{IntakeError, decode};
+use crate::list::{self, List};
+use crate::misp::{self, MispFormat};
+use crate::registry::Formats;
+
+/// The name of lists in `--format`. They become MISP events.
+const LIST: &str = "list";
+/// Longest title.
+const TITLE_CHARS_MAX: usize = 1_000;
+const AS_FILE: &str = "to share it unchanged as a signed file, add `--format file`";
+const AS_CSV: &str =
+    "save the indicators as CSV and publish that; `--format file` shares it unchanged as a signed file";
+/// Files that are named by their first bytes.
+const SIGNATURES: [(&[u8], &str); 11] = [
+    (b"%PDF", "a PDF document"),
+    (b"\x7fELF", "a program"),
+    (b"MZ\x90", "a program"),
+    (b"\x89PNG", "an image"),
+    (b"\xff\xd8\xff", "an image"),
+    (b"\xd4\xc3\xb2\xa1", "a packet capture"),
+    (b"\x0a\x0d\x0d\x0a", "a packet capture"),
+    (b"{\\rtf", "an RTF document"),
+    (b"#!/", "a script"),
+    (b"-----BEGIN ", "a key, a certificate or a signed message"),
+    (b"alert ", "a Suricata or Snort rule file"),
+];
+
+/// What the publisher says about a file.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct About<'a> {
+    /// The name or media type of its format. Without one it is recognised by its content.
+    pub format: Option<&'a str>,
+    /// The title of a list, a rule file or a signed file.
+    pub title: Option<&'a str>,
+    /// Its name, which is the title if none is given.
+    pub file_name: Option<&'a str>,
+}
+
+/// A file as a document.
+pub struct Imported<'f> {
+    /// The format of the document.
+    pub format: &'f (dyn Format + Send + Sync),
+    /// What the file was read as: the name of that format, or `list`.
+    pub name: &'static str,
+    /// What [`Format::normalise`] takes.
+    pub document: Vec<u8>,
+    /// What of the file is not in the document.
+    pub notes: Vec<String>,
+    /// The whole text of a list, whose comments and title rows can carry a classification mark.
+    pub list_text: Option<String>,
+}
+
+impl<'f> Imported<'f> {
+    fn of(format: &'f (dyn Format + Send + Sync), document: Vec<u8>) -> Self {
+        Self { format, name: format.name(), document, notes: Vec::new(), list_text: None }
+    }
+
+    /// The media type that a request to publish it states: none for MISP.
+    pub fn stated_media_type(&self) -> Option<&'static str> {
+        Some(self.format.media_type()).filter(|media_type| *media_type != MispFormat.media_type())
+    }
+}
+
+impl Formats {
+    /// Decodes a file, finds its format, and wraps or converts it if that format needs it. The document is not checked yet.
+    ///
+    /// # Errors
+    /// An unknown format, a file of no known format with what it is instead, and a title for a document that has its own.
+    pub fn import(&self, file: Vec<u8>, about: About<'_>, bytes_max: usize) -> Result<Imported<'_>, IntakeError> {
+        let title = about.title.or(about.file_name).unwrap_or("Untitled");
+        if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
+            return Err(IntakeError::new(format!("a title has 1 to {TITLE_CHARS_MAX} characters"), "change `--title`"));
+        }
+        let (format, text) = match about.format {
+            Some(name) if name.eq_ignore_ascii_case(LIST) => {
+                let text = decode(file, bytes_max)?;
+                return of_list(list::read(&text, title)?, &text);
+            }
+            Some(name) => {
+                let format = self.named(name).ok_or_else(|| self.unknown(name))?;
+                (
+                    format,
+                    if format.media_type() == FileKind::File.media_type() { file } else { decode(file, bytes_max)? },
+                )
+            }
+            None => {
+                refuse_known_binaries(&file)?;
+                let text = decode(file, bytes_max)?;
+                match self.recognise(&text) {
+                    // It is wrapped already.
+                    Some(format) if format.media_type() == FileKind::File.media_type() => {
+                        return Ok(Imported::of(format, text));
+                    }
+                    Some(format) => (format, text),
+                    None if is_markup(&text) => (&MispFormat as _, self.as_misp(text)?),
+                    None => return self.as_list(&text, title),
+                }
+            }
+        };
+        match format.wrap(text, title)? {
+            (_, false) if about.title.is_some() => {
+                let cause = format!("a document of the format `{}` has its own title", format.name());
+                Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"))
+            }
+            (document, _) => Ok(Imported::of(format, document)),
+        }
+    }
+
+    /// The names that `--format` takes.
+    fn import_names(&self) -> Vec<&'static str> {
+        self.names().filter(|name| *name != "sightings").chain([LIST]).collect()
+    }
+
+    fn unknown(&self, name: &str) -> IntakeError {
+        let cause =
+            format!("unknown format `{}`: expected one of {}", name.escape_debug(), self.import_names().join(", "));
+        IntakeError::new(cause, "leave out `--format`, and the file is recognised by its content")
+    }
+
+    /// JSON or XML that no format recognises. MISP's intake names the fault, unless it is valid JSON of a foreign shape.
+    fn as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
+        match misp::intake::check(&text) {
+            Err(error) if error.cause.ends_with(misp::FOREIGN_JSON) => {
+                let names = self.names().filter(|name| !["sightings", "sigma", "yara", "file"].contains(name));
+                let cause = format!("it is JSON, but of none of the formats {}", names.collect::<Vec<_>>().join(", "));
+                Err(IntakeError::new(
+                    cause,
+                    "`--format NAME` shows what that format misses; `--format file` shares it unchanged",
+                ))
+            }
+            Err(error) if text.trim_ascii_start().starts_with(b"<") => {
+                let hint =
+                    "export it as JSON (MISP, STIX 2 or CSAF); `--format file` shares it unchanged as a signed file";
+                Err(IntakeError::new(error.cause, hint))
+            }
+            checked => checked.map(|_| text),
+        }
+    }
+
+    /// Text is a list if at least half of its lines are indicators.
+    fn as_list(&self, text: &[u8], title: &str) -> Result<Imported<'_>, IntakeError> {
+        refuse_known_binaries(text)?;
+        if text.contains(&0) {
+            return Err(IntakeError::new("it is binary data", AS_FILE));
+        }
+        let list = list::read(text, title)?;
+        if list.understood > 0 && list.understood < list.skipped.len() {
+            let (found, all) = (list.understood, list.understood + list.skipped.len());
+            let hint =
+                "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
+            return Err(IntakeError::new(
+                format!("it is text, and only {found} of its {all} lines are indicators"),
+                hint,
+            ));
+        }
+        of_list(list, text)
+    }
+}
+
+fn of_list(list: List, text: &[u8]) -> Result<Imported<'static>, IntakeError> {
+    if list.understood == 0 {
+        let hint =
+            "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";
+        return Err(IntakeError::new("it is text, but neither rules nor a list of indicators", hint));
+    }
+    let list_text = Some(String::from_utf8_lossy(text).into_owned());
+    Ok(Imported { format: &MispFormat, name: LIST, document: list.event, notes: list.notes, list_text })
+}
+
+/// Whether a text is empty, or begins like JSON or XML and not like `[2001:db8::1]:443` or `[domains]`.
+fn is_markup(text: &[u8]) -> bool {
+    match text.trim_ascii_start() {
+        [] | [b'{' | b'<', ..] => !text.starts_with(b"{\\rtf"),
+        [b'[', rest @ ..] => matches!(rest.trim_ascii_start().first(), None | Some(b'{' | b'[' | b']' | b'"')),
+        _ => false,
+    }
+}
+
+fn refuse_known_binaries(file: &[u8]) -> Result<(), IntakeError> {
+    let has = |name: &[u8]| file.windows(name.len()).any(|window| window == name);
+    if file.starts_with(b"PK\x03\x04") {
+        return Err(match has(b"xl/workbook") || has(b"opendocument.spreadsheet") {
+            true => IntakeError::new("it is a spreadsheet", AS_CSV),
+            false => IntakeError::new("it is a ZIP archive", "unpack it and publish the files, or add `--format file`"),
+        });
+    }
+    if file.starts_with(b"\xd0\xcf\x11\xe0") {
+        return Err(IntakeError::new("it is a Microsoft Office document", AS_CSV));
+    }
+    match SIGNATURES.iter().find(|(signature, _)| file.starts_with(signature)) {
+        Some((_, what)) => Err(IntakeError::new(format!("it is {what}"), AS_FILE)),
+        None => Ok(()),
+    }
+}
