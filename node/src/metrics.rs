@@ -207,6 +207,7 @@ mod tests {
             roster_expires: 1_810_000_000,
             last_backup: 1_790_000_001,
             ready: false,
+            withdrawals: Default::default(),
         };
         let text = render(&figures).unwrap();
         for line in [

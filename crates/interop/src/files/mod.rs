@@ -1,7 +1,7 @@
 //! Files that travel as they are: Sigma rules, YARA rules, and anything else as a signed file.
 //!
 //! A file is wrapped in a small JSON document that adds identity, version, title and label
-//! (`protocol-spec/04-object.md`). A rule file is linted and cut into one unit per rule; the texts of the units, one after another,
+//! (`protocol-spec/15-files.md`). A rule file is linted and cut into one unit per rule; the texts of the units, one after another,
 //! are the file again. [`RuleSet`] joins the rule files of many objects into one that their tools load.
 
 mod document;
@@ -19,3 +19,4 @@ mod yara_tokens;
 pub use document::{FILE_BYTES_MAX, FileKind};
 pub use format::FileFormat;
 pub use set::RuleSet;
+pub use units::file_of;

@@ -70,7 +70,7 @@ fn up_to(tlp: Tlp, object: &CtiObject) -> Units {
 }
 
 fn file_of(kind: FileKind, units: &Units) -> Vec<u8> {
-    units::rebuild(kind, units).unwrap().0.into_file().unwrap()
+    units::file_of(kind, units).unwrap()
 }
 
 fn set(kind: FileKind, with_externals: bool, files: &[&str]) -> String {

@@ -246,3 +246,8 @@ pub(super) fn rebuild(kind: FileKind, units: &Units) -> Result<(Document, usize)
     document.text = Some(kept.collect::<String>()).filter(|text| !text.is_empty());
     Ok((document, shown - present.len()))
 }
+
+/// The file that some units make; `None` if all of it is withheld.
+pub fn file_of(kind: FileKind, units: &Units) -> Option<Vec<u8>> {
+    rebuild(kind, units).ok()?.0.into_file()
+}

@@ -38,6 +38,8 @@ pub(super) fn options(line: &str) -> PublishQuery {
     let words: Vec<&str> = line.split(' ').collect();
     let value = |option| words.windows(2).find(|pair| pair[0] == option).map(|pair| pair[1].to_owned());
     PublishQuery {
+        format: value("--format"),
+        title: value("--title"),
         label: value("--label"),
         distribution: value("--distribution"),
         to: value("--to").map(|hub| hub.replace("HUB", "EE")),
@@ -222,6 +224,28 @@ async fn the_suggested_command_releases_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_control_api_recognises_a_file_and_names_what_it_leaves_out() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.node.control;
+    let shown =
+        async |object: &PublishedObject| hub.objects.object(&object.uuid, ObjectQuery::default()).await.unwrap();
+    let list = publish(hub, b"evil[.]example\nask Bob\n".to_vec(), "--label green --title Wave").await;
+    assert!(is_released(&list) && list.warnings.iter().any(|it| it.starts_with("line 2 ")), "{:?}", list.warnings);
+    assert_eq!(shown(&list).await.native["Event"]["info"], "Wave");
+
+    // The mailbox holds the rule until somebody says whose it is.
+    let rule = b"rule a { strings: $a = \"bob.smith@evil.example\" condition: $a }";
+    let held = publish(hub, rule.to_vec(), "--label green").await;
+    assert_eq!((held.unclear.len(), shown(&held).await.file()), (1, Some(rule.to_vec())));
+    let answered = [b"// cresset:identifier=\"attacker\"\n", &rule[..]].concat();
+    let released = publish(hub, answered, "--label green").await;
+    assert!(released.uuid == held.uuid && released.version > held.version && released.unclear.is_empty());
+
+    let refused = hub.publishing.publish(ALICE, event(5, "tlp:green", 3), options("--title Other")).await.unwrap_err();
+    assert!(refused.message.contains("has its own title"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_public_misp_file_publishes_or_says_why_not_and_what_to_do() {
     let Some(corpus) = data("corpus/misp") else { return };
     let files = files_under(&corpus);
@@ -230,7 +254,7 @@ async fn every_public_misp_file_publishes_or_says_why_not_and_what_to_do() {
     let (mut released, mut by_command, mut by_advice, mut refused) = (0, 0, 0, 0);
     for path in &files {
         let file = std::fs::read(path).unwrap();
-        let objects = match hub.publishing.publish(ALICE, file.clone(), options("--dry-run")).await {
+        let objects = match hub.publishing.publish(ALICE, file.clone(), options("--dry-run --format misp")).await {
             Ok(answer) => answer.objects,
             Err(error) => {
                 assert!(error.hint.is_some() && !error.message.contains('\n'), "{}: {error}", path.display());
