@@ -6,6 +6,7 @@ use std::rc::Rc;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, KeyGrantShare, Relay};
 use cresset_protocol::ids::{AudienceId, ConsortiumId, HubId, LogId};
 
+use crate::facts::intern;
 use crate::finding::Findings;
 use crate::verdict::Verdict;
 use crate::views::PermittedView;
@@ -138,10 +139,6 @@ impl Audiences {
     }
 
     fn intern(&mut self, hubs: BTreeSet<HubId>) -> Rc<BTreeSet<HubId>> {
-        self.interned.get(&hubs).cloned().unwrap_or_else(|| {
-            let hubs = Rc::new(hubs);
-            self.interned.insert(hubs.clone());
-            hubs
-        })
+        intern(&mut self.interned, hubs)
     }
 }

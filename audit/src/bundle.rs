@@ -10,10 +10,12 @@ use cresset_protocol::log::bundle::{
     BundleError, BundleManifest, BundledFile, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH,
     Sidecar, file_digest,
 };
+use cresset_protocol::log::bundle_signature::{SIGNATURE_BYTES_MAX, SIGNATURE_PATH};
 use cresset_protocol::log::leaf::LEAF_BYTES;
 use cresset_protocol::log::tile::{TILE_WIDTH, TileId, parse_number_path};
 use thiserror::Error;
 
+use crate::progress::{Observer, Progress, Stage};
 use crate::source::{Source, SourceError};
 use crate::verdict::Verdict;
 
@@ -22,6 +24,7 @@ pub struct Bundle<'s> {
     source: &'s dyn Source,
     manifest: BundleManifest,
     digest: [u8; 32],
+    signature: Option<Vec<u8>>,
 }
 
 impl<'s> Bundle<'s> {
@@ -30,15 +33,23 @@ impl<'s> Bundle<'s> {
     /// # Errors
     /// A [`BundleFault`] names the first thing that is not as the manifest says.
     pub fn open(source: &'s dyn Source) -> Result<Self, BundleFault> {
+        Self::open_observed(source, None)
+    }
+
+    pub(crate) fn open_observed(source: &'s dyn Source, observer: Option<Observer<'_>>) -> Result<Self, BundleFault> {
         let bytes = source.read(MANIFEST_PATH, BUNDLE_MANIFEST_BYTES_MAX)?;
-        let manifest = BundleManifest::decode(&bytes)?;
+        let (manifest, digest) = (BundleManifest::decode(&bytes)?, file_digest(&bytes));
+        drop(bytes);
         if manifest.logs.iter().filter(|log| log.own).count() > 1 {
             return Err(BundleFault::TwoOwners);
         }
-        let found = source.paths(BUNDLE_FILES_MAX + 1)?;
-        let bundle = Self { source, digest: file_digest(&bytes), manifest };
+        let found = source.paths(BUNDLE_FILES_MAX + 2)?;
+        let signature = found.get(SIGNATURE_PATH).map(|path| source.read(path, SIGNATURE_BYTES_MAX)).transpose()?;
+        let progress = Progress::new(observer, Stage::Files, manifest.files.len() as u64);
+        let bundle = Self { source, manifest, digest, signature };
         let mut missing = Vec::new();
         for BundledFile { path, .. } in &bundle.manifest.files {
+            progress.advance(1);
             // A source lists a linked directory as one entry.
             let mut parents = path.match_indices('/').filter_map(|(at, _)| path.get(..at));
             if found.contains(path) {
@@ -67,7 +78,7 @@ impl<'s> Bundle<'s> {
         self.manifest.file(path).is_none() && (is_of_a_log || self.bytes_max(path).is_some())
     }
 
-    /// The exporting hub's log, if the bundle proves it. The manifest is unsigned, so its `own` flag is a mere claim; an
+    /// The exporting hub's log, if the bundle proves it. The manifest's `own` flag is a mere claim; an
     /// audit part is a secret of the log's hub, and the replay verifies it against its leaf.
     pub(crate) fn proven_own_log(&self) -> Option<&BundledLog> {
         self.manifest.logs.iter().find(|listed| listed.own && self.has_audit_parts(&listed.log))
@@ -86,6 +97,11 @@ impl<'s> Bundle<'s> {
     /// Digest of the manifest file: the bundle's name.
     pub fn digest(&self) -> [u8; 32] {
         self.digest
+    }
+
+    /// The signature file, not verified yet.
+    pub(crate) fn signature(&self) -> Option<&[u8]> {
+        self.signature.as_deref()
     }
 
     /// A listed file, digested anew at every read, since it may have changed. `None` if the bundle has none of this path.

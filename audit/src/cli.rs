@@ -1,35 +1,47 @@
 //! Command line: what to replay, what to demand, where the result goes. stdout is data, stderr is talk.
 
-use std::io::{Read, Write};
-use std::path::{Path, PathBuf};
+mod questions;
+mod replay;
+mod streams;
+mod terms;
+
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
-use cresset_audit::demand::{Demand, Fraction, POLICY_FILE_BYTES_MAX, WitnessPolicy};
 use cresset_audit::evidence;
 use cresset_audit::flip::{POSITIONS_PER_FILE, Plan, flip_test};
 use cresset_audit::keys::policy_lines;
-use cresset_audit::replay::{Request, replay, try_replay};
+use cresset_audit::replay::{Request, replay};
 use cresset_audit::report::Report;
-use cresset_audit::source::{Directory, Source};
-use cresset_audit::verdict::Required;
+use cresset_audit::source::Source;
 use cresset_cli::{FileKind, Help};
-use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, SHARE_BYTES_MAX};
-use cresset_protocol::membership::spoken::read_consortium_id;
 
-use crate::locate::{Misuse, locate};
+use self::questions::{Journey, Members, Policies, Releases};
+use self::replay::Replay;
+use self::streams::{print, read};
+use self::terms::{Terms, parse_consortium};
+use crate::locate::locate;
 
 /// "Something does not verify" in the table of exit codes that all programs share.
 const DOES_NOT_VERIFY: u8 = 9;
 
-/// Longest file that is read as a consortium id.
-const ID_FILE_BYTES_MAX: usize = 256;
-
 pub(crate) const HELP: Help = Help {
-    groups: &[("Audit a hub", &["replay", "keys"]), ("Check an accusation", &["evidence"])],
+    groups: &[
+        ("Audit a hub", &["replay", "keys"]),
+        ("Ask a question", &["releases", "journey", "members", "policies"]),
+        ("Check an accusation", &["evidence"]),
+    ],
     examples: &[
         "cresset-audit replay bundle-at bundle-ee --consortium $ID --hub AT",
+        "cresset-audit replay at.tar ee.tar lu.tar --consortium $ID --html report.html",
+        "cresset-audit releases at.tar ee.tar lu.tar --consortium $ID --tlp red --unnamed",
+        "cresset-audit releases at.tar --consortium $ID --from AT --to EE --since 2026-03 --until 2026-03 --csv",
+        "cresset-audit journey 5f0c2a9e-7d41-4b8a-9c35-1e6f0b7a2d48 at.tar ee.tar lu.tar --consortium $ID",
+        "cresset-audit members at.tar --consortium $ID",
+        "cresset-audit policies at.tar --consortium $ID --hub AT --rules",
         "cresset-audit keys bundle-at --consortium $ID > witnesses.policy",
         "cresset-audit evidence verify fork.evidence --consortium $ID --roster roster.cbor",
     ],
@@ -53,6 +65,19 @@ enum Command {
     /// Exit codes: 0 WITNESSED, 10 SIGNED-ONLY, 11 STALE, 12 INCOMPLETE, 13 RECOVERED, 20 UNANCHORED, 30 DIVERGED,
     /// 40 INVALID; 1 if the replay itself fails, 2 for wrong usage, such as a path that is not a readable bundle.
     Replay(Replay),
+    /// List who gave what to whom, and what became of it.
+    ///
+    /// Releases are in the sender's bundle, receipts in the recipient's. The exit code is the verdict, as for `replay`.
+    Releases(Releases),
+    /// Show where an object went, and who has destroyed it.
+    ///
+    /// Needs its owner's bundle, and each recipient's for that hub's statements. The exit code is the verdict, as for `replay`,
+    /// or 5 if no bundle shows the object.
+    Journey(Journey),
+    /// List the hubs, associates and officers, and when their standing changed.
+    Members(Members),
+    /// List the policies that each hub had in force.
+    Policies(Policies),
     /// Print the hubs' log keys, as lines for a witness policy file.
     Keys(Keys),
     /// Verify proof that a hub signed two different histories of its log.
@@ -64,45 +89,8 @@ enum Command {
 }
 
 #[derive(Args)]
-struct Replay {
-    /// Directories that `cresset export` wrote.
-    #[arg(required = true, value_name = "BUNDLE")]
-    bundles: Vec<PathBuf>,
-    #[command(flatten)]
-    terms: Terms,
-    /// Exit with 0 for this verdict or a better one.
-    #[arg(long, value_name = "LEVEL")]
-    require: Option<Required>,
-    /// Write the readable report to a file.
-    #[arg(long, value_name = "FILE")]
-    report: Option<PathBuf>,
-}
-
-#[derive(Args)]
-struct Terms {
-    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file. Without it the result is UNANCHORED.
-    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
-    consortium: Option<ConsortiumId>,
-    /// Witness policy (C2SP tlog-policy): which hubs must have confirmed a log.
-    #[arg(long, value_name = "FILE", conflicts_with = "confirmed_by")]
-    policy: Option<PathBuf>,
-    /// Fraction of the other Member States that must have confirmed a log.
-    #[arg(long, value_name = "FRACTION", default_value = "majority")]
-    confirmed_by: Fraction,
-    /// Audit only the public records; the bundle need not contain the hub's private ones.
-    #[arg(long)]
-    public_only: bool,
-    /// End of the audited period (RFC 3339, or Unix time). Later log entries may be missing or unconfirmed.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    until: Option<UnixSeconds>,
-    /// The audited hub: domain, country or id. Its own bundle must be given [default: the hubs that exported the bundles].
-    #[arg(long, value_name = "HUB")]
-    hub: Vec<String>,
-}
-
-#[derive(Args)]
 struct Keys {
-    /// Bundle directory.
+    /// Bundle archive or directory.
     bundle: PathBuf,
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID", value_parser = parse_consortium)]
@@ -134,7 +122,7 @@ struct EvidenceVerify {
 
 #[derive(Args)]
 struct FlipTest {
-    /// Bundle directory.
+    /// Bundle archive or directory.
     bundle: PathBuf,
     #[command(flatten)]
     terms: Terms,
@@ -157,8 +145,12 @@ impl Cli {
     pub(crate) fn run(self) -> Result<u8> {
         match self.command {
             Command::Replay(args) => args.run(self.json),
+            Command::Releases(args) => args.run(self.json),
+            Command::Journey(args) => args.run(self.json),
+            Command::Members(args) => args.run(self.json),
+            Command::Policies(args) => args.run(self.json),
             Command::Keys(args) => {
-                let text = policy_lines(&locate(&args.bundle)?, &args.consortium).map_err(anyhow::Error::msg)?;
+                let text = policy_lines(&*locate(&args.bundle)?, &args.consortium).map_err(anyhow::Error::msg)?;
                 print(&if self.json { format!("{:#}\n", serde_json::json!({ "policy": text })) } else { text })?;
                 Ok(0)
             }
@@ -168,36 +160,10 @@ impl Cli {
     }
 }
 
-impl Replay {
-    fn run(self, json: bool) -> Result<u8> {
-        let directories: Vec<Directory> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
-        let sources = directories.iter().map(|directory| directory as &dyn Source).collect();
-        let report = try_replay(&self.terms.request(sources)?).map_err(|unreadable| {
-            let path = self.bundles.get(unreadable.position).map_or(Path::new(""), PathBuf::as_path);
-            Misuse::unreadable(path, &unreadable.fault)
-        })?;
-        if !report.bundles.is_empty() && report.bundles.len() < self.bundles.len() {
-            eprintln!("note: the same bundle was named more than once, and counts once");
-        }
-        if let Some(path) = &self.report {
-            std::fs::write(path, report.to_text()).with_context(|| format!("cannot write `{}`", path.display()))?;
-        }
-        if json {
-            print(&report.to_json())?;
-            eprintln!("{} result sha256:{}", report.verdict(), report.digest());
-        } else if self.report.is_some() {
-            print(&format!("{} result sha256:{}\n", report.verdict(), report.digest()))?;
-        } else {
-            print(&report.to_text())?;
-        }
-        Ok(report.verdict().exit_code_for(self.require))
-    }
-}
-
 impl EvidenceVerify {
     fn run(self, json: bool) -> Result<u8> {
         let chain = match (&self.bundle, &self.roster) {
-            (Some(bundle), _) => evidence::chain_of_bundle(&locate(bundle)?, &self.consortium),
+            (Some(bundle), _) => evidence::chain_of_bundle(&*locate(bundle)?, &self.consortium),
             (None, Some(file)) => {
                 let bytes = read(file, ROSTER_CHAIN_BYTES_MAX)?;
                 if let Some(kind) = FileKind::of(&bytes).filter(|kind| *kind != FileKind::Roster) {
@@ -232,72 +198,9 @@ impl FlipTest {
             })
         };
         let plan = Plan { flips: self.flips, per_file: self.per_file, seed: self.seed, resealed: self.resealed };
-        let report = flip_test(&locate(&self.bundle)?, plan, &mut once)?;
+        let report = flip_test(&*locate(&self.bundle)?, plan, &mut once)?;
         print(&(serde_json::to_string_pretty(&report)? + "\n"))?;
         Ok(u8::from(!report.unnoticed.is_empty()))
-    }
-}
-
-impl Terms {
-    fn request<'s>(&self, sources: Vec<&'s dyn Source>) -> Result<Request<'s>> {
-        let demand = match &self.policy {
-            Some(path) => Demand::Policy(WitnessPolicy::parse(&read_policy(path)?)?),
-            None => Demand::Fraction(self.confirmed_by),
-        };
-        Ok(Request {
-            sources,
-            consortium: self.consortium,
-            demand,
-            public_only: self.public_only,
-            until: self.until,
-            hubs: self.hub.clone(),
-        })
-    }
-}
-
-/// Reads a file, no further than its limit.
-fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
-    let unreadable = || format!("cannot read `{}`", path.display());
-    let file = std::fs::File::open(path).with_context(unreadable)?;
-    let mut bytes = Vec::new();
-    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;
-    if bytes.len() > bytes_max {
-        bail!("`{}` is longer than {bytes_max} bytes", path.display());
-    }
-    Ok(bytes)
-}
-
-fn read_policy(path: &Path) -> Result<String> {
-    let bytes = read(path, POLICY_FILE_BYTES_MAX)?;
-    // Octets beyond ASCII are opaque to the format; names that differ in them must go on differing.
-    Ok(bytes.iter().map(|b| char::from(*b)).collect())
-}
-
-/// The text counts first: a file that is named like another id must not replace it.
-fn parse_consortium(text: &str) -> Result<ConsortiumId, String> {
-    let id = match read_consortium_id(text) {
-        Err(_) if Path::new(text).is_file() => {
-            let bytes = read(Path::new(text), ID_FILE_BYTES_MAX).map_err(|error| format!("{error:#}"))?;
-            read_consortium_id(&String::from_utf8_lossy(&bytes))
-        }
-        id => id,
-    };
-    id.map_err(|error| error.to_string())
-}
-
-fn parse_time(text: &str) -> Result<UnixSeconds, String> {
-    if let Ok(seconds) = text.parse() {
-        return Ok(UnixSeconds(seconds));
-    }
-    let time: jiff::Timestamp = text.parse().map_err(|_| format!("`{text}` is neither RFC 3339 nor POSIX seconds"))?;
-    u64::try_from(time.as_second()).map(UnixSeconds).map_err(|_| format!("`{text}` is before 1970"))
-}
-
-fn print(text: &str) -> Result<()> {
-    match std::io::stdout().lock().write_all(text.as_bytes()) {
-        // Whoever reads only the beginning has what they want; the exit code still counts.
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-        other => other.context("cannot write to stdout"),
     }
 }
 

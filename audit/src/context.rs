@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_policy::BundleSet;
-use cresset_protocol::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
+use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
 
+use crate::facts::Keep;
 use crate::finding::Findings;
 use crate::journey::{Journeys, Statements};
+use crate::progress::Progress;
 use crate::scope::Scope;
+use crate::signature::Signed;
 use crate::suspensions::Suspensions;
 use crate::tiles::ReplayedTree;
 
@@ -24,7 +28,14 @@ pub(crate) struct Context<'a> {
     pub(crate) policies: BundleSet,
     pub(crate) suspensions: Suspensions,
     pub(crate) public_only: bool,
-    pub(crate) until: Option<UnixSeconds>,
+    /// The audited period.
+    pub(crate) period: Period,
+    /// See [`crate::replay::Options::concerning`].
+    pub(crate) concerning: Vec<HubId>,
+    /// Verified signatures by the digest of their bundle.
+    pub(crate) signatures: BTreeMap<[u8; 32], Signed>,
+    pub(crate) keep: Keep,
+    pub(crate) progress: Progress<'a>,
 }
 
 /// What all logs of a replay add to.

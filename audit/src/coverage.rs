@@ -45,7 +45,7 @@ pub(crate) fn check(cx: &Context<'_>, replicas: &Replicas<'_>, replays: &mut Rep
     }
     // The manifest's time is unsigned; a checkpoint of any log proves that the time had come.
     let signed = replays.values().map(|replay| replay.newest_anywhere).max().unwrap_or_default();
-    let signed = cx.until.map_or(signed, |until| signed.min(until));
+    let signed = cx.period.until.map_or(signed, |until| signed.min(until));
     for primary in replicas.primaries() {
         let Some(replay) = replays.get(&primary.listed.log).filter(|replay| should_grow(replay)) else { continue };
         let age = primary.bundle.manifest().created.max(signed).0.saturating_sub(replay.newest_anywhere.0);
@@ -81,7 +81,7 @@ fn later_leaves(cx: &Context<'_>, replay: &LogReplay, longest: &Replica<'_>) -> 
         let leaves = decode_leaves(&longest.bundle.require(&paths.leaves(number, width)).ok()?).ok()?;
         for (_, leaf) in (number * TILE_WIDTH..).zip(leaves).filter(|(index, _)| *index >= end) {
             let harmless = leaf.kind == LeafKind::Heads || (cx.public_only && leaf.kind == LeafKind::Private);
-            if !harmless && cx.until.is_none_or(|until| leaf.time <= until) {
+            if !harmless && cx.period.until.is_none_or(|until| leaf.time <= until) {
                 *kinds.entry(leaf.kind.name()).or_default() += 1;
                 earliest = earliest.min(leaf.time);
             }
@@ -112,7 +112,7 @@ fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Op
     let all = replays.values().flat_map(|other| other.records.receipts.iter().map(move |receipt| (other, receipt)));
     let mut later = all.filter(|(_, receipt)| {
         let is_later = receipt.log == replay.listed.log && receipt.index >= replay.listed.size.0;
-        is_later && cx.until.is_none_or(|until| receipt.time <= until)
+        is_later && cx.period.until.is_none_or(|until| receipt.time <= until)
     });
     let (other, first) = later.next()?;
     Some(format!(
@@ -125,7 +125,7 @@ fn later_receipts(cx: &Context<'_>, replay: &LogReplay, replays: &Replays) -> Op
 }
 
 fn ends_before_period(cx: &Context<'_>, replay: &LogReplay) -> Option<String> {
-    let (until, newest) = (cx.until?.0, replay.newest_anywhere.0);
+    let (until, newest) = (cx.period.until?.0, replay.newest_anywhere.0);
     (should_grow(replay) && until.saturating_sub(newest) > STALE_SECONDS)
         .then(|| format!("it is shown up to {}, and the period under audit ends at {}", when(newest), when(until)))
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::limits::BUNDLE_FILES_MAX;
 use cresset_protocol::log::bundle::{BundleManifest, BundledFile, MANIFEST_PATH};
+use cresset_protocol::log::bundle_signature::SIGNATURE_PATH;
 use serde::Serialize;
 use thiserror::Error;
 
@@ -66,7 +67,11 @@ pub fn flip_test(
     plan: Plan,
     replay: &mut dyn FnMut(&dyn Source) -> Report,
 ) -> Result<FlipReport, FlipError> {
-    let memory = InMemory::load(source, BUNDLE_FILES_MAX + 1, BUNDLE_BYTES_MAX)?;
+    let mut memory = InMemory::load(source, BUNDLE_FILES_MAX + 2, BUNDLE_BYTES_MAX)?;
+    if plan.resealed {
+        // The signature would give every change away, and leave the content untested.
+        memory.0.remove(SIGNATURE_PATH);
+    }
     let untouched = replay(&memory);
     if untouched.verdict() == Verdict::Invalid {
         return Err(FlipError::Invalid);

@@ -1,7 +1,7 @@
 //! Offline verifier of provenance bundles: what `cresset-audit` does, as a library for its tests and benches.
 //!
 //! [`replay::replay`] takes bundles, the consortium id and the demand on confirmations, and gives a [`report::Report`] with
-//! one [`verdict::Verdict`].
+//! one [`verdict::Verdict`]. [`replay::examine`] also keeps what the records say, for [`questions`] and the [`page`].
 //!
 //! Invariants: nothing in a bundle is believed before it is digested, signed or committed to; every read is bounded; the
 //! same bundles and demands give the same bytes of JSON on every machine; what could not be replayed is never a pass.
@@ -13,6 +13,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod anchor;
+pub mod archive;
 mod audience;
 pub mod bundle;
 mod context;
@@ -20,13 +21,19 @@ mod coverage;
 pub mod demand;
 pub mod departure;
 pub mod evidence;
+mod facts;
 pub mod finding;
 pub mod flip;
+pub mod history;
 pub mod journey;
 pub mod keys;
 mod log;
 mod membership;
+mod names;
+pub mod page;
 pub mod policy;
+pub mod progress;
+pub mod questions;
 mod receipts;
 mod records;
 mod release;
@@ -35,8 +42,10 @@ mod replicas;
 pub mod report;
 mod request;
 mod scope;
+pub mod signature;
 pub mod source;
 pub mod suspensions;
+mod terms;
 mod tiles;
 pub mod verdict;
 mod views;

@@ -1,10 +1,11 @@
-//! From a path on the command line to a bundle directory, or to the mistake and its remedy.
+//! From a path on the command line to a bundle, or to the mistake and its remedy.
 
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 
+use cresset_audit::archive::{Archive, ArchiveError};
 use cresset_audit::bundle::BundleFault;
-use cresset_audit::source::{Directory, SourceError};
+use cresset_audit::source::{Directory, Source, SourceError};
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
@@ -14,8 +15,10 @@ const ENTRIES_MAX: usize = 256;
 const DEPTH_MAX: usize = 2;
 /// Bundles that a hint names.
 const NAMED_MAX: usize = 8;
-/// Offset and magic bytes of zip, gzip, zstd, xz, bzip2, 7z, RAR and tar.
-const ARCHIVES: [(usize, &[u8]); 8] = [
+/// Offset and magic bytes of tar.
+const TAR: (usize, &[u8]) = (257, b"ustar");
+/// The same of zip, gzip, zstd, xz, bzip2, 7z and RAR.
+const COMPRESSED: [(usize, &[u8]); 7] = [
     (0, b"PK"),
     (0, b"\x1f\x8b"),
     (0, b"\x28\xb5\x2f\xfd"),
@@ -23,9 +26,13 @@ const ARCHIVES: [(usize, &[u8]); 8] = [
     (0, b"BZh"),
     (0, b"7z\xbc\xaf"),
     (0, b"Rar!"),
-    (257, b"ustar"),
 ];
+const UNPACK: &str = "unpack it, and name each bundle that comes out of it";
 const PERMISSIONS: &str = "check the permissions: `cresset export` writes as the hub's user";
+
+/// From the table of exit codes that all programs share.
+const USAGE: u8 = 2;
+const NOT_FOUND: u8 = 5;
 
 /// A mistake of the person at the keyboard. It ends the program without a verdict.
 #[derive(Debug, Error)]
@@ -33,11 +40,24 @@ const PERMISSIONS: &str = "check the permissions: `cresset export` writes as the
 pub(crate) struct Misuse {
     cause: String,
     hint: String,
+    exit_code: u8,
 }
 
 impl Misuse {
     fn new(path: &Path, cause: impl std::fmt::Display, hint: impl Into<String>) -> Self {
-        Self { cause: printable(&format!("`{}` {cause}", path.display())), hint: printable(&hint.into()) }
+        Self::usage(&format!("`{}` {cause}", path.display()), &hint.into())
+    }
+
+    pub(crate) fn usage(cause: &str, hint: &str) -> Self {
+        Self { cause: printable(cause), hint: printable(hint), exit_code: USAGE }
+    }
+
+    pub(crate) fn not_found(cause: &str, hint: &str) -> Self {
+        Self { exit_code: NOT_FOUND, ..Self::usage(cause, hint) }
+    }
+
+    pub(crate) fn exit_code(&self) -> u8 {
+        self.exit_code
     }
 
     /// What to do about it.
@@ -58,31 +78,38 @@ impl Misuse {
 }
 
 /// The bundle at this path.
-pub(crate) fn locate(path: &Path) -> Result<Directory, Misuse> {
+pub(crate) fn locate(path: &Path) -> Result<Box<dyn Source>, Misuse> {
     let failed = |error: std::io::Error| match error.kind() {
-        ErrorKind::NotFound | ErrorKind::NotADirectory => {
-            Misuse::new(path, "does not exist", "check the path; a bundle is the directory that `cresset export` wrote")
-        }
+        ErrorKind::NotFound | ErrorKind::NotADirectory => Misuse::new(
+            path,
+            "does not exist",
+            "check the path; a bundle is the archive or directory that `cresset export` wrote",
+        ),
         kind => Misuse::new(path, format_args!("cannot be read: {kind}"), PERMISSIONS),
     };
     let metadata = std::fs::metadata(path).map_err(failed)?;
     if metadata.is_dir() {
         match std::fs::symlink_metadata(path.join(MANIFEST_PATH)) {
-            Ok(_) => return Ok(Directory::new(path)),
+            Ok(_) => return Ok(Box::new(Directory::new(path))),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(failed(error)),
         }
-    } else if metadata.is_file() && is_archive(path) {
-        return Err(Misuse::new(
-            path,
-            "is an archive",
-            format!("unpack it and name the directory with {MANIFEST_PATH} in it"),
-        ));
+    } else if metadata.is_file() {
+        let mut start = Vec::new();
+        std::fs::File::open(path).and_then(|file| file.take(512).read_to_end(&mut start)).map_err(failed)?;
+        let has = |(at, magic): (usize, &[u8])| start.get(at..).is_some_and(|rest| rest.starts_with(magic));
+        // A tar file begins with a name, which may look like any magic.
+        if !has(TAR) && COMPRESSED.into_iter().any(has) {
+            return Err(Misuse::new(path, "is an archive in another format than plain tar", UNPACK));
+        }
+        if has(TAR) || path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")) {
+            return open_archive(path);
+        }
     }
     let cause = if metadata.is_dir() {
         format!("is not a bundle: it has no {MANIFEST_PATH}")
     } else {
-        "is a file, and a bundle is a directory".to_owned()
+        "is a file, and not a tar archive".to_owned()
     };
     Err(Misuse::new(path, cause, hint(path)))
 }
@@ -99,7 +126,7 @@ fn hint(path: &Path) -> String {
     match absolute.ancestors().find(|parent| parent.join(MANIFEST_PATH).is_file()) {
         Some(bundle) => format!("name the whole bundle: {}", bundle.display()),
         None if path.join("logs").is_dir() => "the export or the copy was interrupted: get the bundle again".to_owned(),
-        None => "name the directory that `cresset export` wrote".to_owned(),
+        None => "name the archive or directory that `cresset export` wrote".to_owned(),
     }
 }
 
@@ -114,10 +141,12 @@ fn bundles_below(directory: &Path, depth: usize, found: &mut Vec<String>) {
     }
 }
 
-fn is_archive(path: &Path) -> bool {
-    let mut start = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(512).read_to_end(&mut start));
-    read.is_ok() && ARCHIVES.iter().any(|(at, magic)| start.get(*at..).is_some_and(|rest| rest.starts_with(magic)))
+fn open_archive(path: &Path) -> Result<Box<dyn Source>, Misuse> {
+    match Archive::open(path) {
+        Ok(archive) => Ok(Box::new(archive)),
+        Err(error @ ArchiveError::SeveralBundles) => Err(Misuse::new(path, error, UNPACK)),
+        Err(error) => Err(Misuse::new(path, error, "copy the archive again, or ask the hub for a new export")),
+    }
 }
 
 /// File names come out of the hub's archive, and go to a terminal.

@@ -147,9 +147,10 @@ impl<'a, 'c> Replay<'a, 'c> {
                 let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
                 records.take(index, leaf, item, &self.tree, gathered)?;
                 if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
-                    records.signed();
+                    records.signed(index + 1);
                 }
             }
+            self.cx.progress.advance(width);
         }
         if let Some(path) = checkpoints.next() {
             return Err(LogFault::StrayCheckpoint(path));

@@ -7,17 +7,16 @@ mod locate;
 
 use std::process::ExitCode;
 
-/// Codes from the table that all programs share.
+/// From the table of exit codes that all programs share.
 const FAILURE: u8 = 1;
-const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     let cli: cli::Cli = cresset_cli::parse(&cli::HELP);
     let json = cli.json;
     ExitCode::from(cli.run().unwrap_or_else(|error| {
-        let hint = error.downcast_ref::<locate::Misuse>().map(locate::Misuse::hint);
-        let code = if hint.is_some() { USAGE } else { FAILURE };
-        cresset_cli::print_error(json, &*error, hint, code);
+        let misuse = error.downcast_ref::<locate::Misuse>();
+        let code = misuse.map_or(FAILURE, locate::Misuse::exit_code);
+        cresset_cli::print_error(json, &*error, misuse.map(locate::Misuse::hint), code);
         code
     }))
 }

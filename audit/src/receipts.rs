@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::ids::LogId;
+use cresset_protocol::ids::{HubId, LogId};
 
+use crate::context::Context;
 use crate::finding::Findings;
 use crate::log::LogReplay;
+use crate::records::Receipt;
 use crate::verdict::Verdict;
 
 /// Checks every receipt whose sender's own bundle is at hand. Receipts of leaves beyond that bundle are [`crate::coverage`]'s.
-pub(crate) fn check(replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Findings) {
+pub(crate) fn check(cx: &Context<'_>, replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Findings) {
     let mut confirmed: BTreeMap<LogId, u64> = BTreeMap::new();
     for receiver in replays.values() {
         let Some(owner) = &receiver.owner else { continue };
@@ -26,6 +28,12 @@ pub(crate) fn check(replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Fin
                 None if receipt.accepted && sender.records.unopened_count == 0 => {
                     "this leaf is not a view of any RELEASE"
                 }
+                None if receipt.accepted && is_left_out(cx, sender, &owner.hub, receipt) => {
+                    let what =
+                        format!("{} logged it as received, and its record was left out of the bundle", owner.domain);
+                    findings.of_leaf(Verdict::Incomplete, &receipt.log, receipt.index, what);
+                    continue;
+                }
                 _ => continue,
             };
             let what = format!("{} logged it as received (its leaf {}), but {fault}", owner.domain, receipt.slot);
@@ -34,5 +42,18 @@ pub(crate) fn check(replays: &mut BTreeMap<LogId, LogReplay>, findings: &mut Fin
     }
     for (log, replay) in replays {
         replay.records.counts.receipts_confirmed = confirmed.get(log).copied().unwrap_or(0);
+    }
+}
+
+/// Whether a receipt shows that a record which the sender left out as out of scope is in scope. The receiver's clock counts, so a
+/// sender gains nothing by post-dating a release.
+fn is_left_out(cx: &Context<'_>, sender: &LogReplay, receiver: &HubId, receipt: &Receipt) -> bool {
+    let selection = &sender.records.selection;
+    let is_in_period = selection.period.contains(&receipt.index);
+    let is_post_dated = receipt.index >= selection.period.end && cx.period.contains(receipt.time);
+    if selection.is_by_hub {
+        cx.concerning.contains(receiver) && (is_in_period || is_post_dated)
+    } else {
+        is_post_dated
     }
 }

@@ -36,6 +36,8 @@ pub(crate) const CLAIMED_INPUTS: [&str; 4] = [
 /// What the re-evaluation of one RELEASE came to.
 pub(crate) struct Judged {
     pub(crate) open: OpenRelease,
+    /// The decision table, if it could be read.
+    pub(crate) table: Option<ReleaseAudit>,
     /// Decisions that came out as logged; `None` if not replayed.
     pub(crate) decisions: Option<u64>,
     pub(crate) faults: Vec<(Verdict, String)>,
@@ -57,6 +59,7 @@ pub(crate) fn judge(
 ) -> Judged {
     let failed = |share, verdict, what: String| Judged {
         open: OpenRelease::new(index, share, None),
+        table: None,
         decisions: None,
         words: format!("release: {what}"),
         left_out: (Vec::new(), UnixSeconds(0)),
@@ -115,7 +118,14 @@ pub(crate) fn judge(
     };
     let left_out = table.recipients.iter().filter(is_left_out).map(|recipient| recipient.hub).collect();
     let left_out = (left_out, table.situation.now);
-    Judged { open: OpenRelease::new(index, share, Some(&table)), decisions, faults, words, left_out }
+    Judged {
+        open: OpenRelease::new(index, share, Some(&table)),
+        table: Some(table),
+        decisions,
+        faults,
+        words,
+        left_out,
+    }
 }
 
 /// `; published by user 1001, approved by user 1002`, where the record says so.

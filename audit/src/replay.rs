@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_policy::{BundleSet, PolicyBundle};
-use cresset_protocol::ids::{ConsortiumId, LogId};
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
 use cresset_protocol::log::bundle::{BundledLog, policy_path};
+use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
 use thiserror::Error;
 
@@ -13,11 +14,16 @@ use crate::bundle::{Bundle, BundleFault};
 use crate::context::{Context, Gathered};
 pub use crate::coverage::STALE_SECONDS;
 use crate::demand::Demand;
+pub use crate::facts::Keep;
+use crate::history::History;
 use crate::log::LogReplay;
+use crate::names::Names;
+use crate::progress::{Progress, Stage};
 use crate::replicas::Replicas;
-use crate::report::{BundleReport, LogReport, Report, RosterReport};
-pub use crate::request::Request;
+use crate::report::{BundleReport, LogReport, Replayed, Report, RosterReport};
+pub use crate::request::{Options, Request};
 use crate::scope::Scope;
+use crate::signature::Signed;
 use crate::suspensions::Suspensions;
 use crate::verdict::Verdict;
 use crate::words::chain;
@@ -33,12 +39,20 @@ pub struct Unreadable {
     pub fault: BundleFault,
 }
 
+/// A replay with what the records say.
+pub struct Examined {
+    /// The result.
+    pub report: Report,
+    /// `None` if nothing was kept, or the replay did not get as far as a verified roster.
+    pub history: Option<History>,
+}
+
 /// Replays bundles. Every fault is a finding of the report; a bundle that cannot be read is INCOMPLETE.
 pub fn replay(request: &Request<'_>) -> Report {
     try_replay(request).unwrap_or_else(|unreadable| {
         let mut gathered = Gathered::default();
         gathered.findings.of_bundle(Verdict::Incomplete, chain(&unreadable));
-        not_replayed(request, gathered)
+        not_replayed(request, &Options::default(), gathered)
     })
 }
 
@@ -47,32 +61,45 @@ pub fn replay(request: &Request<'_>) -> Report {
 /// # Errors
 /// [`Unreadable`] for a failing medium, a link in place of a file, or the layout of a later version.
 pub fn try_replay(request: &Request<'_>) -> Result<Report, Unreadable> {
+    examine(request, &Options::default()).map(|examined| examined.report)
+}
+
+/// [`try_replay`] with options.
+///
+/// # Errors
+/// As [`try_replay`].
+pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined, Unreadable> {
     let mut gathered = Gathered::default();
-    let bundles = open(request, &mut gathered)?;
+    let bundles = open(request, options, &mut gathered)?;
     let consortium = consortium(request, &bundles, &mut gathered);
     // What is not the bundle that was made, or not of this consortium, is not looked into.
     let Some(consortium) = consortium.filter(|_| gathered.findings.worst_of_bundles().is_none()) else {
-        return Ok(not_replayed(request, gathered));
+        return Ok(Examined { report: not_replayed(request, options, gathered), history: None });
     };
     let chain = rosters(&bundles, &consortium, &mut gathered);
     let replicas = Replicas::of(&bundles);
+    let leaves = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
     let cx = Context {
         consortium,
         policies: policies(&bundles, &mut gathered),
         suspensions: Suspensions::read(&bundles, chain.as_ref(), &mut gathered.findings),
         scope: Scope::of(request, &bundles, chain.as_ref(), &mut gathered.findings),
+        signatures: signatures(&bundles, chain.as_ref(), &mut gathered),
+        concerning: concerning(options, chain.as_ref(), &mut gathered),
         chain,
         opened: bundles.iter().filter_map(Bundle::proven_own_log).map(|listed| listed.log).collect(),
         trees: replicas.trees(),
         public_only: request.public_only,
-        until: request.until,
+        period: Period { since: options.since, until: request.until },
+        keep: options.keep,
+        progress: Progress::new(options.observer, Stage::Leaves, leaves.fold(0, u64::saturating_add)),
     };
     let mut replays = replicas.replay(&cx, &mut gathered);
     for (log, index, step) in std::mem::take(&mut gathered.statements.list) {
         gathered.journeys.about(&log, index, step);
     }
     anchors_named(request, &cx.scope, &replays, &mut gathered);
-    receipts::check(&mut replays, &mut gathered.findings);
+    receipts::check(&cx, &mut replays, &mut gathered.findings);
     coverage::check(&cx, &replicas, &mut replays, &mut gathered.findings);
     let report_of = |listed: &BundledLog| {
         let (in_scope, worst) = (cx.scope.contains(&listed.log), gathered.findings.worst_of(&listed.log));
@@ -85,19 +112,53 @@ pub fn try_replay(request: &Request<'_>) -> Result<Report, Unreadable> {
         }
     };
     let logs = replicas.primaries().map(|primary| report_of(primary.listed)).collect();
-    let named = bundles.iter().map(BundleReport::of).collect();
+    let named = bundles.iter().map(|bundle| BundleReport::of(bundle, cx.signatures.get(&bundle.digest()))).collect();
     let rosters = cx.chain.as_ref().map(|chain| RosterReport::of(chain, &cx.suspensions));
-    Ok(Report::conclude(request, Some(consortium), named, Some(cx.scope.chosen_by), logs, rosters, gathered))
+    let replayed =
+        Replayed { consortium: Some(consortium), bundles: named, chosen_by: Some(cx.scope.chosen_by), logs, rosters };
+    let chain = cx.chain.filter(|_| options.keep != Keep::Nothing);
+    let history = chain.map(|chain| History::join(chain, cx.policies, &cx.opened, replays));
+    Ok(Examined { report: Report::conclude(request, options, replayed, gathered), history })
 }
 
-fn not_replayed(request: &Request<'_>, gathered: Gathered) -> Report {
-    Report::conclude(request, None, Vec::new(), None, Vec::new(), None, gathered)
+fn not_replayed(request: &Request<'_>, options: &Options<'_>, gathered: Gathered) -> Report {
+    Report::conclude(request, options, Replayed::default(), gathered)
 }
 
-fn open<'s>(request: &Request<'s>, gathered: &mut Gathered) -> Result<Vec<Bundle<'s>>, Unreadable> {
+fn signatures(
+    bundles: &[Bundle<'_>],
+    chain: Option<&RosterChain>,
+    gathered: &mut Gathered,
+) -> BTreeMap<[u8; 32], Signed> {
+    let mut verified = BTreeMap::new();
+    let Some(chain) = chain else { return verified };
+    for bundle in bundles {
+        match Signed::verify(bundle, chain) {
+            Ok(signed) => verified.extend(signed.map(|signed| (bundle.digest(), signed))),
+            Err(why) => {
+                gathered.findings.of_bundle(Verdict::Invalid, format!("the signature of a bundle fails: {why}"))
+            }
+        }
+    }
+    verified
+}
+
+fn concerning(options: &Options<'_>, chain: Option<&RosterChain>, gathered: &mut Gathered) -> Vec<HubId> {
+    let found = chain.map_or(Ok(Vec::new()), |chain| Names::of(chain).find(&options.concerning));
+    found.unwrap_or_else(|unknown| {
+        gathered.findings.of_bundle(Verdict::Incomplete, unknown);
+        Vec::new()
+    })
+}
+
+fn open<'s>(
+    request: &Request<'s>,
+    options: &Options<'_>,
+    gathered: &mut Gathered,
+) -> Result<Vec<Bundle<'s>>, Unreadable> {
     let (mut bundles, mut faults) = (Vec::new(), BTreeSet::new());
     for (position, source) in request.sources.iter().enumerate() {
-        match Bundle::open(*source) {
+        match Bundle::open_observed(*source, options.observer) {
             Ok(bundle) => bundles.push(bundle),
             Err(fault) if fault.is_unreadable() => return Err(Unreadable { position, fault }),
             Err(fault) => faults.extend([(fault.verdict(), chain(&fault))]),
@@ -110,7 +171,8 @@ fn open<'s>(request: &Request<'s>, gathered: &mut Gathered) -> Result<Vec<Bundle
     for (verdict, what) in faults {
         gathered.findings.of_bundle(verdict, format!("{what}; nothing was replayed: get a fresh copy of the bundle"));
     }
-    bundles.sort_by_key(Bundle::digest);
+    // Of two copies the signed one counts.
+    bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
     bundles.dedup_by_key(|bundle| bundle.digest());
     Ok(bundles)
 }

@@ -3,6 +3,8 @@
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 
 use crate::demand::Demand;
+use crate::facts::Keep;
+use crate::progress::Observer;
 use crate::source::Source;
 
 /// What to replay and what to demand.
@@ -19,4 +21,17 @@ pub struct Request<'s> {
     pub until: Option<UnixSeconds>,
     /// Hubs in scope, by domain, country code or hub id; empty: those that exported the bundles.
     pub hubs: Vec<String>,
+}
+
+/// What else a replay can be asked for.
+#[derive(Clone, Default)]
+pub struct Options<'o> {
+    /// Private records before this time are not expected, as those after [`Request::until`] are not.
+    pub since: Option<UnixSeconds>,
+    /// Accepts bundles that their hubs limited to the records that concern these hubs.
+    pub concerning: Vec<String>,
+    /// What to keep for questions.
+    pub keep: Keep,
+    /// Is told how far the replay is.
+    pub observer: Option<Observer<'o>>,
 }

@@ -1,10 +1,11 @@
-//! Where the files of a bundle come from: a directory, or memory for damage tests.
+//! Where the files of a bundle come from: a directory, an [archive](crate::archive), or memory for damage tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::log::bundle::MANIFEST_PATH;
+use cresset_protocol::log::bundle_signature::SIGNATURE_PATH;
 use thiserror::Error;
 
 /// Files by path with `/`. Every read is bounded by the caller.
@@ -56,9 +57,9 @@ impl Directory {
 }
 
 /// False for what file managers, archivers and people leave in a directory: `.DS_Store`, `Thumbs.db`, `__MACOSX`, notes.
-fn may_be_in_bundle(name: &str, depth: usize) -> bool {
+pub(crate) fn may_be_in_bundle(name: &str, depth: usize) -> bool {
     if depth == 0 {
-        return [MANIFEST_PATH, "logs", "officers", "policy", "roster"].contains(&name);
+        return [MANIFEST_PATH, SIGNATURE_PATH, "logs", "officers", "policy", "roster"].contains(&name);
     }
     !name.starts_with('.')
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.' || b == b'-')

@@ -1,12 +1,13 @@
 //! The tree of one log: leaves streamed into a compact range, every tile compared, and look-ups in tiles that were.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
 
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, TreeSize};
 use cresset_protocol::log::bundle::LogPaths;
 use cresset_protocol::log::leaf::LEAF_BYTES;
-use cresset_protocol::log::merkle::{Frontier, MerkleError, leaf_hash, root_of, root_over};
-use cresset_protocol::log::tile::{TILE_LEVEL_MAX, TILE_WIDTH, TileId, TileNodes};
+use cresset_protocol::log::merkle::{Frontier, MerkleError, NodeSource, leaf_hash, node_hash, root_of, root_over};
+use cresset_protocol::log::tile::{TILE_HEIGHT, TILE_LEVEL_MAX, TILE_WIDTH, TileId};
 use thiserror::Error;
 
 use crate::bundle::{Bundle, BundleFault};
@@ -117,7 +118,8 @@ pub(crate) struct ReplayedTree<'a> {
     bundle: &'a Bundle<'a>,
     paths: LogPaths,
     size: TreeSize,
-    last: RefCell<Vec<(TileId, Vec<NodeHash>)>>,
+    /// The most recently used last.
+    cache: RefCell<Vec<Rc<Tile>>>,
 }
 
 /// Tiles kept at hand: one for every level, and some more.
@@ -125,7 +127,7 @@ const TILES_CACHED_MAX: usize = 16;
 
 impl<'a> ReplayedTree<'a> {
     pub(crate) fn new(bundle: &'a Bundle<'a>, log: LogId, size: TreeSize) -> Self {
-        Self { bundle, paths: LogPaths(log), size, last: RefCell::default() }
+        Self { bundle, paths: LogPaths(log), size, cache: RefCell::default() }
     }
 
     /// Root over the first leaves; `None` beyond the log.
@@ -133,13 +135,12 @@ impl<'a> ReplayedTree<'a> {
         if size > self.size {
             return None;
         }
-        root_of(&TileNodes::new(|tile| self.tile(tile)), size).ok()
+        root_of(self, size).ok()
     }
 
     /// Hash of a leaf; `None` beyond the log.
     pub(crate) fn leaf(&self, index: LeafIndex) -> Option<NodeHash> {
-        let tile = self.tile(TileId { level: 0, index: index.0 / TILE_WIDTH })?;
-        tile.get(usize::try_from(index.0 % TILE_WIDTH).ok()?).copied()
+        self.node(0, index.0)
     }
 
     /// The lowest index of each of these leaf hashes that is in the log.
@@ -150,7 +151,7 @@ impl<'a> ReplayedTree<'a> {
         let mut found = std::collections::BTreeMap::new();
         for number in 0..self.size.0.div_ceil(TILE_WIDTH) {
             let Some(tile) = self.tile(TileId { level: 0, index: number }) else { continue };
-            for (position, hash) in (0u64..).zip(tile) {
+            for (position, hash) in (0u64..).zip(tile.hashes.iter().copied()) {
                 if hashes.contains(&hash) {
                     found.entry(hash).or_insert(number * TILE_WIDTH + position);
                 }
@@ -159,21 +160,49 @@ impl<'a> ReplayedTree<'a> {
         found
     }
 
-    fn tile(&self, tile: TileId) -> Option<Vec<NodeHash>> {
-        let width = tile.width_in(self.size);
-        if width == 0 {
-            return None;
+    fn tile(&self, id: TileId) -> Option<Rc<Tile>> {
+        let mut cache = self.cache.borrow_mut();
+        let tile = match cache.iter().rposition(|tile| tile.id == id) {
+            Some(at) => cache.remove(at),
+            None => {
+                let width = Some(id.width_in(self.size)).filter(|width| *width > 0)?;
+                Rc::new(Tile { id, hashes: read_tile(self.bundle, self.paths, id, width)?, above: OnceCell::new() })
+            }
+        };
+        if cache.len() >= TILES_CACHED_MAX {
+            cache.remove(0);
         }
-        let mut last = self.last.borrow_mut();
-        if let Some((_, hashes)) = last.iter().find(|(cached, _)| *cached == tile) {
-            return Some(hashes.clone());
-        }
-        let hashes = read_tile(self.bundle, self.paths, tile, width)?;
-        if last.len() >= TILES_CACHED_MAX {
-            last.remove(0);
-        }
-        last.push((tile, hashes.clone()));
-        Some(hashes)
+        cache.push(tile.clone());
+        Some(tile)
+    }
+}
+
+impl NodeSource for ReplayedTree<'_> {
+    fn node(&self, level: u8, index: u64) -> Option<NodeHash> {
+        let height = level % TILE_HEIGHT;
+        let per_tile = TILE_WIDTH >> height;
+        let tile = self.tile(TileId { level: level / TILE_HEIGHT, index: index / per_tile })?;
+        tile.row(height)?.get(usize::try_from(index % per_tile).ok()?).copied()
+    }
+}
+
+/// A tile with the nodes over its hashes. Every HEADS leaf of every other hub asks for a root, so those are computed once.
+struct Tile {
+    id: TileId,
+    hashes: Vec<NodeHash>,
+    above: OnceCell<Vec<Vec<NodeHash>>>,
+}
+
+impl Tile {
+    fn row(&self, height: u8) -> Option<&Vec<NodeHash>> {
+        let Some(above) = height.checked_sub(1) else { return Some(&self.hashes) };
+        let parents = |row: &Vec<NodeHash>| {
+            let parents: Vec<NodeHash> = row.as_chunks().0.iter().map(|[left, right]| node_hash(left, right)).collect();
+            (!parents.is_empty()).then_some(parents)
+        };
+        self.above
+            .get_or_init(|| std::iter::successors(parents(&self.hashes), parents).collect())
+            .get(usize::from(above))
     }
 }
 

@@ -93,6 +93,10 @@ impl OpenRelease {
         })
     }
 
+    pub(crate) fn share(&self) -> &ReleaseShare {
+        &self.share
+    }
+
     pub(crate) fn object(&self) -> (ObjectUuid, ObjectVersion) {
         (self.share.uuid, self.share.version)
     }

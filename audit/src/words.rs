@@ -1,4 +1,6 @@
-//! Errors and sizes as words of a report.
+//! Errors, times and numbers as words of a report.
+
+use cresset_protocol::log::leaf::WithdrawReason;
 
 /// An error with everything that caused it, from the outside in.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
@@ -27,3 +29,35 @@ pub(crate) fn when(seconds: u64) -> String {
 }
 
 const TEXT_CHARS_MAX: usize = 1_000;
+
+/// `1 hub`, `2 hubs`.
+pub(crate) fn count(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", thousands(number), if number == 1 { "" } else { "s" })
+}
+
+/// `12,345`.
+pub(crate) fn thousands(number: u64) -> String {
+    match number / 1_000 {
+        0 => number.to_string(),
+        more => format!("{},{:03}", thousands(more), number % 1_000),
+    }
+}
+
+/// `AT, EE and LU`.
+pub(crate) fn list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.as_ref().to_owned()).collect();
+    match items.split_last() {
+        Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => items.concat(),
+    }
+}
+
+/// The class of a withdrawal, as `cresset withdraw --class` names it.
+pub(crate) const fn class_name(class: WithdrawReason) -> &'static str {
+    match class {
+        WithdrawReason::Error => "error",
+        WithdrawReason::PersonalData => "personal-data",
+        WithdrawReason::SourceProtection => "source-protection",
+        WithdrawReason::LegalOrder => "legal-order",
+    }
+}

@@ -10,6 +10,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{Place, Records};
 use crate::context::Gathered;
+use crate::facts::Table;
 use crate::release::judge;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
@@ -41,6 +42,10 @@ impl Records<'_, '_> {
                 self.out.counts.decisions += count;
             }
             None => self.out.counts.releases_not_confirmed += 1,
+        }
+        if let Some((audit, bytes)) = judged.table.as_ref().zip(audit) {
+            let table = Table { audit, bytes, is_confirmed: judged.decisions.is_some() };
+            self.out.facts.release((at.index, at.leaf.time.0), judged.open.share(), &table);
         }
         let (left_out, decided) = &judged.left_out;
         let mut words = plain(&judged.words);
@@ -76,13 +81,14 @@ impl Records<'_, '_> {
         };
         let Some(release) = self.releases.get_mut(&audit.release) else {
             // The RELEASE may be one of the leaves without opening: then this is no proof of anything.
-            let (verdict, what) = if self.openings.all_shown() {
+            let (verdict, what) = if self.openings.all_shown() && self.out.counts.openings_out_of_scope == 0 {
                 (Verdict::Invalid, "no RELEASE before it permits this PUBLISH")
             } else {
                 (Verdict::Incomplete, "the RELEASE of this PUBLISH is not shown")
             };
             return gathered.findings.of_leaf(verdict, &self.log, at.index, what);
         };
+        self.out.facts.view(release.index.0, at.index, Some(share.marking.tlp));
         let permitted = release.publish(&share, &audit, at.leaf.kind);
         self.close_if_complete(&audit.release);
         match permitted {
@@ -107,6 +113,9 @@ impl Records<'_, '_> {
         {
             let what = "view published, its opening is not shown".to_owned();
             gathered.journeys.leaf((self.log, uuid, version), &self.by, at.index, at.leaf.time, what);
+        }
+        if let Some(release) = self.releases.get(&commitment) {
+            self.out.facts.view(release.index.0, at.index, None);
         }
         self.close_if_complete(&commitment);
         self.openings.note_view(at.index);

@@ -4,6 +4,7 @@ mod decisions;
 mod openings;
 mod public;
 mod roster_order;
+mod selection;
 mod slots;
 mod targets;
 
@@ -24,12 +25,15 @@ use serde::Serialize;
 
 use self::openings::Openings;
 use self::roster_order::RosterOrder;
+use self::selection::Selection;
 pub(crate) use self::slots::Receipt;
 use crate::audience::{Audiences, Recipients};
 use crate::bundle::{AUDIT_FRAME_BYTES, Bundle, BundleFault};
 use crate::context::{Context, Gathered, Owner};
 use crate::departure::{Accounts, Departure};
+use crate::facts::{Event, EventKind, Facts};
 use crate::policy::Policies;
+use crate::signature::Signed;
 use crate::tiles::TreeBuilder;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
@@ -57,6 +61,9 @@ pub(crate) struct RecordsReplay {
     pub(crate) departure: Option<Departure>,
     /// What was in force, and from where on.
     pub(crate) policies: Policies,
+    /// Which private records were expected.
+    pub(crate) selection: Selection,
+    pub(crate) facts: Facts,
 }
 
 /// Figures of a log for the report.
@@ -68,6 +75,9 @@ pub struct RecordCounts {
     pub private_openings: BTreeMap<String, u64>,
     /// Private openings that are not shown and not erased either.
     pub openings_missing: u64,
+    /// Private openings that are not shown, and outside the period or the hubs that the auditor asked for.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub openings_out_of_scope: u64,
     /// Leaves whose opening was erased, as an ERASE leaf says.
     pub erased: u64,
     /// RELEASE records whose every decision came out as logged.
@@ -86,6 +96,10 @@ pub struct RecordCounts {
     pub audiences_confirmed: u64,
     /// Other hubs' receipts of this log's views that its decisions permit.
     pub receipts_confirmed: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 pub(crate) struct Records<'a, 'c> {
@@ -110,6 +124,8 @@ pub(crate) struct Records<'a, 'c> {
     openings: Openings,
     /// Confirmations in leaves that no valid checkpoint covers yet.
     unsigned: BTreeMap<LogId, u64>,
+    /// Leaves that a valid checkpoint covers.
+    signed_size: u64,
     withdrawn: BTreeMap<NodeHash, u64>,
     closed_at: Option<u64>,
     left: Option<Destruction>,
@@ -152,11 +168,16 @@ impl<'a, 'c> Records<'a, 'c> {
             roster_order: RosterOrder::new(cx.chain.as_ref()),
             openings: Openings::default(),
             unsigned: BTreeMap::new(),
+            signed_size: 0,
             withdrawn: BTreeMap::new(),
             closed_at: None,
             left: None,
             accounts: Accounts::default(),
-            out: RecordsReplay::default(),
+            out: RecordsReplay {
+                selection: Selection::of(cx, bundle, listed),
+                facts: Facts::new(cx.keep),
+                ..RecordsReplay::default()
+            },
         }
     }
 
@@ -203,10 +224,15 @@ impl<'a, 'c> Records<'a, 'c> {
             }
             Some(opening) => heartbeat |= self.private(&place, opening, tree, gathered)? == Some(RecordKind::Slot),
             None => {
-                self.openings.note_missing(index);
+                let is_excused = self.out.selection.excuses(index);
+                if is_excused {
+                    self.out.counts.openings_out_of_scope += 1;
+                } else {
+                    self.openings.note_missing(index);
+                }
                 self.unopened_view(&place, gathered);
                 // Of a foreign log nobody can tell which PRIVATE leaves are slots.
-                heartbeat |= leaf.kind == LeafKind::Private && !self.shown;
+                heartbeat |= leaf.kind == LeafKind::Private && (is_excused || !self.shown);
                 if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(index))).is_some()
                 {
                     gathered.findings.of_leaf(Verdict::Invalid, &self.log, index, "an audit part without its opening");
@@ -216,14 +242,15 @@ impl<'a, 'c> Records<'a, 'c> {
         if leaf.kind == LeafKind::Withdraw {
             self.withdrawn.insert(NodeHash(leaf.binding.0), index);
         }
-        if !heartbeat && self.cx.until.is_none_or(|until| leaf.time <= until) {
+        if !heartbeat && self.cx.period.until.is_none_or(|until| leaf.time <= until) {
             self.out.scope_end = index + 1;
         }
         Ok(())
     }
 
     /// A valid checkpoint covers all leaves so far: the confirmations in them count from now on.
-    pub(crate) fn signed(&mut self) {
+    pub(crate) fn signed(&mut self, size: u64) {
+        self.signed_size = size;
         self.out.confirmed.append(&mut self.unsigned);
     }
 
@@ -241,7 +268,15 @@ impl<'a, 'c> Records<'a, 'c> {
         self.out.departure = self.departure(gathered);
         self.check_withdrawals(gathered);
         self.check_evidence_files(gathered)?;
+        self.out.facts.truncate(self.signed_size);
         Ok(self.out)
+    }
+
+    /// Keeps what this leaf says about a leaf of a log whose objects are known.
+    fn note_event(&mut self, at: &Place<'_>, (log, target): (LogId, LeafIndex), (kind, time): (EventKind, u64)) {
+        if let Some(owner) = self.owner.as_ref().filter(|_| self.cx.opened.contains(&log)) {
+            self.out.facts.event(log, Event { target: target.0, by: owner.hub, leaf: at.index, time, kind });
+        }
     }
 
     /// What a later version wrote is covered by the log's signatures, but what it says cannot be checked: neither a fault nor a pass.
@@ -253,13 +288,19 @@ impl<'a, 'c> Records<'a, 'c> {
     fn account_for_openings(&mut self, gathered: &mut Gathered) {
         let account = self.openings.account();
         self.out.counts.erased = account.erased;
-        self.out.unopened_count = account.missing + account.erased;
+        self.out.unopened_count = account.missing + account.erased + self.out.counts.openings_out_of_scope;
         if self.shown {
             self.out.counts.openings_missing = account.missing;
             if account.missing > 0 {
                 let (count, leaves) = (account.missing, &account.ranges);
                 let what = format!("{count} private openings are neither shown nor erased: leaves {leaves}");
                 gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
+                if let Some(options) = self.cx.signatures.get(&self.bundle.digest()).and_then(Signed::scope_options) {
+                    let what = format!(
+                        "its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`"
+                    );
+                    gathered.findings.of_log(Verdict::Incomplete, &self.log, what);
+                }
             }
             for index in account.unexcused {
                 let what = "its opening was erased, and it is not a view of a RELEASE that is shown: \
@@ -314,7 +355,7 @@ impl<'a, 'c> Records<'a, 'c> {
             RecordKind::Publish => self.publish(at, opening, audit, gathered),
             RecordKind::Release => self.release(at, opening, audit, gathered),
             RecordKind::KeyGrant => self.key_grant(at, opening, gathered),
-            RecordKind::Withdraw => self.withdraw(at, opening, tree, gathered),
+            RecordKind::Withdraw => self.withdraw(at, opening, audit, tree, gathered),
             RecordKind::Slot => self.slot(at, opening, audit, gathered),
             _ => {}
         }

@@ -10,6 +10,7 @@ use cresset_protocol::log::slot::{Outcome, SlotAudit, SlotShare, Statement};
 use super::{Place, Records};
 use crate::context::Gathered;
 use crate::departure::Departure;
+use crate::facts::EventKind;
 use crate::journey::Step;
 use crate::verdict::Verdict;
 use crate::words::{chain, plain};
@@ -69,6 +70,7 @@ impl Records<'_, '_> {
             let (log, index) = (target.log, target.index.0);
             self.out.receipts.push(Receipt { log, index, slot: at.index, time: *time, accepted });
         }
+        self.note_event(at, (target.log, target.index), EventKind::of(statement));
         let (what, time) = match statement {
             Statement::Receive { outcome, at, reason, .. } => {
                 let reason = reason.as_deref().map_or(String::new(), |reason| format!(" ({})", plain(reason)));
@@ -88,7 +90,9 @@ impl Records<'_, '_> {
     pub(super) fn departure(&self, gathered: &mut Gathered) -> Option<Departure> {
         let (index, declared) = self.closed_at.zip(self.left)?;
         let account = self.shown.then(|| {
-            let (account, faults) = self.accounts.judge(declared, self.out.counts.openings_missing > 0);
+            let (account, faults) = self
+                .accounts
+                .judge(declared, self.out.counts.openings_missing + self.out.counts.openings_out_of_scope > 0);
             for (verdict, what) in faults {
                 gathered.findings.of_leaf(verdict, &self.log, index, what);
             }

@@ -9,16 +9,19 @@ use cresset_protocol::log::slot::LeafRef;
 
 use super::{Place, Records};
 use crate::context::Gathered;
+use crate::facts::EventKind;
 use crate::journey::Step;
+use crate::membership::log_entry;
 use crate::tiles::{ReplayedTree, TreeBuilder};
 use crate::verdict::Verdict;
-use crate::words::chain;
+use crate::words::{chain, plain};
 
 impl Records<'_, '_> {
     pub(super) fn withdraw(
         &mut self,
         at: &Place<'_>,
         opening: &Opening,
+        audit: Option<&[u8]>,
         tree: &TreeBuilder<'_>,
         gathered: &mut Gathered,
     ) {
@@ -31,7 +34,13 @@ impl Records<'_, '_> {
             self.invalid(at, gathered, "WITHDRAW and its leaf name different targets or reasons".to_owned());
         }
         let target = LeafRef { log: self.log, index: share.target, leaf: share.target_leaf };
-        if self.target(at, &target, share.target_log, tree, gathered) && share.target_log.is_none() {
+        if !self.target(at, &target, share.target_log, tree, gathered) {
+            return;
+        }
+        let reason = audit.filter(|text| !text.is_empty()).map(|text| plain(&String::from_utf8_lossy(text)).into());
+        let event = (EventKind::Withdrawn(share.reason.0, reason), at.leaf.time.0);
+        self.note_event(at, (share.target_log.unwrap_or(self.log), share.target), event);
+        if share.target_log.is_none() {
             self.about_own(at, share.target.0, format!("withdrawn ({:?})", share.reason.0), gathered);
         }
     }
@@ -44,7 +53,12 @@ impl Records<'_, '_> {
         gathered: &mut Gathered,
     ) {
         let target = LeafRef { log: self.log, index: share.target, leaf: NodeHash(at.leaf.binding.0) };
-        if self.target(at, &target, share.target_log, tree, gathered) && share.target_log.is_none() {
+        if !self.target(at, &target, share.target_log, tree, gathered) {
+            return;
+        }
+        let event = (EventKind::Destroyed(share.cause), share.erased.0);
+        self.note_event(at, (share.target_log.unwrap_or(self.log), share.target), event);
+        if share.target_log.is_none() {
             if share.extent == ErasedExtent::PayloadAndOpening {
                 self.openings.note_erased(share.target.0);
             }
@@ -52,7 +66,7 @@ impl Records<'_, '_> {
         }
     }
 
-    /// Whether X of an ERASE or WITHDRAW is the hash of the leaf that it names, earlier in this log or in the one before.
+    /// Whether X of an ERASE or WITHDRAW is the hash of the leaf that it names, earlier in this log or in an earlier generation.
     fn target(
         &mut self,
         at: &Place<'_>,
@@ -64,9 +78,8 @@ impl Records<'_, '_> {
         let fits = match elsewhere {
             None => target.index.0 < at.index && tree.earlier(target.index) == Some(target.leaf),
             Some(log) => {
-                let continues = self.prologue.as_ref().is_some_and(|before| before.log == log);
                 let there = self.cx.trees.get(&log).map(|tree| tree.leaf(target.index) == Some(target.leaf));
-                continues && there.unwrap_or(true)
+                self.continues(&log) && there.unwrap_or(true)
             }
         };
         if !fits {
@@ -75,9 +88,16 @@ impl Records<'_, '_> {
         fits
     }
 
+    /// Whether a log is an earlier generation of this one.
+    fn continues(&self, earlier: &LogId) -> bool {
+        let hub = self.cx.chain.as_ref().and_then(|chain| log_entry(chain, &self.log)).map(|(hub, _)| hub);
+        let mut before = hub.iter().flat_map(|hub| &hub.logs).take_while(|log| log.id != self.log);
+        self.prologue.as_ref().is_some_and(|prologue| prologue.log == *earlier || before.any(|log| log.id == *earlier))
+    }
+
     /// WITHDRAW leaves show their target's hash to everyone, and it must be in the log.
     pub(super) fn check_withdrawals(&mut self, gathered: &mut Gathered) {
-        // In a later generation the target may be in the one before.
+        // In a later generation the target may be in an earlier one.
         if self.withdrawn.is_empty() || self.prologue.is_some() {
             return;
         }

@@ -2,12 +2,12 @@
 
 use super::{Limits, LogReport};
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
-use crate::request::Request;
-use crate::words::when;
+use crate::request::{Options, Request};
+use crate::words::{plain, when};
 
 impl Limits {
     /// What the evidence cannot show, in sentences.
-    pub(crate) fn of(request: &Request<'_>, logs: &[LogReport]) -> Self {
+    pub(crate) fn of(request: &Request<'_>, options: &Options<'_>, logs: &[LogReport]) -> Self {
         let mut list = vec![
             "Times are the clocks of the hubs that wrote them; only the order within a log is proved.".to_owned(),
             "Payloads were not seen: a commitment shows that a record was not changed, not that it is true.".to_owned(),
@@ -35,6 +35,19 @@ impl Limits {
         let erased: u64 = in_scope().map(|log| log.records.erased).sum();
         if erased > 0 {
             list.push(format!("The openings of {erased} leaves were erased: their markings could not be compared."));
+        }
+        let left_out: u64 = in_scope().map(|log| log.records.openings_out_of_scope).sum();
+        if left_out > 0 {
+            list.push(format!(
+                "{left_out} private records are outside the scope and were not shown. A receipt, withdrawal or \
+                 destruction may be among them."
+            ));
+        }
+        if !options.concerning.is_empty() {
+            let hubs = plain(&options.concerning.join(", "));
+            list.push(format!(
+                "The exporting hub chose which records concern {hubs}. Only the own bundle of {hubs} can show that one is missing."
+            ));
         }
         let is_earlier =
             |log: &&LogReport| !log.in_scope && log.hub.is_some() && in_scope().any(|other| other.hub == log.hub);

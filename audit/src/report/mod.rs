@@ -20,10 +20,12 @@ use crate::log::LogReplay;
 use crate::policy::PolicyInForce;
 use crate::records::RecordCounts;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
-use crate::request::Request;
+use crate::request::{Options, Request};
 pub use crate::scope::ChosenBy;
+use crate::signature::Signed;
 use crate::suspensions::{SuspensionReport, Suspensions};
 use crate::verdict::Verdict;
+use crate::words::plain;
 
 /// Version of the JSON.
 pub const FORMAT: &str = "cresset-audit/1";
@@ -41,6 +43,12 @@ pub struct Report {
     pub consortium: Option<String>,
     /// Whether the auditor named it.
     pub consortium_named: bool,
+    /// Start of the period in scope, where one was named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
+    /// The hubs to which the audit was limited.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub concerning: Vec<String>,
     /// End of the period in scope, where one was named.
     pub until: Option<u64>,
     /// Who chose the logs in scope; none if no bundle could be opened.
@@ -87,6 +95,9 @@ pub struct BundleReport {
     pub bytes: u64,
     /// The exporting hub's log.
     pub own_log: Option<String>,
+    /// What the exporting hub signed, if it did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signed: Option<Signed>,
 }
 
 /// The roster chain.
@@ -151,14 +162,25 @@ pub struct LogReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Limits(pub Vec<String>);
 
+/// The parts of a report that exist only if the bundles could be opened.
+#[derive(Default)]
+pub(crate) struct Replayed {
+    pub(crate) consortium: Option<ConsortiumId>,
+    pub(crate) bundles: Vec<BundleReport>,
+    pub(crate) chosen_by: Option<ChosenBy>,
+    pub(crate) logs: Vec<LogReport>,
+    pub(crate) rosters: Option<RosterReport>,
+}
+
 impl BundleReport {
-    pub(crate) fn of(bundle: &Bundle<'_>) -> Self {
+    pub(crate) fn of(bundle: &Bundle<'_>, signed: Option<&Signed>) -> Self {
         let manifest = bundle.manifest();
         Self {
             digest: HEXLOWER.encode(&bundle.digest()),
             files: manifest.files.len() as u64,
             bytes: manifest.files.iter().map(|file| file.bytes).fold(0, u64::saturating_add),
             own_log: manifest.logs.iter().find(|log| log.own).map(|log| log.log.to_string()),
+            signed: signed.cloned(),
         }
     }
 }
@@ -239,13 +261,11 @@ impl Report {
     /// Draws the verdict: the worst of the bundles, of the logs in scope, and of a fork or forgery anywhere.
     pub(crate) fn conclude(
         request: &Request<'_>,
-        consortium: Option<ConsortiumId>,
-        bundles: Vec<BundleReport>,
-        scope_chosen_by: Option<ChosenBy>,
-        logs: Vec<LogReport>,
-        rosters: Option<RosterReport>,
+        options: &Options<'_>,
+        replayed: Replayed,
         mut gathered: Gathered,
     ) -> Self {
+        let Replayed { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters } = replayed;
         if logs.is_empty() && gathered.findings.worst_of_bundles().is_none() {
             gathered.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
@@ -254,7 +274,7 @@ impl Report {
         let worst = [gathered.findings.worst_of_bundles(), grave, in_scope].into_iter().flatten().max();
         // Without any of the three nothing was shown, and nothing is no pass.
         let worst = worst.unwrap_or(Verdict::Incomplete);
-        let limits = Limits::of(request, &logs);
+        let limits = Limits::of(request, options, &logs);
         let (objects, objects_omitted) = gathered.journeys.into_parts();
         let (findings, findings_omitted) = gathered.findings.into_parts();
         Self {
@@ -263,6 +283,8 @@ impl Report {
             exit_code: worst.exit_code(),
             consortium: consortium.map(|id| id.to_string()),
             consortium_named: request.consortium.is_some(),
+            since: options.since.map(|since| since.0),
+            concerning: options.concerning.iter().map(|hub| plain(hub)).collect(),
             until: request.until.map(|until| until.0),
             scope_chosen_by,
             bundles,

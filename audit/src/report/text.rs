@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{ChosenBy, LogReport, Report};
+use crate::finding::Finding;
 use crate::records::RecordCounts;
 use crate::suspensions::SuspensionReport;
 use crate::words::when;
@@ -45,7 +46,9 @@ impl Report {
             writeln!(out, "`{officer}` suspended {hub} from {} until {}: {reason}", when(*from), when(*until))?;
         }
         for bundle in &self.bundles {
-            writeln!(out, "bundle {}: {} files, {} bytes", bundle.digest, bundle.files, bundle.bytes)?;
+            let signed =
+                bundle.signed.as_ref().map_or("not signed".to_owned(), |signed| format!("signed by {}", signed.by));
+            writeln!(out, "bundle {}: {} files, {} bytes, {signed}", bundle.digest, bundle.files, bundle.bytes)?;
         }
         self.write_scope(out)?;
         self.write_findings(out)?;
@@ -63,6 +66,9 @@ impl Report {
             ChosenBy::Default => "every log, because a bundle does not prove which hub exported it",
         };
         writeln!(out, "\nScope ({how})")?;
+        if let Some(scope) = self.narrowed_to() {
+            writeln!(out, "  only {scope}")?;
+        }
         for log in self.logs.iter().filter(|log| log.in_scope) {
             let end = log.newest.map_or("not replayed".to_owned(), |newest| format!("up to {}", when(newest)));
             writeln!(out, "  {}, {} leaves, {end}", log.origin, log.size)?;
@@ -76,9 +82,7 @@ impl Report {
         }
         writeln!(out, "\nFindings")?;
         for finding in &self.findings {
-            let log = finding.log.as_deref().map_or(String::new(), |log| format!(" {}", self.name_of(log)));
-            let index = finding.index.map_or(String::new(), |index| format!(" leaf {index}"));
-            writeln!(out, "  {}{log}{index}: {}", finding.verdict, finding.what)?;
+            writeln!(out, "  {}", self.finding_in_words(finding))?;
         }
         if self.findings_omitted > 0 {
             writeln!(out, "  and {} more", self.findings_omitted)?;
@@ -102,7 +106,23 @@ impl Report {
         Ok(())
     }
 
-    fn name_of<'r>(&'r self, log: &'r str) -> &'r str {
+    /// The period and the hubs that the auditor limited the replay to, in words.
+    pub(crate) fn narrowed_to(&self) -> Option<String> {
+        let ends = [("from", self.since), ("until", self.until)];
+        let mut parts: Vec<String> =
+            ends.iter().filter_map(|(end, time)| Some(format!("{end} {}", when((*time)?)))).collect();
+        parts.extend((!self.concerning.is_empty()).then(|| format!("concerning {}", self.concerning.join(", "))));
+        (!parts.is_empty()).then(|| format!("records {}", parts.join(" ")))
+    }
+
+    /// A finding with its place.
+    pub(crate) fn finding_in_words(&self, finding: &Finding) -> String {
+        let log = finding.log.as_deref().map_or(String::new(), |log| format!(" {}", self.name_of(log)));
+        let index = finding.index.map_or(String::new(), |index| format!(" leaf {index}"));
+        format!("{}{log}{index}: {}", finding.verdict, finding.what)
+    }
+
+    pub(crate) fn name_of<'r>(&'r self, log: &'r str) -> &'r str {
         self.logs.iter().find(|known| known.log == log).map_or(log, |known| known.origin.as_str())
     }
 }

@@ -38,6 +38,8 @@ pub struct Log {
     pub evidence: Vec<Vec<u8>>,
     /// While set, no leaf is dated later.
     pub stopped_clock: Option<UnixSeconds>,
+    /// While set, every leaf has this time.
+    pub clock: Option<UnixSeconds>,
     manifest: Vec<u8>,
     heads: HeadsTable,
 }
@@ -76,6 +78,7 @@ impl Log {
             notes: BTreeMap::new(),
             evidence: Vec::new(),
             stopped_clock: None,
+            clock: None,
             manifest: manifest.bytes().to_vec(),
             heads: HeadsTable::new(),
         }
@@ -254,6 +257,8 @@ impl Log {
     }
 
     pub fn now(&self) -> UnixSeconds {
-        UnixSeconds(START + 10 + self.size()).min(self.stopped_clock.unwrap_or(UnixSeconds(u64::MAX)))
+        self.clock
+            .unwrap_or(UnixSeconds(START + 10 + self.size()))
+            .min(self.stopped_clock.unwrap_or(UnixSeconds(u64::MAX)))
     }
 }

@@ -12,8 +12,10 @@ pub mod mutation;
 pub mod second;
 pub mod signers;
 pub mod story;
+pub mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use cresset_audit::demand::{Demand, Fraction};
 use cresset_audit::replay::Request;
@@ -27,6 +29,7 @@ use cresset_protocol::ids::{ConsortiumId, Country, HubId, KeyPeriod, RosterVersi
 use cresset_protocol::log::bundle::{
     BundleManifest, BundledFile, LAYOUT_VERSION, MANIFEST_PATH, policy_path, roster_path, twin_path,
 };
+use cresset_protocol::log::bundle_signature::SIGNATURE_PATH;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::digest::{consortium_id, roster_digest, roster_signing_bytes};
@@ -226,10 +229,23 @@ pub fn reseal(bundle: &mut InMemory) {
     manifest.files = bundle
         .0
         .iter()
-        .filter(|(path, _)| *path != MANIFEST_PATH)
+        .filter(|(path, _)| ![MANIFEST_PATH, SIGNATURE_PATH].contains(&path.as_str()))
         .map(|(path, content)| BundledFile::of(path, content))
         .collect();
     bundle.0.insert(MANIFEST_PATH.to_owned(), manifest.to_bytes());
+}
+
+/// Writes a bundle as a tar file, with the manifest last, as a hub does.
+pub fn write_archive(bundle: &InMemory, path: &Path) {
+    let mut builder = tar::Builder::new(std::io::BufWriter::new(std::fs::File::create(path).unwrap()));
+    let (manifest, others): (Vec<_>, Vec<_>) = bundle.0.iter().partition(|(name, _)| *name == MANIFEST_PATH);
+    for (name, content) in others.into_iter().chain(manifest) {
+        let mut header = tar::Header::new_ustar();
+        header.set_size(content.len() as u64);
+        header.set_mode(0o644);
+        builder.append_data(&mut header, format!("bundle/{name}"), content.as_slice()).unwrap();
+    }
+    builder.into_inner().unwrap().into_inner().unwrap();
 }
 
 /// Changes the manifest, as a forger would.

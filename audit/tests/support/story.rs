@@ -26,7 +26,7 @@ use cresset_protocol::suite::Suite;
 use sha2::{Digest, Sha256};
 
 use super::log::{Log, Record, START};
-use super::{Consortium, domain, hub_id};
+use super::{COUNTRIES, Consortium, domain, hub_id};
 
 pub const UUID: ObjectUuid = ObjectUuid([0x11; 16]);
 
@@ -38,6 +38,9 @@ pub struct Story {
     pub release: u64,
     /// Indices of its views.
     pub views: Vec<u64>,
+    /// The log that decisions and views are written to, and the object that they are about.
+    pub sender: usize,
+    pub object: ObjectUuid,
 }
 
 impl Story {
@@ -62,7 +65,7 @@ impl Story {
             }
             log.checkpoint();
         }
-        Self { consortium, logs, release: 0, views: Vec::new() }
+        Self { consortium, logs, release: 0, views: Vec::new(), sender: 0, object: UUID }
     }
 
     /// The whole story, with every leaf of Austria confirmed by all.
@@ -96,7 +99,7 @@ impl Story {
             let at = self.view(&view.marking, audience);
             self.views.push(at);
         }
-        self.logs[0].checkpoint();
+        self.logs[self.sender].checkpoint();
     }
 
     /// The RELEASE alone.
@@ -104,7 +107,7 @@ impl Story {
         let share = ReleaseShare {
             kind: KindTag,
             suite: Suite::Hybrid2026,
-            uuid: UUID,
+            uuid: self.object,
             version: ObjectVersion(1),
             roster_version: roster.version(),
             roster_digest: roster.digest(),
@@ -112,25 +115,25 @@ impl Story {
             views,
             audit_digest: Sha256::digest(table).into(),
         };
-        self.release = self.record(0, LeafKind::Private, &share.to_bytes(), table);
+        self.release = self.record(self.sender, LeafKind::Private, &share.to_bytes(), table);
     }
 
     /// Grants these hubs a new audience key, and returns the header for views under it.
     pub fn grant(&mut self, hubs: &[HubId]) -> Vec<u8> {
-        let audience = AudienceId([self.logs[0].size() as u8; 32]);
+        let audience = AudienceId(Sha256::digest(self.logs[self.sender].size().to_be_bytes()).into());
         self.grant_as(audience, hubs);
-        self.logs[0].header(envelope::Addressing::Audience { audience }, Relay::Nobody)
+        self.logs[self.sender].header(envelope::Addressing::Audience { audience }, Relay::Nobody)
     }
 
     pub fn grant_as(&mut self, audience: AudienceId, hubs: &[HubId]) {
-        let (roster, serial) = (self.roster(), GrantSerial(self.logs[0].size()));
+        let (roster, serial) = (self.roster(), GrantSerial(self.logs[self.sender].size()));
         let share = KeyGrantShare {
             kind: KindTag,
             suite: Suite::Hybrid2026.code(),
             audience,
             serial,
             roster_version: roster.version(),
-            members: hubs.iter().copied().chain([hub_id(0)]).collect(),
+            members: hubs.iter().copied().chain([hub_id(self.sender as u8)]).collect(),
             use_until: UnixSeconds(START + 86_400),
             replaces: None,
         };
@@ -140,14 +143,15 @@ impl Story {
             period: KeyPeriod(1),
             count: 4,
         };
-        let header = self.logs[0].header(envelope::Addressing::Grant { audience, serial, stanzas }, Relay::Members);
+        let header =
+            self.logs[self.sender].header(envelope::Addressing::Grant { audience, serial, stanzas }, Relay::Members);
         self.announced(LeafKind::KeyGrant, &codec::encode(&share), &[], header);
     }
 
     /// A view of the last RELEASE: for an audience if it has a header, else for named hubs.
     pub fn view(&mut self, marking: &Marking, header: Option<Vec<u8>>) -> u64 {
         let audit = PublishAudit {
-            release: self.logs[0].leaves[self.release as usize].commitment,
+            release: self.logs[self.sender].leaves[self.release as usize].commitment,
             strictest: Marking::new(Tlp::Red),
         };
         self.view_under(marking, header, &audit.to_bytes())
@@ -155,7 +159,7 @@ impl Story {
 
     pub fn view_under(&mut self, marking: &Marking, header: Option<Vec<u8>>, audit: &[u8]) -> u64 {
         let object = PublishedObject {
-            uuid: UUID,
+            uuid: self.object,
             version: ObjectVersion(1),
             object_root: ObjectRoot([5; 32]),
             padded_count: 8,
@@ -164,22 +168,22 @@ impl Story {
         let share = PublishShare::new(Suite::Hybrid2026, object, marking.clone());
         match header {
             Some(header) => self.announced(LeafKind::Publish, &share.to_bytes(), audit, header),
-            None => self.record(0, LeafKind::Private, &share.to_bytes(), audit),
+            None => self.record(self.sender, LeafKind::Private, &share.to_bytes(), audit),
         }
     }
 
     fn announced(&mut self, kind: LeafKind, share: &[u8], audit: &[u8], header: Vec<u8>) -> u64 {
         let flags = LeafFlags { header_follows: true, ..LeafFlags::default() };
-        self.logs[0].private(Record { kind, flags, share, audit, header: Some(header) })
+        self.logs[self.sender].private(Record { kind, flags, share, audit, header: Some(header) })
     }
 
     pub fn record(&mut self, log: usize, kind: LeafKind, share: &[u8], audit: &[u8]) -> u64 {
         self.logs[log].private(Record { kind, flags: LeafFlags::default(), share, audit, header: None })
     }
 
-    /// A leaf of the first log, for statements.
+    /// A leaf of the sender's log, for statements.
     pub fn leaf(&self, index: u64) -> LeafRef {
-        LeafRef { log: self.logs[0].id, index: LeafIndex(index), leaf: self.logs[0].hash(index) }
+        LeafRef { log: self.logs[self.sender].id, index: LeafIndex(index), leaf: self.logs[self.sender].hash(index) }
     }
 
     /// Every other hub states what became of its view: Luxembourg has the one with TLP:RED.
@@ -270,6 +274,22 @@ pub fn policy(bundles: &[PolicyBundle]) -> PolicyShare {
 
 /// The decisions on an event with one unit of each of three colours, RED for Luxembourg alone.
 pub fn plan(roster: &VerifiedRoster, now_offset: u64) -> ReleasePlan {
+    let markings = [Tlp::Green, Tlp::Amber, Tlp::Red].map(Marking::new);
+    let event = Event { sender: 0, object: UUID, markings: &markings, named: &[1], time: START + now_offset };
+    plan_event(&Engine::baseline().unwrap(), roster, &event)
+}
+
+/// An event as it is published. Hubs are positions in [`COUNTRIES`].
+pub struct Event<'e> {
+    pub sender: usize,
+    pub object: ObjectUuid,
+    /// One for each attribute; the container has the first.
+    pub markings: &'e [Marking],
+    pub named: &'e [u8],
+    pub time: u64,
+}
+
+pub fn plan_event(engine: &Engine, roster: &VerifiedRoster, event: &Event<'_>) -> ReleasePlan {
     let recipients: Vec<Recipient> = roster
         .hubs()
         .iter()
@@ -285,36 +305,31 @@ pub fn plan(roster: &VerifiedRoster, now_offset: u64) -> ReleasePlan {
             refused_by: BTreeSet::new(),
         })
         .collect();
-    let unit = |kind, tlp| Unit {
+    let unit = |kind, marking: &Marking| Unit {
         kind,
         type_name: "ip-dst".to_owned(),
         uuid: None,
-        marking: Marking::new(tlp),
+        marking: marking.clone(),
         attributes: Vec::new(),
     };
     let object = CtiObject {
-        uuid: UUID,
+        uuid: event.object,
         version: ObjectVersion(1),
         media_type: "application/vnd.misp.event+json".to_owned(),
         kind: ObjectKind::Intelligence,
         source: None,
-        marking: Marking::new(Tlp::Green),
-        units: [
-            unit(UnitKind::Container, Tlp::Green),
-            unit(UnitKind::Attribute, Tlp::Green),
-            unit(UnitKind::Attribute, Tlp::Amber),
-            unit(UnitKind::Attribute, Tlp::Red),
-        ]
-        .into_iter()
-        .collect(),
+        marking: event.markings[0].clone(),
+        units: std::iter::once(unit(UnitKind::Container, &event.markings[0]))
+            .chain(event.markings.iter().map(|marking| unit(UnitKind::Attribute, marking)))
+            .collect(),
         native_digest: [2; 32],
     };
-    let addressing = Addressing { to: BTreeSet::from([hub_id(1)]), ..Addressing::default() };
+    let addressing = Addressing { to: event.named.iter().copied().map(hub_id).collect(), ..Addressing::default() };
     let origin = Origin {
-        hub: hub_id(0),
-        country: Country::parse("AT").unwrap(),
-        now: UnixSeconds(START + now_offset),
+        hub: hub_id(event.sender as u8),
+        country: Country::parse(COUNTRIES[event.sender]).unwrap(),
+        now: UnixSeconds(event.time),
         lane: Lane::Normal,
     };
-    plan_release(&Engine::baseline().unwrap(), &object, &recipients, &addressing, &origin).unwrap()
+    plan_release(engine, &object, &recipients, &addressing, &origin).unwrap()
 }

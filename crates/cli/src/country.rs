@@ -14,6 +14,11 @@ pub fn is_member_state(code: &str) -> bool {
     find(MEMBER_STATES, code).is_some()
 }
 
+/// The country's name, if it is a Member State or a known neighbour.
+pub fn name(code: &str) -> Option<&'static str> {
+    find(MEMBER_STATES, code).or_else(|| find(OTHERS, code))
+}
+
 /// The code with its name: `AT, Austria`, or `AU, Australia, not an EU Member State`.
 pub fn describe(code: &str) -> String {
     match (find(MEMBER_STATES, code), find(OTHERS, code)) {

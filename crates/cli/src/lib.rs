@@ -1,5 +1,5 @@
 //! What the command lines of Cresset's programs share: grouped help with examples, shell completions, the form of errors, and plain
-//! names for countries and files. Internal to those programs.
+//! names for countries, files and periods. Internal to those programs.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
@@ -8,6 +8,7 @@ pub mod country;
 mod error;
 mod file_kind;
 mod help;
+pub mod period;
 
 use std::io::Write;
 

@@ -133,6 +133,9 @@ pub enum StoreError {
         /// What differs.
         what: &'static str,
     },
+    /// More files than a verifier reads.
+    #[error("the bundle would have too many files to verify\nhint: export shorter periods with --since and --until")]
+    BundleTooLarge,
     /// The fence holds another value than expected.
     #[error("the fence `{path}` was moved by another writer\nhint: make sure that no second node writes this log")]
     FenceConflict {

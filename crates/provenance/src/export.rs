@@ -1,22 +1,28 @@
-//! Exporting an audit bundle: a directory that `cresset-audit` replays without this hub.
+//! Exporting an audit bundle: a directory or archive that `cresset-audit` replays without this hub.
 //!
 //! The layout is `cresset_protocol::log::bundle`'s; the manifest, which digests every other file, is written last, so that
 //! an interrupted export is no bundle.
 
+mod writer;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path, PathBuf};
+use std::ops::Range;
+use std::path::Path;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, HeaderDigest, LeafIndex, LogId, RosterVersion, TreeSize, UnixSeconds};
 use cresset_protocol::log::bundle::{
-    BundleManifest, BundledFile, BundledLog, LAYOUT_VERSION, LogPaths, MANIFEST_PATH, SUSPENSIONS_PATH, Sidecar,
-    SidecarItem, encode_leaves, leaf_bundles, policy_path, roster_path, twin_path,
+    BundleManifest, BundledLog, LAYOUT_VERSION, LogPaths, SUSPENSIONS_PATH, Sidecar, SidecarItem, encode_leaves,
+    leaf_bundles, policy_path, roster_path, twin_path,
 };
+use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::tile::{TILE_WIDTH, tiles_of};
 
+use self::writer::BundleWriter;
+pub use self::writer::{Destination, UnfinishedBundle};
 use crate::error::{Result, StoreError};
 use crate::logs::{LogRecord, StoredHead};
 use crate::store::Store;
@@ -69,6 +75,15 @@ pub enum BackupSelection {
     LeftOut,
 }
 
+/// Narrows the private records of the own log. Leaves and public records are always complete, because the tree and the
+/// confirmations cannot be verified without them; so are key grants, because a view may use a key that was granted long before.
+pub struct RecordSelection<'f> {
+    /// Records outside this period are left out.
+    pub period: Period,
+    /// Asked, in the order of the log, whether a record of the period is shown.
+    pub filter: &'f mut dyn FnMut(LeafIndex, &Leaf, &Opening) -> Result<bool>,
+}
+
 /// Rows read from the database at a time.
 const ROWS_PER_READ: usize = 1_024;
 
@@ -80,7 +95,21 @@ impl Store {
     /// # Errors
     /// [`StoreError::Foreign`] if `dir` is not empty, I/O errors, the database's.
     pub fn export_bundle(&self, dir: &Path, scope: &BundleScope) -> Result<BundleManifest> {
-        let mut writer = BundleWriter::create(dir)?;
+        let all = RecordSelection { period: Period::default(), filter: &mut |_, _, _| Ok(true) };
+        self.write_bundle(Destination::Directory(dir), scope, all)?.finish()
+    }
+
+    /// Writes all of a bundle but its manifest, so that the caller can sign it first.
+    ///
+    /// # Errors
+    /// As [`Store::export_bundle`], and [`StoreError::BundleTooLarge`].
+    pub fn write_bundle(
+        &self,
+        destination: Destination<'_>,
+        scope: &BundleScope,
+        mut selection: RecordSelection<'_>,
+    ) -> Result<UnfinishedBundle> {
+        let mut writer = BundleWriter::create(destination, scope.created)?;
         let mut records = self.logs()?;
         if let LogSelection::Only(ids) = &scope.logs {
             records.retain(|record| ids.contains(&record.id));
@@ -90,7 +119,7 @@ impl Store {
         let sizes = records.iter().map(|record| self.log_size(&record.id)).collect::<Result<Vec<_>>>()?;
         let mut logs = Vec::new();
         for (record, stored) in records.iter().zip(sizes) {
-            logs.extend(self.export_log(&mut writer, record, stored, scope)?);
+            logs.extend(self.export_log(&mut writer, record, stored, scope, &mut selection)?);
         }
         for of_version in scope.rosters.chunk_by(|(a, _), (b, _)| a == b) {
             for (number, (version, roster)) in of_version.iter().enumerate() {
@@ -104,7 +133,8 @@ impl Store {
         for (digest, bundle) in self.policies()? {
             writer.add(&policy_path(&digest), &bundle)?;
         }
-        writer.finish(scope, logs)
+        let (consortium, created) = (scope.consortium, scope.created);
+        writer.list_in(BundleManifest { layout: LAYOUT_VERSION, consortium, created, logs, files: Vec::new() })
     }
 
     fn export_log(
@@ -113,6 +143,7 @@ impl Store {
         record: &LogRecord,
         stored: TreeSize,
         scope: &BundleScope,
+        selection: &mut RecordSelection<'_>,
     ) -> Result<Option<BundledLog>> {
         let heads = self.heads_over_stored_leaves(&record.id, stored)?;
         let Some(newest) = heads.last() else { return Ok(None) };
@@ -125,10 +156,9 @@ impl Store {
         writer.add(&paths.checkpoint(), newest.note.as_bytes())?;
         self.export_tiles(writer, record, size)?;
         let shows_private = own && scope.openings == OpeningSelection::Private;
-        let private = if shows_private { self.private_openings(&record.id, size)? } else { BTreeMap::new() };
-        self.export_leaves(writer, record, size, &private)?;
+        let withheld = self.export_leaves(writer, record, size, shows_private.then_some(selection))?;
         if shows_private {
-            self.export_audit_parts(writer, record, size)?;
+            self.export_audit_parts(writer, record, size, &withheld)?;
         }
         if scope.backups == BackupSelection::Kept && !own {
             self.export_kept_backups(writer, record, size)?;
@@ -164,36 +194,53 @@ impl Store {
         Ok(())
     }
 
-    fn private_openings(&self, log: &LogId, size: TreeSize) -> Result<BTreeMap<u64, Opening>> {
-        let mut out = BTreeMap::new();
-        let mut from = LeafIndex(0);
-        loop {
-            let page = self.openings(log, from, ROWS_PER_READ)?;
-            let Some((last, _)) = page.last() else { return Ok(out) };
-            from = LeafIndex(last.0 + 1);
-            out.extend(
-                page.into_iter().map(|(index, opening)| (index.0, opening)).filter(|(index, _)| *index < size.0),
-            );
+    /// The leaves of a log that a period covers.
+    fn leaves_in(&self, period: &Period, log: &LogId, size: TreeSize) -> Result<Range<u64>> {
+        if period.is_unbounded() {
+            return Ok(0..size.0);
         }
+        let mut times = Vec::new();
+        for (number, width) in leaf_bundles(size) {
+            let start = number * TILE_WIDTH;
+            times.extend(self.entries(log, start..start + width)?.iter().map(|entry| entry.leaf.time));
+        }
+        Ok(period.leaves(times))
     }
 
+    /// Returns the leaves whose private opening is held and was left out.
     fn export_leaves(
         &self,
         writer: &mut BundleWriter,
         record: &LogRecord,
         size: TreeSize,
-        private: &BTreeMap<u64, Opening>,
-    ) -> Result<()> {
+        mut selection: Option<&mut RecordSelection<'_>>,
+    ) -> Result<BTreeSet<u64>> {
         let paths = LogPaths(record.id);
+        let period = selection.as_ref().map_or(Ok(0..0), |shown| self.leaves_in(&shown.period, &record.id, size))?;
+        let mut withheld = BTreeSet::new();
         for (number, width) in leaf_bundles(size) {
             let start = number * TILE_WIDTH;
             let entries = self.entries(&record.id, start..start + width)?;
             let leaves: Vec<Leaf> = entries.iter().map(|entry| entry.leaf).collect();
             writer.add(&paths.leaves(number, width), &encode_leaves(&leaves))?;
+            let mut private: BTreeMap<LeafIndex, Opening> = BTreeMap::new();
+            if selection.is_some() {
+                private.extend(self.openings(&record.id, LeafIndex(start), leaves.len())?);
+            }
             let mut items = Vec::new();
             for (position, entry) in (0u8..=u8::MAX).zip(entries) {
-                let private = private.get(&(start + u64::from(position))).cloned();
-                let item = SidecarItem { position, header: entry.header, opening: entry.opening.or(private) };
+                let index = LeafIndex(start + u64::from(position));
+                let mut item = SidecarItem { position, header: entry.header, opening: entry.opening };
+                if let (None, Some(opening), Some(selection)) = (&item.opening, private.remove(&index), &mut selection)
+                {
+                    let is_shown = entry.leaf.kind == LeafKind::KeyGrant
+                        || (period.contains(&index.0) && (selection.filter)(index, &entry.leaf, &opening)?);
+                    if is_shown {
+                        item.opening = Some(opening);
+                    } else {
+                        withheld.insert(index.0);
+                    }
+                }
                 if item.header.is_some() || item.opening.is_some() {
                     items.push(item);
                 }
@@ -202,7 +249,7 @@ impl Store {
                 writer.add(&paths.sidecar(number, width), &Sidecar { items }.to_bytes())?;
             }
         }
-        Ok(())
+        Ok(withheld)
     }
 
     fn export_kept_backups(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
@@ -220,58 +267,22 @@ impl Store {
         Ok(())
     }
 
-    fn export_audit_parts(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
+    fn export_audit_parts(
+        &self,
+        writer: &mut BundleWriter,
+        record: &LogRecord,
+        size: TreeSize,
+        withheld: &BTreeSet<u64>,
+    ) -> Result<()> {
         let mut from = LeafIndex(0);
         loop {
             // One at a time: the audit part of a RELEASE may have megabytes.
             let page = self.audit_parts(&record.id, from, 1)?;
             let Some((index, audit)) = page.first().filter(|(index, _)| index.0 < size.0) else { return Ok(()) };
-            writer.add(&LogPaths(record.id).audit(*index), &codec::encode(audit))?;
+            if !withheld.contains(&index.0) {
+                writer.add(&LogPaths(record.id).audit(*index), &codec::encode(audit))?;
+            }
             from = LeafIndex(index.0 + 1);
         }
-    }
-}
-
-/// Writes files below one directory and remembers their digests.
-struct BundleWriter {
-    dir: PathBuf,
-    files: BTreeMap<String, BundledFile>,
-}
-
-impl BundleWriter {
-    fn create(dir: &Path) -> Result<Self> {
-        std::fs::create_dir_all(dir).map_err(StoreError::io(dir))?;
-        let occupied = std::fs::read_dir(dir).map_err(StoreError::io(dir))?.next().is_some();
-        if occupied {
-            return Err(StoreError::Foreign { what: "file in the directory to export to" });
-        }
-        Ok(Self { dir: dir.to_owned(), files: BTreeMap::new() })
-    }
-
-    fn add(&mut self, path: &str, content: &[u8]) -> Result<()> {
-        self.write(path, content)?;
-        self.files.insert(path.to_owned(), BundledFile::of(path, content));
-        Ok(())
-    }
-
-    fn write(&self, path: &str, content: &[u8]) -> Result<()> {
-        // Paths are of our own making; a component that leads elsewhere would be a bug worth stopping at.
-        let plain = Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
-        let full = self.dir.join(path);
-        let parent = full.parent().filter(|_| plain).ok_or(StoreError::Inconsistent { what: "bundle path" })?;
-        std::fs::create_dir_all(parent).map_err(StoreError::io(parent))?;
-        std::fs::write(&full, content).map_err(StoreError::io(&full))
-    }
-
-    fn finish(self, scope: &BundleScope, logs: Vec<BundledLog>) -> Result<BundleManifest> {
-        let manifest = BundleManifest {
-            layout: LAYOUT_VERSION,
-            consortium: scope.consortium,
-            created: scope.created,
-            logs,
-            files: self.files.values().cloned().collect(),
-        };
-        self.write(MANIFEST_PATH, &manifest.to_bytes())?;
-        Ok(manifest)
     }
 }

@@ -1,8 +1,10 @@
 //! `cresset export`: an audit bundle.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
+use cresset_cli::period;
+use cresset_protocol::ids::UnixSeconds;
 
 use super::client::{Client, Query};
 use super::exit_code::ExitCode;
@@ -12,17 +14,35 @@ use crate::control::export::{ExportAnswer, ExportRequest};
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArguments {
-    /// A new directory. The running hub writes it, so it must be allowed to.
+    /// A new archive, if the name ends in `.tar`, else a new directory. The running hub writes it, so it must be allowed to.
+    #[arg(value_name = "PATH")]
     pub(crate) directory: PathBuf,
     /// Export the private records of this earlier generation of the hub's log instead of the current one.
     #[arg(long, value_name = "NUMBER")]
     pub(crate) generation: Option<u32>,
+    /// Leave out private records before this time: 2026, 2026-03, 2026-03-31 (UTC), RFC 3339 or Unix time.
+    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    pub(crate) since: Option<UnixSeconds>,
+    /// Leave out private records after this time. A year, month or day counts in full.
+    #[arg(long, value_name = "TIME", value_parser = period::end)]
+    pub(crate) until: Option<UnixSeconds>,
+    /// Export only the private records that concern this hub: releases to it and receipts of its objects. Repeatable.
+    #[arg(long, value_name = "HUB", visible_alias = "concerning")]
+    pub(crate) hub: Vec<String>,
 }
 
-pub(super) fn run(client: &Client, directory: &Path, generation: Option<u32>, output: Output) -> Outcome {
+pub(super) fn run(client: &Client, arguments: &ExportArguments, output: Output) -> Outcome {
+    let directory = &arguments.directory;
     // The daemon has another working directory than the person who asks.
     let absolute = std::path::absolute(directory).map_err(|source| CommandError::file(directory, source))?;
-    let request = ExportRequest { directory: absolute.to_string_lossy().into_owned(), generation };
+    let request = ExportRequest {
+        directory: absolute.to_string_lossy().into_owned(),
+        generation: arguments.generation,
+        archive: directory.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")),
+        since: arguments.since.map(|time| time.0),
+        until: arguments.until.map(|time| time.0),
+        hubs: arguments.hub.clone(),
+    };
     let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
     let answer: ExportAnswer =
         block_on(client.post("/v1/export", Query::default(), body)).map_err(CommandError::with_write_hint)?;

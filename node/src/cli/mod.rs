@@ -225,7 +225,7 @@ pub(crate) enum Command {
     Renew(RenewArguments),
     /// Rebuild a lost data directory from the other hubs.
     Recover(RecoverArguments),
-    /// Export the logs as a bundle for an auditor.
+    /// Export the logs as a signed bundle for an auditor.
     Export(ExportArguments),
     /// Make an incremental backup, also while the hub runs.
     Backup(BackupArguments),
@@ -294,7 +294,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Recover(arguments) => recover::run(&as_owner(config)?, arguments, output),
         Command::Backup(arguments) => backup::backup(&Config::load(config)?, arguments, output),
         Command::Restore(arguments) => backup::restore(&as_owner(config)?, arguments, output),
-        Command::Export(arguments) => export::run(&client(config)?, &arguments.directory, arguments.generation, output),
+        Command::Export(arguments) => export::run(&client(config)?, arguments, output),
     }
 }
 

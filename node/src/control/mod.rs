@@ -119,12 +119,7 @@ impl Control {
             logs: logs.clone(),
         };
         let list = ObjectList { catalog: services.catalog.clone(), membership: services.log.membership.clone() };
-        let export = Export {
-            me: services.log.me,
-            store: services.log.store.clone(),
-            membership: services.log.membership.clone(),
-            log: services.log.clone(),
-        };
+        let export = Export { lifecycle: services.lifecycle.clone() };
         let recovery = Recovery {
             store: services.log.store.clone(),
             log: services.log.clone(),

@@ -58,6 +58,7 @@ impl Lifecycle {
     }
 }
 
+pub mod audit_bundle;
 mod common_prefix;
 pub mod current_log;
 pub mod enrol;

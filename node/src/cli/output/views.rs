@@ -182,5 +182,7 @@ pub(crate) fn roster(answer: &RosterAnswer) -> String {
 /// A written bundle.
 pub(crate) fn export(answer: &ExportAnswer) -> String {
     let directory = clean(&answer.directory);
-    format!("Wrote {} leaves in {} files to {directory}\n", answer.leaves, answer.files)
+    let signed = if answer.signed { ", signed by this hub" } else { "" };
+    let warnings: String = answer.warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect();
+    format!("Wrote {} leaves in {} files to {directory}{signed}\n{warnings}", answer.leaves, answer.files)
 }

@@ -1,6 +1,11 @@
 //! The built command: exit codes, the result's name, and files that are no bundle.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
+mod archives;
+mod months;
+mod page;
+mod questions;
+#[path = "../support/mod.rs"]
 mod support;
 
 use std::fs::Permissions;
@@ -98,7 +103,7 @@ fn a_usage_mistake_gets_cause_and_remedy_and_no_verdict() {
     std::fs::write(at("at.zip"), b"PK\x03\x04").unwrap();
     refused("at.zip", "is an archive", "unpack it");
     std::fs::write(at("at.tar"), [&[0; 257][..], b"ustar"].concat()).unwrap();
-    refused("at.tar", "is an archive", "unpack it");
+    refused("at.tar", "is damaged", "copy the archive again");
     std::fs::create_dir(at("empty")).unwrap();
     refused("empty", "no manifest.cbor", "cresset export");
     std::fs::remove_file(at("interrupted/manifest.cbor")).unwrap();

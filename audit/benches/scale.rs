@@ -1,0 +1,128 @@
+//! Time and peak memory of `cresset-audit` on a large archive, and on one of a tenth of the size.
+//!
+//! `cargo bench -p cresset-audit --bench scale -- [LEAVES] [DIRECTORY]`; the archives stay in DIRECTORY if it is given.
+//!
+//! A tenth of the leaves are RELEASE records of the audited hub, each with several decisions. As many decisions as there are
+//! releases have inputs that never repeat, so the policy engine's cache cannot answer them. The other hubs' logs are mirrors; the
+//! audited hub has logged a receipt for each of their views. There is a checkpoint for every 125 leaves.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "benches fail loudly")]
+
+#[path = "../tests/support/mod.rs"]
+mod support;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use cresset_protocol::envelope::{Addressing, Relay, header_digest_of_wire};
+use cresset_protocol::ids::{AudienceId, Binding, Commitment, LeafIndex, UnixSeconds};
+use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
+use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
+use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+
+use support::traffic::Traffic;
+
+const LEAVES_DEFAULT: u64 = 1_000_000;
+/// Leaves of all four logs between two heartbeats.
+const ROUND_LEAVES: u64 = 1_000;
+const ROUND_RELEASES: u64 = ROUND_LEAVES / 10;
+/// A release of one marking has four decisions: three recipients, and who may relay it.
+const UNIQUE_EVERY: u64 = 4;
+
+const SECONDS_TARGET: f64 = 60.0;
+const MIB_TARGET: u64 = 256;
+const GROWTH_TARGET: f64 = 12.0;
+
+fn main() {
+    let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
+    let leaves = arguments.next().map_or(LEAVES_DEFAULT, |leaves| leaves.parse().expect("a number of leaves"));
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = arguments.next().map_or_else(|| temporary.path().to_owned(), PathBuf::from);
+    let mut traffic = Traffic::begin();
+    let [small, large] = [leaves / 10, leaves].map(|leaves| {
+        grow(&mut traffic, leaves);
+        let archive = directory.join(format!("{leaves}.tar"));
+        support::write_archive(&traffic.export(0), &archive);
+        archive
+    });
+    let consortium = traffic.story.consortium.id.to_string();
+    drop(traffic);
+
+    let result = directory.join("result");
+    let [(small_seconds, _), (seconds, mib)] = [&small, &large].map(|archive| {
+        let (seconds, mib) = measure(&["replay", "--json"], archive, &consortium, &result);
+        println!("replay of {}: {seconds:.1} s, {mib} MiB", describe(&result, archive));
+        (seconds, mib)
+    });
+    println!("the larger: {seconds:.1} s (target {SECONDS_TARGET}), {mib} MiB (target {MIB_TARGET})");
+    println!("ten times the bundle takes {:.1} times as long (target {GROWTH_TARGET})", seconds / small_seconds);
+    let (seconds, mib) = measure(&["releases", "--csv"], &large, &consortium, &result);
+    println!("all its releases as CSV: {seconds:.1} s, {mib} MiB");
+}
+
+fn grow(traffic: &mut Traffic, leaves: u64) {
+    let size = |traffic: &Traffic| traffic.story.logs.iter().map(|log| log.size()).sum::<u64>();
+    while size(traffic) < leaves {
+        let end = size(traffic) + ROUND_LEAVES;
+        for number in 0..ROUND_RELEASES {
+            let unique = (number % UNIQUE_EVERY == 0).then(|| UnixSeconds(traffic.now + 1_000_000_000 + number));
+            let green = Marking::stated(Handling { destroy_by: unique, ..Handling::new(Tlp::Green) }).unwrap();
+            match number % 20 {
+                1 => traffic.share(0, &[green, Marking::new(Tlp::Red)], &[1]),
+                2 | 3 => traffic.share(0, &[green, Marking::new(Tlp::Amber)], &[1, 2]),
+                _ => traffic.share(0, &[green], &[]),
+            };
+        }
+        // Two leaves each; the heartbeat adds eight.
+        for number in 0..(end - 8 - size(traffic)).div_ceil(2) {
+            mirrored_release(traffic, 1 + number as usize % 3);
+        }
+        traffic.heartbeat();
+        traffic.set_clocks(traffic.now + 600);
+    }
+}
+
+/// Another hub's release as a mirror has it: a PRIVATE leaf, and a PUBLISH with its header.
+fn mirrored_release(traffic: &mut Traffic, hub: usize) {
+    let log = &mut traffic.story.logs[hub];
+    log.noise(1);
+    let header = log.header(Addressing::Audience { audience: AudienceId([1; 32]) }, Relay::Members);
+    let leaf = Leaf {
+        kind: LeafKind::Publish,
+        flags: LeafFlags { header_follows: true, ..LeafFlags::default() },
+        time: log.now(),
+        commitment: Commitment(log.hash(log.size() - 1).0),
+        binding: Binding(header_digest_of_wire(&header, &log.consortium, &log.id).unwrap().0),
+    };
+    let target = LeafRef { log: log.id, index: LeafIndex(log.push(leaf, Some(header), None)), leaf: leaf.hash() };
+    traffic.waiting[0].push(Statement::Receive { target, outcome: Outcome::Admitted, at: leaf.time, reason: None });
+}
+
+/// Seconds and peak resident MiB of one run, which must come out WITNESSED.
+fn measure(arguments: &[&str], archive: &Path, consortium: &str, result: &Path) -> (f64, u64) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-audit"));
+    command.args(arguments).arg(archive).args(["--consortium", consortium]);
+    let start = Instant::now();
+    let mut child = command.stdout(std::fs::File::create(result).unwrap()).stderr(Stdio::null()).spawn().unwrap();
+    let mut peak_kib = 0;
+    let status = loop {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
+        peak_kib = peak.unwrap_or(peak_kib);
+        match child.try_wait().unwrap() {
+            Some(status) => break status,
+            None => std::thread::sleep(Duration::from_millis(10)),
+        }
+    };
+    assert!(status.success(), "{command:?} ended with {status}");
+    (start.elapsed().as_secs_f64(), u64::div_ceil(peak_kib, 1_024))
+}
+
+fn describe(result: &Path, archive: &Path) -> String {
+    let report: serde_json::Value = serde_json::from_slice(&std::fs::read(result).unwrap()).unwrap();
+    let logs = report["logs"].as_array().unwrap();
+    let sum = |pointer| logs.iter().map(|log| log.pointer(pointer).unwrap().as_u64().unwrap()).sum::<u64>();
+    let (leaves, releases, decisions) = (sum("/size"), sum("/records/releases_confirmed"), sum("/records/decisions"));
+    let (checkpoints, mib) = (sum("/checkpoints"), archive.metadata().unwrap().len() >> 20);
+    format!("{leaves} leaves, {releases} releases, {decisions} decisions, {checkpoints} checkpoints ({mib} MiB)")
+}

@@ -1,0 +1,156 @@
+//! A bundle in one tar file, read in place: nothing is unpacked, so no name in it reaches the file system.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
+
+use cresset_protocol::limits::BUNDLE_FILES_MAX;
+use cresset_protocol::log::bundle::MANIFEST_PATH;
+use thiserror::Error;
+
+use crate::source::{Source, SourceError, may_be_in_bundle};
+use crate::words::plain;
+
+/// Entries of an archive: the files of a bundle, their directories, and what archivers add.
+const ENTRIES_MAX: usize = 2 * BUNDLE_FILES_MAX;
+/// Longest name that can be a bundle's file.
+const NAME_BYTES_MAX: usize = 512;
+/// Headers of one entry, with long names and extended attributes, which the tar library reads into memory.
+const HEADER_BYTES_MAX: usize = 64 << 10;
+
+/// A bundle in an uncompressed tar file.
+#[derive(Debug)]
+pub struct Archive {
+    file: File,
+    /// Ascending by path, relative to the manifest's directory.
+    members: Vec<Member>,
+}
+
+#[derive(Debug)]
+struct Member {
+    path: String,
+    offset: u64,
+    bytes: u64,
+}
+
+impl Archive {
+    /// Reads the archive's table of contents. The bundle may be in any directory of it.
+    ///
+    /// # Errors
+    /// An [`ArchiveError`].
+    pub fn open(path: &Path) -> Result<Self, ArchiveError> {
+        let file = File::open(path).map_err(|error| ArchiveError::Io(error.kind()))?;
+        let mut members = regular_files(&file)?;
+        let is_directory = |root: &&str| root.is_empty() || root.ends_with('/');
+        let mut roots =
+            members.iter().filter_map(|member| member.path.strip_suffix(MANIFEST_PATH).filter(is_directory));
+        let root = roots.next().ok_or(ArchiveError::NoManifest)?.to_owned();
+        if roots.any(|other| other != root) {
+            return Err(ArchiveError::SeveralBundles);
+        }
+        members.retain_mut(|member| {
+            let Some(path) = member.path.strip_prefix(&root) else { return false };
+            member.path = path.to_owned();
+            member.path.split('/').enumerate().all(|(depth, name)| may_be_in_bundle(name, depth))
+        });
+        members.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        // Tools disagree on which of two entries counts.
+        if let Some([twice, ..]) = members.chunk_by(|a, b| a.path == b.path).find(|same| same.len() > 1) {
+            return Err(ArchiveError::Duplicate(plain(&twice.path)));
+        }
+        Ok(Self { file, members })
+    }
+}
+
+fn regular_files(file: &File) -> Result<Vec<Member>, ArchiveError> {
+    let size = file.metadata().map_err(|error| ArchiveError::Io(error.kind()))?.len();
+    let budget = Cell::new(HEADER_BYTES_MAX);
+    let mut archive = tar::Archive::new(Budgeted { file, budget: &budget });
+    let (mut members, mut end) = (Vec::new(), 0);
+    for (count, entry) in archive.entries_with_seek().map_err(|_| ArchiveError::Damaged(0))?.enumerate() {
+        let entry = entry.map_err(|_| ArchiveError::Damaged(end))?;
+        budget.set(HEADER_BYTES_MAX);
+        if count == ENTRIES_MAX {
+            return Err(ArchiveError::TooMany);
+        }
+        let (offset, bytes) = (entry.raw_file_position(), entry.size());
+        end = offset.saturating_add(bytes);
+        if end > size {
+            return Err(ArchiveError::Damaged(size));
+        }
+        let name = entry.path_bytes();
+        if let Ok(name) = std::str::from_utf8(&name)
+            && name.len() <= NAME_BYTES_MAX
+            && entry.header().entry_type().is_file()
+        {
+            members.push(Member { path: name.trim_start_matches("./").to_owned(), offset, bytes });
+        }
+    }
+    Ok(members)
+}
+
+impl Source for Archive {
+    fn paths(&self, max: usize) -> Result<BTreeSet<String>, SourceError> {
+        if self.members.len() > max {
+            return Err(SourceError::TooMany(max));
+        }
+        Ok(self.members.iter().map(|member| member.path.clone()).collect())
+    }
+
+    fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
+        let failed = |kind| SourceError::Io { path: path.to_owned(), kind };
+        let at = self.members.binary_search_by(|member| member.path.as_str().cmp(path));
+        let member = at.ok().and_then(|at| self.members.get(at)).ok_or_else(|| failed(io::ErrorKind::NotFound))?;
+        let bytes = usize::try_from(member.bytes).ok().filter(|bytes| *bytes <= max);
+        let mut content = vec![0; bytes.ok_or_else(|| SourceError::TooLarge { path: path.to_owned(), max })?];
+        let mut file = &self.file;
+        let read = file.seek(SeekFrom::Start(member.offset)).and_then(|_| file.read_exact(&mut content));
+        read.map(|()| content).map_err(|error| failed(error.kind()))
+    }
+}
+
+/// Fails once more bytes are read than the budget allows. Seeking is free.
+struct Budgeted<'b> {
+    file: &'b File,
+    budget: &'b Cell<usize>,
+}
+
+impl Read for Budgeted<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.file.read(buffer)?;
+        self.budget.set(self.budget.get().checked_sub(read).ok_or(io::ErrorKind::InvalidData)?);
+        Ok(read)
+    }
+}
+
+impl Seek for Budgeted<'_> {
+    fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        self.file.seek(position)
+    }
+}
+
+/// Why a file is not a readable bundle archive.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ArchiveError {
+    /// The medium fails.
+    #[error("cannot be read: {0}")]
+    Io(io::ErrorKind),
+    /// A header is broken, or the file ends inside an entry.
+    #[error("is damaged or cut short after byte {0}")]
+    Damaged(u64),
+    /// Hubs write the manifest last.
+    #[error("is cut short, or is not a bundle: it has no {MANIFEST_PATH}")]
+    NoManifest,
+    /// More than one manifest.
+    #[error("holds several bundles")]
+    SeveralBundles,
+    /// One path, two entries.
+    #[error("holds `{0}` twice")]
+    Duplicate(String),
+    /// More entries than a bundle can have.
+    #[error("has more than {ENTRIES_MAX} entries")]
+    TooMany,
+}

@@ -1,0 +1,133 @@
+//! `cresset-audit releases`, `journey`, `members` and `policies`.
+
+use anyhow::Result;
+use clap::Args;
+use cresset_audit::questions::{Format, Question, QuestionError, ReleaseFilter};
+use cresset_audit::replay::Keep;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+
+use super::streams::print_with;
+use super::terms::Audit;
+use crate::locate::Misuse;
+
+#[derive(Args)]
+pub(super) struct Releases {
+    /// The sender: country, domain or id. Repeatable.
+    #[arg(long, value_name = "HUB", value_delimiter = ',')]
+    from: Vec<String>,
+    /// The recipient. Repeatable.
+    #[arg(long, value_name = "HUB", value_delimiter = ',')]
+    to: Vec<String>,
+    /// The strictest label in what the recipient got: clear, green, amber, amber+strict or red. Repeatable.
+    #[arg(long, value_name = "LABEL", value_delimiter = ',', value_parser = parse_tlp)]
+    tlp: Vec<Tlp>,
+    /// Only recipients that the publisher did not name.
+    #[arg(long)]
+    unnamed: bool,
+    #[command(flatten)]
+    asked: Asked,
+}
+
+#[derive(Args)]
+pub(super) struct Journey {
+    /// The object, such as the UUID of a MISP event.
+    #[arg(value_name = "UUID", value_parser = ObjectUuid::parse_hyphenated)]
+    object: ObjectUuid,
+    #[command(flatten)]
+    asked: Asked,
+}
+
+#[derive(Args)]
+pub(super) struct Members {
+    #[command(flatten)]
+    asked: Asked,
+}
+
+#[derive(Args)]
+pub(super) struct Policies {
+    /// List the rules of those policies, in their own words.
+    #[arg(long)]
+    rules: bool,
+    #[command(flatten)]
+    asked: Asked,
+}
+
+/// What every question takes.
+#[derive(Args)]
+struct Asked {
+    #[command(flatten)]
+    audit: Audit,
+    /// Print every column as CSV; the summary and the evidence go to standard error.
+    #[arg(long)]
+    csv: bool,
+    /// Show what the records claim even if the verdict is INVALID or DIVERGED.
+    #[arg(long)]
+    unverified: bool,
+}
+
+impl Releases {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        let Self { from, to, tlp, unnamed, mut asked } = self;
+        // Without a sender's own bundle, "nothing" must not pass for an answer.
+        asked.audit.terms.hub.extend(from.iter().cloned());
+        // Nor may a bundle that was limited to one recipient answer for another.
+        let concerning = &mut asked.audit.concerning;
+        if !concerning.is_empty() && (from.is_empty() || from.iter().any(|hub| !concerning.contains(hub))) {
+            concerning.extend(to.iter().filter(|hub| !concerning.contains(hub)).cloned().collect::<Vec<_>>());
+        }
+        let period = asked.audit.period();
+        asked.run(&Question::Releases(ReleaseFilter { from, to, period, tlp, unnamed }), json)
+    }
+}
+
+impl Journey {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        self.asked.run(&Question::Journey(self.object), json)
+    }
+}
+
+impl Members {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        let question = Question::Members(self.asked.audit.period());
+        self.asked.run(&question, json)
+    }
+}
+
+impl Policies {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        let question = if self.rules { Question::Rules } else { Question::Policies };
+        let question = question(self.asked.audit.period(), self.asked.audit.terms.hub.clone());
+        self.asked.run(&question, json)
+    }
+}
+
+impl Asked {
+    fn run(mut self, question: &Question, json: bool) -> Result<u8> {
+        let format = match (json, self.csv) {
+            (true, true) => return Err(Misuse::usage("--json and --csv exclude each other", "choose one").into()),
+            (true, false) => Format::Json,
+            (false, true) => Format::Csv,
+            (false, false) => Format::Table,
+        };
+        self.audit.terms.public_only |= question.needs() == Keep::Rosters;
+        let examined = self.audit.examine(question.needs())?;
+        let answer = question.answer(&examined, self.unverified).map_err(|error| match &error {
+            QuestionError::UnknownObject(cause) => {
+                Misuse::not_found(cause, "check the UUID, and add its owner's bundle for the time of its release")
+            }
+            _ => Misuse::usage(&error.to_string(), "name a hub by its country code or its domain"),
+        })?;
+        print_with(|out| answer.write(format, out))?;
+        if format == Format::Csv {
+            eprint!("{}", answer.remarks());
+        }
+        Ok(examined.report.verdict().exit_code_for(self.audit.require))
+    }
+}
+
+fn parse_tlp(text: &str) -> Result<Tlp, &'static str> {
+    let name = text.to_ascii_uppercase().replace('-', "+").replace("WHITE", "CLEAR");
+    let label = format!("TLP:{}", name.trim_start_matches("TLP:"));
+    Tlp::ALL.into_iter().find(|tlp| tlp.label() == label).ok_or("write clear, green, amber, amber+strict or red")
+}

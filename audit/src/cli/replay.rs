@@ -1,0 +1,46 @@
+//! `cresset-audit replay`: the verdict, as text, JSON or a page.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use cresset_audit::page;
+use cresset_audit::replay::Keep;
+
+use super::streams::print;
+use super::terms::Audit;
+
+#[derive(Args)]
+pub(super) struct Replay {
+    #[command(flatten)]
+    audit: Audit,
+    /// Write the readable report to a file.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+    /// Write a summary for decision makers: one printable page that needs no network.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+impl Replay {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        let examined = self.audit.examine(if self.html.is_some() { Keep::Releases } else { Keep::Nothing })?;
+        let report = &examined.report;
+        self.report.as_deref().map(|path| write(path, &report.to_text())).transpose()?;
+        self.html.as_deref().map(|path| write(path, &page::render(&examined))).transpose()?;
+        let result = || format!("{} result sha256:{}\n", report.verdict(), report.digest());
+        if json {
+            print(&report.to_json())?;
+            eprint!("{}", result());
+        } else if self.report.is_some() || self.html.is_some() {
+            print(&result())?;
+        } else {
+            print(&report.to_text())?;
+        }
+        Ok(report.verdict().exit_code_for(self.audit.require))
+    }
+}
+
+fn write(path: &Path, text: &str) -> Result<()> {
+    std::fs::write(path, text).with_context(|| format!("cannot write `{}`", path.display()))
+}

@@ -1,0 +1,31 @@
+//! Reading small files, and writing to stdout.
+
+use std::io::{BufWriter, Read, Write};
+use std::path::Path;
+
+use anyhow::{Context, Result, bail};
+
+/// Reads a file, no further than its limit.
+pub(super) fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
+    let unreadable = || format!("cannot read `{}`", path.display());
+    let file = std::fs::File::open(path).with_context(unreadable)?;
+    let mut bytes = Vec::new();
+    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;
+    if bytes.len() > bytes_max {
+        bail!("`{}` is longer than {bytes_max} bytes", path.display());
+    }
+    Ok(bytes)
+}
+
+pub(super) fn print(text: &str) -> Result<()> {
+    print_with(|out| out.write_all(text.as_bytes()))
+}
+
+pub(super) fn print_with(write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<()> {
+    let mut out = BufWriter::new(std::io::stdout().lock());
+    match write(&mut out).and_then(|()| out.flush()) {
+        // Whoever reads only the beginning has what they want; the exit code still counts.
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        other => other.context("cannot write to stdout"),
+    }
+}

@@ -1,0 +1,135 @@
+//! The options of every command that replays bundles, and the replay itself.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use clap::Args;
+use cresset_audit::demand::{Demand, Fraction, POLICY_FILE_BYTES_MAX, WitnessPolicy};
+use cresset_audit::progress::Stage;
+use cresset_audit::replay::{Examined, Keep, Options, Request, examine};
+use cresset_audit::source::Source;
+use cresset_audit::verdict::Required;
+use cresset_cli::period;
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::log::bundle_signature::Period;
+use cresset_protocol::membership::spoken::read_consortium_id;
+use indicatif::{ProgressBar, ProgressStyle};
+
+use super::streams::read;
+use crate::locate::{Misuse, locate};
+
+/// Longest file that is read as a consortium id.
+const ID_FILE_BYTES_MAX: usize = 256;
+
+/// The bundles, and what is demanded of them.
+#[derive(Args)]
+pub(super) struct Audit {
+    /// Archives or directories that `cresset export` wrote.
+    #[arg(required = true, value_name = "BUNDLE")]
+    bundles: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(super) terms: Terms,
+    /// Start of the audited period: 2026, 2026-03, 2026-03-31 (UTC), RFC 3339 or Unix time. Earlier private records may be missing.
+    #[arg(long, value_name = "TIME", value_parser = period::start)]
+    since: Option<UnixSeconds>,
+    /// Accept bundles that were exported with `--hub HUB`, and so have only the records that concern this hub.
+    #[arg(long, value_name = "HUB")]
+    pub(super) concerning: Vec<String>,
+    /// Exit with 0 for this verdict or a better one.
+    #[arg(long, value_name = "LEVEL")]
+    pub(super) require: Option<Required>,
+}
+
+#[derive(Args)]
+pub(super) struct Terms {
+    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file. Without it the result is UNANCHORED.
+    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
+    consortium: Option<ConsortiumId>,
+    /// Witness policy (C2SP tlog-policy): which hubs must have confirmed a log.
+    #[arg(long, value_name = "FILE", conflicts_with = "confirmed_by")]
+    policy: Option<PathBuf>,
+    /// Fraction of the other Member States that must have confirmed a log.
+    #[arg(long, value_name = "FRACTION", default_value = "majority")]
+    confirmed_by: Fraction,
+    /// Audit only the public records; the bundle need not contain the hub's private ones.
+    #[arg(long)]
+    pub(super) public_only: bool,
+    /// End of the audited period; a year, month or day counts in full. Later log entries may be missing or unconfirmed.
+    #[arg(long, value_name = "TIME", value_parser = period::end)]
+    until: Option<UnixSeconds>,
+    /// The audited hub: domain, country or id. Its own bundle must be given [default: the hubs that exported the bundles].
+    #[arg(long, value_name = "HUB")]
+    pub(super) hub: Vec<String>,
+}
+
+impl Audit {
+    pub(super) fn period(&self) -> Period {
+        Period { since: self.since, until: self.terms.until }
+    }
+
+    /// Replays the bundles, with a progress bar if stderr is a terminal.
+    pub(super) fn examine(&self, keep: Keep) -> Result<Examined> {
+        if self.since.zip(self.terms.until).is_some_and(|(since, until)| since > until) {
+            return Err(Misuse::usage("the period ends before it begins", "swap --since and --until").into());
+        }
+        let located: Vec<_> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
+        let request = self.terms.request(located.iter().map(|source| &**source).collect())?;
+        let style = ProgressStyle::with_template("{prefix:17} {wide_bar} {human_pos}/{human_len}, {eta} left")?;
+        let bar = ProgressBar::no_length().with_style(style);
+        let observer = |stage, done, total| {
+            if bar.length() != Some(total) || done < bar.position() {
+                bar.reset();
+                bar.set_length(total);
+                bar.set_prefix(if stage == Stage::Files { "Checking files" } else { "Replaying leaves" });
+            }
+            bar.set_position(done);
+        };
+        let options =
+            Options { since: self.since, concerning: self.concerning.clone(), keep, observer: Some(&observer) };
+        let examined = examine(&request, &options);
+        bar.finish_and_clear();
+        let examined = examined.map_err(|unreadable| {
+            let path = self.bundles.get(unreadable.position).map_or(Path::new(""), PathBuf::as_path);
+            Misuse::unreadable(path, &unreadable.fault)
+        })?;
+        if (1..self.bundles.len()).contains(&examined.report.bundles.len()) {
+            eprintln!("note: the same bundle was named more than once, and counts once");
+        }
+        Ok(examined)
+    }
+}
+
+impl Terms {
+    pub(super) fn request<'s>(&self, sources: Vec<&'s dyn Source>) -> Result<Request<'s>> {
+        let demand = match &self.policy {
+            Some(path) => Demand::Policy(WitnessPolicy::parse(&read_policy(path)?)?),
+            None => Demand::Fraction(self.confirmed_by),
+        };
+        Ok(Request {
+            sources,
+            consortium: self.consortium,
+            demand,
+            public_only: self.public_only,
+            until: self.until,
+            hubs: self.hub.clone(),
+        })
+    }
+}
+
+fn read_policy(path: &Path) -> Result<String> {
+    let bytes = read(path, POLICY_FILE_BYTES_MAX)?;
+    // Octets beyond ASCII are opaque to the format; names that differ in them must go on differing.
+    Ok(bytes.iter().map(|b| char::from(*b)).collect())
+}
+
+/// The text counts first: a file that is named like another id must not replace it.
+pub(super) fn parse_consortium(text: &str) -> Result<ConsortiumId, String> {
+    let id = match read_consortium_id(text) {
+        Err(_) if Path::new(text).is_file() => {
+            let bytes = read(Path::new(text), ID_FILE_BYTES_MAX).map_err(|error| format!("{error:#}"))?;
+            read_consortium_id(&String::from_utf8_lossy(&bytes))
+        }
+        id => id,
+    };
+    id.map_err(|error| error.to_string())
+}

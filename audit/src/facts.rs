@@ -1,0 +1,199 @@
+//! What one log's records say about objects, kept for questions. Unlike the journeys of a report, nothing is left out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use cresset_policy::decision::Outcome as Decided;
+use cresset_policy::plan::approval::Approval;
+use cresset_policy::{Overrides, ReleaseAudit};
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid, ObjectVersion};
+use cresset_protocol::log::leaf::WithdrawReason;
+use cresset_protocol::log::private::ReleaseShare;
+use cresset_protocol::log::public::EraseCause;
+use cresset_protocol::log::slot::{Outcome, Statement};
+use cresset_protocol::object::marking::Tlp;
+
+use crate::words::plain;
+
+/// What a replay keeps for questions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Keep {
+    /// Nothing.
+    #[default]
+    Nothing,
+    /// Rosters and policies.
+    Rosters,
+    /// Every release, and what became of it.
+    Releases,
+    /// The releases of one object, with the rules behind each decision.
+    Object(ObjectUuid),
+}
+
+/// A set of hubs. Many releases have the same one.
+pub(crate) type Hubs = Rc<BTreeSet<HubId>>;
+
+/// One decision to share a version of an object.
+pub(crate) struct Release {
+    pub(crate) leaf: u64,
+    pub(crate) time: u64,
+    pub(crate) object: ObjectUuid,
+    pub(crate) version: ObjectVersion,
+    pub(crate) units: u64,
+    /// Hubs that the publisher named.
+    pub(crate) named: Hubs,
+    pub(crate) portions: Vec<Portion>,
+    /// Leaves that carry it out, with their TLP where the opening is shown.
+    pub(crate) views: Vec<(u64, Option<Tlp>)>,
+    pub(crate) reasons: Option<Box<Reasons>>,
+}
+
+/// The part of an object that some hubs get.
+pub(crate) struct Portion {
+    pub(crate) hubs: Hubs,
+    /// The strictest label in it.
+    pub(crate) tlp: Tlp,
+    pub(crate) units: u64,
+}
+
+/// Why a release came out as it did.
+pub(crate) struct Reasons {
+    /// Whether every decision came out as logged.
+    pub(crate) is_confirmed: bool,
+    pub(crate) approval: Option<Approval>,
+    pub(crate) overrides: Option<Overrides>,
+    /// For every hub that was decided on, the rules that withheld something from it.
+    pub(crate) withheld: BTreeMap<HubId, BTreeSet<String>>,
+}
+
+/// What a hub says about a leaf, its own or another's.
+pub(crate) struct Event {
+    pub(crate) target: u64,
+    pub(crate) by: HubId,
+    /// The leaf of `by` that says so.
+    pub(crate) leaf: u64,
+    pub(crate) time: u64,
+    pub(crate) kind: EventKind,
+}
+
+pub(crate) enum EventKind {
+    /// With the rule or fault, if it was not admitted.
+    Received(Outcome, Option<Box<str>>),
+    /// With the owner's reason.
+    Withdrawn(WithdrawReason, Option<Box<str>>),
+    StoppedServing,
+    /// With the legal ground.
+    Kept(Box<str>),
+    Destroyed(EraseCause),
+}
+
+impl EventKind {
+    /// What a statement says, and when it happened.
+    pub(crate) fn of(statement: &Statement) -> (Self, u64) {
+        match statement {
+            Statement::Receive { outcome, at, reason, .. } => {
+                (Self::Received(*outcome, reason.as_deref().map(|reason| plain(reason).into())), at.0)
+            }
+            Statement::Erase { kept_on: Some(ground), at, .. } => (Self::Kept(plain(ground).into()), at.0),
+            Statement::Erase { cause, at, .. } => (Self::Destroyed(*cause), at.0),
+            Statement::Ack { at, .. } => (Self::StoppedServing, at.0),
+        }
+    }
+}
+
+/// The facts of one log.
+#[derive(Default)]
+pub(crate) struct Facts {
+    keep: Keep,
+    /// Ascending by leaf.
+    pub(crate) releases: Vec<Release>,
+    /// By the log that they are about.
+    pub(crate) events: BTreeMap<LogId, Vec<Event>>,
+    hub_sets: BTreeSet<Hubs>,
+}
+
+impl Facts {
+    pub(crate) fn new(keep: Keep) -> Self {
+        Self { keep, ..Self::default() }
+    }
+
+    /// Takes a RELEASE at this leaf and time.
+    pub(crate) fn release(&mut self, at: (u64, u64), share: &ReleaseShare, table: &Table<'_>) {
+        let reasons = match self.keep {
+            Keep::Releases => None,
+            Keep::Object(uuid) if uuid == share.uuid => Some(Box::new(Reasons::of(table))),
+            Keep::Object(_) | Keep::Rosters | Keep::Nothing => return,
+        };
+        let audit = table.audit;
+        let groups = if share.views == 0 { BTreeMap::new() } else { audit.groups_of_recipients() };
+        let portions = groups.into_iter().filter_map(|(classes, hubs)| {
+            let tlp =
+                classes.keys().filter_map(|class| audit.classes.get(*class as usize)).map(|class| class.tlp).max()?;
+            let runs = audit.units.iter().filter(|run| classes.contains_key(&run.class));
+            let units = runs.map(|run| u64::from(run.count)).sum();
+            Some(Portion { hubs: self.intern(hubs.into_iter().collect()), tlp, units })
+        });
+        let mut portions: Vec<Portion> = portions.collect();
+        portions.shrink_to_fit();
+        let ((leaf, time), named) = (at, self.intern(audit.named.clone()));
+        let (object, version, units) = (share.uuid, share.version, audit.unit_count());
+        self.releases.push(Release { leaf, time, object, version, units, named, portions, views: Vec::new(), reasons });
+    }
+
+    /// Takes a view of the RELEASE at this leaf.
+    pub(crate) fn view(&mut self, release: u64, leaf: u64, tlp: Option<Tlp>) {
+        let at = self.releases.binary_search_by_key(&release, |release| release.leaf);
+        if let Some(release) = at.ok().and_then(|at| self.releases.get_mut(at)) {
+            release.views.push((leaf, tlp));
+        }
+    }
+
+    /// Takes what this log says about a leaf of that one.
+    pub(crate) fn event(&mut self, about: LogId, event: Event) {
+        if matches!(self.keep, Keep::Releases | Keep::Object(_)) {
+            self.events.entry(about).or_default().push(event);
+        }
+    }
+
+    /// Forgets what the leaves from this index on say, because no valid checkpoint covers them.
+    pub(crate) fn truncate(&mut self, size: u64) {
+        self.releases.retain(|release| release.leaf < size);
+        self.events.values_mut().for_each(|events| events.retain(|event| event.leaf < size));
+    }
+
+    fn intern(&mut self, hubs: BTreeSet<HubId>) -> Hubs {
+        intern(&mut self.hub_sets, hubs)
+    }
+}
+
+/// The one copy of a set of hubs.
+pub(crate) fn intern(known: &mut BTreeSet<Hubs>, hubs: BTreeSet<HubId>) -> Hubs {
+    known.get(&hubs).cloned().unwrap_or_else(|| {
+        let hubs = Rc::new(hubs);
+        known.insert(hubs.clone());
+        hubs
+    })
+}
+
+/// The decision table of a RELEASE.
+pub(crate) struct Table<'t> {
+    pub(crate) audit: &'t ReleaseAudit,
+    pub(crate) bytes: &'t [u8],
+    pub(crate) is_confirmed: bool,
+}
+
+impl Reasons {
+    fn of(table: &Table<'_>) -> Self {
+        let audit = table.audit;
+        let rules = |recipient: usize| {
+            let answers = (0u32..).zip(&audit.classes).filter_map(|(class, _)| audit.answer(class, recipient));
+            let refusals = answers.filter(|answer| answer.outcome != Decided::Permit);
+            refusals.filter_map(|answer| answer.rules.first()).map(|rule| plain(rule)).collect()
+        };
+        Self {
+            is_confirmed: table.is_confirmed,
+            approval: audit.approval.clone(),
+            overrides: Overrides::of_record(table.bytes),
+            withheld: audit.recipients.iter().enumerate().map(|(at, recipient)| (recipient.hub, rules(at))).collect(),
+        }
+    }
+}

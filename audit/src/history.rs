@@ -1,0 +1,235 @@
+//! The facts of all logs joined: for each release, what every hub got and what it says became of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_policy::BundleSet;
+use cresset_protocol::ids::{HubId, LogId};
+use cresset_protocol::log::leaf::WithdrawReason;
+use cresset_protocol::log::slot::Outcome;
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::object::marking::Tlp;
+
+use crate::audience::Recipients;
+use crate::facts::{Event, EventKind, Release};
+use crate::log::LogReplay;
+use crate::names::Names;
+
+/// What the bundles of one replay say about objects and members.
+pub struct History {
+    pub(crate) chain: RosterChain,
+    pub(crate) names: Names,
+    pub(crate) policies: BundleSet,
+    /// The logs whose own bundle is at hand.
+    pub(crate) logs: BTreeMap<LogId, LogHistory>,
+    /// Hubs with every private record shown: what they do not state, they have not logged.
+    complete: BTreeSet<HubId>,
+}
+
+/// The releases of one log.
+pub(crate) struct LogHistory {
+    pub(crate) hub: HubId,
+    pub(crate) releases: Vec<Release>,
+    recipients: Recipients,
+    /// What any hub says about its leaves, ascending by target.
+    events: Vec<Event>,
+}
+
+/// What one hub has of one release.
+pub(crate) struct Holding<'h> {
+    pub(crate) hub: HubId,
+    pub(crate) tlp: Tlp,
+    pub(crate) units: Option<u64>,
+    pub(crate) is_named: bool,
+    /// False if the hub logged the receipt of a view that the decision does not give it.
+    pub(crate) is_decided: bool,
+    pub(crate) received: Option<u64>,
+    pub(crate) withdrawn: Option<(u64, WithdrawReason)>,
+    pub(crate) stopped: Option<u64>,
+    pub(crate) destroyed: Option<u64>,
+    pub(crate) kept_on: Option<&'h str>,
+    pub(crate) state: State,
+}
+
+/// The last that is known of a copy. The greatest one speaks for several copies of an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    NoReceipt,
+    Refused,
+    Destroyed,
+    StoppedServing,
+    Kept,
+    Unknown,
+    Held,
+    Received,
+    /// Received, then withdrawn, and the hub has logged nothing since.
+    Unanswered,
+}
+
+impl State {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::NoReceipt => "no receipt logged",
+            Self::Refused => "refused",
+            Self::Destroyed => "destroyed",
+            Self::StoppedServing => "stopped serving",
+            Self::Kept => "kept on a legal ground",
+            Self::Unknown => "unknown",
+            Self::Held => "held for review",
+            Self::Received => "received",
+            Self::Unanswered => "withdrawal unanswered",
+        }
+    }
+}
+
+impl History {
+    pub(crate) fn join(
+        chain: RosterChain,
+        policies: BundleSet,
+        opened: &BTreeSet<LogId>,
+        replays: BTreeMap<LogId, LogReplay>,
+    ) -> Self {
+        let (mut logs, mut complete) = (BTreeMap::new(), BTreeSet::new());
+        let mut events: BTreeMap<LogId, Vec<Event>> = BTreeMap::new();
+        for (log, replay) in replays {
+            let (Some(owner), records) = (replay.owner, replay.records) else { continue };
+            for (about, list) in records.facts.events {
+                events.entry(about).or_default().extend(list);
+            }
+            if !opened.contains(&log) {
+                continue;
+            }
+            if records.unopened_count == records.counts.erased {
+                complete.insert(log);
+            }
+            let (releases, recipients) = (records.facts.releases, records.recipients);
+            logs.insert(log, LogHistory { hub: owner.hub, releases, recipients, events: Vec::new() });
+        }
+        for (log, history) in &mut logs {
+            history.events = events.remove(log).unwrap_or_default();
+            history.events.sort_by_key(|event| (event.target, event.time));
+        }
+        let roster = chain.current();
+        let hubs = roster.hubs().iter().filter(|hub| hub.logs.iter().all(|log| complete.contains(&log.id)));
+        Self { complete: hubs.map(|hub| hub.id).collect(), names: Names::of(&chain), chain, policies, logs }
+    }
+
+    /// The hubs, or generations of their logs, whose own bundle is not at hand.
+    pub(crate) fn without_records(&self) -> Vec<String> {
+        let roster = self.chain.current();
+        let mut missing = Vec::new();
+        for hub in self.names.all().iter().filter_map(|hub| roster.hub(hub)) {
+            let absent: Vec<_> = hub.logs.iter().filter(|log| !self.logs.contains_key(&log.id)).collect();
+            if absent.len() == hub.logs.len() {
+                missing.push(self.names.short(&hub.id).to_owned());
+            } else {
+                missing.extend(absent.iter().map(|log| log.origin.clone()));
+            }
+        }
+        missing
+    }
+
+    /// Every release with its log, oldest first.
+    pub(crate) fn releases(&self) -> Vec<(&LogHistory, &Release)> {
+        let of_logs = self.logs.values().flat_map(|log| log.releases.iter().map(move |release| (log, release)));
+        let mut releases: Vec<_> = of_logs.collect();
+        releases.sort_by_key(|(_, release)| release.time);
+        releases
+    }
+
+    /// The hubs that a release gives something to, and those that logged receiving it all the same.
+    pub(crate) fn holdings<'h>(&'h self, log: &'h LogHistory, release: &'h Release) -> Vec<Holding<'h>> {
+        let new = |hub, tlp, units: Option<u64>| Holding {
+            hub,
+            tlp,
+            units,
+            is_named: release.named.contains(&hub),
+            is_decided: units.is_some(),
+            received: None,
+            withdrawn: None,
+            stopped: None,
+            destroyed: None,
+            kept_on: None,
+            state: if self.complete.contains(&hub) { State::NoReceipt } else { State::Unknown },
+        };
+        let mut holdings = BTreeMap::new();
+        for portion in &release.portions {
+            holdings.extend(portion.hubs.iter().map(|hub| (*hub, new(*hub, portion.tlp, Some(portion.units)))));
+        }
+        // A view that is not shown may be the strictest.
+        let strictest = release.portions.iter().map(|portion| portion.tlp).max().unwrap_or(Tlp::Red);
+        for (leaf, tlp) in &release.views {
+            let may_have =
+                |hub: &HubId| log.recipients.get(leaf).and_then(Option::as_ref).is_none_or(|hubs| hubs.contains(hub));
+            for event in log.events_about(*leaf) {
+                if let EventKind::Withdrawn(class, _) = event.kind {
+                    for holding in holdings.values_mut().filter(|holding| may_have(&holding.hub)) {
+                        holding.withdrawn = Some((holding.withdrawn.map_or(event.time, |(first, _)| first), class));
+                    }
+                    continue;
+                }
+                if matches!(event.kind, EventKind::Received(..)) {
+                    let tlp = tlp.unwrap_or(strictest);
+                    let holding = holdings.entry(event.by).or_insert_with(|| new(event.by, tlp, None));
+                    if !may_have(&event.by) {
+                        (holding.tlp, holding.units, holding.is_decided) = (holding.tlp.max(tlp), None, false);
+                    }
+                }
+                if let Some(holding) = holdings.get_mut(&event.by) {
+                    holding.note(event);
+                }
+            }
+        }
+        let mut holdings: Vec<Holding<'_>> = holdings.into_values().collect();
+        for holding in &mut holdings {
+            if holding.withdrawn.is_some() && matches!(holding.state, State::Received | State::Held) {
+                holding.state = if self.complete.contains(&holding.hub) { State::Unanswered } else { State::Unknown };
+            }
+        }
+        holdings.sort_by_key(|holding| self.names.short(&holding.hub));
+        holdings
+    }
+}
+
+impl LogHistory {
+    /// What is said about a release or its views.
+    pub(crate) fn events_of<'h>(&'h self, release: &'h Release) -> impl Iterator<Item = &'h Event> {
+        let leaves = release.views.iter().map(|(leaf, _)| *leaf).chain([release.leaf]);
+        leaves.flat_map(|leaf| self.events_about(leaf))
+    }
+
+    fn events_about(&self, leaf: u64) -> impl Iterator<Item = &Event> {
+        let from = self.events.partition_point(|event| event.target < leaf);
+        self.events.get(from..).unwrap_or_default().iter().take_while(move |event| event.target == leaf)
+    }
+}
+
+impl<'h> Holding<'h> {
+    /// Statements may repeat after a restore and share a second, so the first time counts and the order does not.
+    fn note(&mut self, event: &'h Event) {
+        let mut state = self.state;
+        match &event.kind {
+            EventKind::Received(outcome, _) => {
+                let stated = match outcome {
+                    Outcome::Admitted => State::Received,
+                    Outcome::Held => State::Held,
+                    Outcome::RefusedByPolicy | Outcome::RefusedInvalid => State::Refused,
+                };
+                // A review ends in admission or refusal.
+                if self.received.is_none() || state == State::Held || stated == State::Received {
+                    state = stated;
+                }
+                self.received.get_or_insert(event.time);
+            }
+            EventKind::StoppedServing => self.stopped = self.stopped.or(Some(event.time)),
+            EventKind::Kept(ground) => self.kept_on = Some(ground),
+            EventKind::Destroyed(_) => self.destroyed = self.destroyed.or(Some(event.time)),
+            EventKind::Withdrawn(..) => {}
+        }
+        self.state = match (self.destroyed, self.kept_on, self.stopped) {
+            (Some(_), ..) => State::Destroyed,
+            (None, Some(_), _) => State::Kept,
+            (None, None, Some(_)) => State::StoppedServing,
+            (None, None, None) => state,
+        };
+    }
+}

@@ -1,0 +1,74 @@
+//! Hubs by the names that people use.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::HubEntry;
+
+use crate::words::plain;
+
+/// What stands for a hub that no roster lists. A replay calls such a record INVALID.
+const UNLISTED: &str = "unlisted hub";
+
+/// Every hub that a roster in force has listed.
+pub(crate) struct Names(BTreeMap<HubId, Name>);
+
+struct Name {
+    country: String,
+    domain: String,
+    is_only_one_of_country: bool,
+}
+
+impl Names {
+    pub(crate) fn of(chain: &RosterChain) -> Self {
+        let hubs: BTreeMap<HubId, &HubEntry> =
+            chain.in_force().into_iter().flat_map(|roster| roster.hubs()).map(|hub| (hub.id, hub)).collect();
+        let name = |hub: &HubEntry| Name {
+            country: hub.country.to_string(),
+            domain: plain(&hub.domain),
+            is_only_one_of_country: hubs.values().filter(|other| other.country == hub.country).count() == 1,
+        };
+        Self(hubs.values().map(|hub| (hub.id, name(hub))).collect())
+    }
+
+    /// The country code, or the domain where a country has had several hubs.
+    pub(crate) fn short(&self, hub: &HubId) -> &str {
+        self.0.get(hub).map_or(UNLISTED, |name| if name.is_only_one_of_country { &name.country } else { &name.domain })
+    }
+
+    /// The same with the country's name.
+    pub(crate) fn long(&self, hub: &HubId) -> &str {
+        let short = self.short(hub);
+        cresset_cli::country::name(short).unwrap_or(short)
+    }
+
+    pub(crate) fn domain(&self, hub: &HubId) -> &str {
+        self.0.get(hub).map_or(UNLISTED, |name| &name.domain)
+    }
+
+    /// All hubs, ascending by short name.
+    pub(crate) fn all(&self) -> Vec<HubId> {
+        let mut hubs: Vec<HubId> = self.0.keys().copied().collect();
+        hubs.sort_by_key(|hub| self.short(hub));
+        hubs
+    }
+
+    /// The hubs that these country codes, domains or ids mean.
+    pub(crate) fn find(&self, typed: &[String]) -> Result<Vec<HubId>, String> {
+        let mut found = Vec::new();
+        for text in typed {
+            let fits = |(id, name): &(&HubId, &Name)| {
+                [&name.country, &name.domain, &id.to_string()].iter().any(|known| known.eq_ignore_ascii_case(text))
+            };
+            let before = found.len();
+            found.extend(self.0.iter().filter(fits).map(|(id, _)| *id));
+            if found.len() == before {
+                let known: Vec<String> =
+                    self.0.values().map(|name| format!("{} ({})", name.country, name.domain)).collect();
+                return Err(format!("there is no hub `{}`; the roster lists: {}", plain(text), known.join(", ")));
+            }
+        }
+        Ok(found)
+    }
+}

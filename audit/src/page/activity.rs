@@ -1,0 +1,104 @@
+//! The sums behind the page: releases, deliveries and withdrawals of the audited period.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::bundle_signature::Period;
+use cresset_protocol::log::leaf::WithdrawReason;
+use cresset_protocol::object::marking::Tlp;
+
+use crate::history::{History, Holding, State};
+
+pub(super) struct Activity<'h> {
+    pub(super) history: &'h History,
+    pub(super) period: Period,
+    /// Time and strictest label of every release that gave something to somebody, oldest first.
+    pub(super) releases: Vec<(u64, Tlp)>,
+    pub(super) objects: u64,
+    /// By label, sender and recipient.
+    pub(super) deliveries: BTreeMap<Tlp, BTreeMap<(HubId, HubId), u64>>,
+    pub(super) red_to_unnamed: u64,
+    /// Oldest first.
+    pub(super) withdrawals: Vec<Withdrawal<'h>>,
+}
+
+/// The withdrawal of one object, over all its versions.
+pub(super) struct Withdrawal<'h> {
+    pub(super) owner: HubId,
+    pub(super) object: ObjectUuid,
+    pub(super) time: u64,
+    pub(super) class: WithdrawReason,
+    /// Recipients that have, or may have, a copy.
+    pub(super) holders: BTreeMap<HubId, Response<'h>>,
+}
+
+/// What one recipient did about a withdrawal. Delays are in seconds, for its slowest copy.
+pub(super) struct Response<'h> {
+    pub(super) state: State,
+    pub(super) stopped_after: Option<u64>,
+    pub(super) destroyed_after: Option<u64>,
+    pub(super) kept_on: Option<&'h str>,
+}
+
+impl<'h> Activity<'h> {
+    pub(super) fn of(history: &'h History, period: Period) -> Self {
+        let (mut releases, mut objects, mut red_to_unnamed) = (Vec::new(), BTreeSet::new(), 0);
+        let mut deliveries: BTreeMap<Tlp, BTreeMap<(HubId, HubId), u64>> = BTreeMap::new();
+        let mut withdrawals = BTreeMap::new();
+        for (log, release) in history.releases() {
+            let is_in_period = period.contains(UnixSeconds(release.time));
+            let holdings = history.holdings(log, release);
+            if let Some(tlp) = holdings.iter().map(|holding| holding.tlp).max().filter(|_| is_in_period) {
+                releases.push((release.time, tlp));
+                objects.insert(release.object);
+            }
+            for holding in holdings {
+                if is_in_period {
+                    *deliveries.entry(holding.tlp).or_default().entry((log.hub, holding.hub)).or_default() += 1;
+                    red_to_unnamed += u64::from(holding.tlp == Tlp::Red && !holding.is_named);
+                }
+                let withdrawn =
+                    holding.withdrawn.filter(|(time, _)| is_in_period || period.contains(UnixSeconds(*time)));
+                if let Some((time, class)) = withdrawn {
+                    let (owner, object) = (log.hub, release.object);
+                    let new = || Withdrawal { owner, object, time, class, holders: BTreeMap::new() };
+                    withdrawals.entry((owner, object, class)).or_insert_with(new).note(&holding, time);
+                }
+            }
+        }
+        let mut withdrawals: Vec<Withdrawal<'h>> = withdrawals.into_values().collect();
+        withdrawals.sort_by_key(|withdrawal| withdrawal.time);
+        Self { history, period, releases, objects: objects.len() as u64, deliveries, red_to_unnamed, withdrawals }
+    }
+
+    /// Deliveries under one label.
+    pub(super) fn total(&self, tlp: Tlp) -> u64 {
+        self.deliveries.get(&tlp).map_or(0, |pairs| pairs.values().sum())
+    }
+
+    /// The hubs whose response to any withdrawal is in this state.
+    pub(super) fn hubs_in(&self, state: State) -> BTreeSet<&'h str> {
+        let hubs = self.withdrawals.iter().flat_map(|withdrawal| withdrawal.hubs_in(state));
+        hubs.map(|hub| self.history.names.long(hub)).collect()
+    }
+}
+
+impl<'h> Withdrawal<'h> {
+    pub(super) fn hubs_in(&self, state: State) -> impl Iterator<Item = &HubId> {
+        self.holders.iter().filter(move |(_, response)| response.state == state).map(|(hub, _)| hub)
+    }
+
+    fn note(&mut self, holding: &Holding<'h>, withdrawn: u64) {
+        if matches!(holding.state, State::NoReceipt | State::Refused) {
+            return;
+        }
+        let none = Response { state: holding.state, stopped_after: None, destroyed_after: None, kept_on: None };
+        let response = self.holders.entry(holding.hub).or_insert(none);
+        // Two hubs' clocks may differ by more than the delay.
+        let after = |time: Option<u64>| time.map(|time| time.saturating_sub(withdrawn));
+        response.state = response.state.max(holding.state);
+        response.stopped_after = response.stopped_after.max(after(holding.stopped.or(holding.destroyed)));
+        response.destroyed_after = response.destroyed_after.max(after(holding.destroyed));
+        response.kept_on = response.kept_on.or(holding.kept_on);
+    }
+}

@@ -1,0 +1,36 @@
+//! How far a replay is.
+
+use std::cell::Cell;
+
+/// What a replay is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Comparing the files of one bundle with its manifest.
+    Files,
+    /// Replaying the leaves of all bundles.
+    Leaves,
+}
+
+/// Is told the stage, the work done in it, and its total.
+pub type Observer<'o> = &'o dyn Fn(Stage, u64, u64);
+
+/// Counts the work of one stage.
+pub(crate) struct Progress<'o> {
+    observer: Option<Observer<'o>>,
+    stage: Stage,
+    done: Cell<u64>,
+    total: u64,
+}
+
+impl<'o> Progress<'o> {
+    pub(crate) fn new(observer: Option<Observer<'o>>, stage: Stage, total: u64) -> Self {
+        Self { observer, stage, done: Cell::new(0), total }
+    }
+
+    pub(crate) fn advance(&self, by: u64) {
+        self.done.set(self.done.get().saturating_add(by));
+        if let Some(observer) = self.observer {
+            observer(self.stage, self.done.get(), self.total);
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! How far the evidence behind an answer goes.
+
+use std::fmt::Write as _;
+
+use serde::Serialize;
+
+use crate::history::History;
+use crate::report::Report;
+use crate::words::{list, when};
+
+/// Findings in an answer; `replay` lists all.
+const FINDINGS_SHOWN: usize = 10;
+
+#[derive(Serialize)]
+pub(super) struct Evidence {
+    pub(super) verdict: &'static str,
+    meaning: &'static str,
+    /// The period and hubs that the auditor asked for.
+    scope: Option<String>,
+    /// The logs that the answer rests on.
+    logs: Vec<Covered>,
+    /// Logs whose private records no bundle has.
+    without_private_records: Vec<String>,
+    findings: Vec<String>,
+    findings_omitted: u64,
+    limits: Vec<String>,
+    #[serde(skip)]
+    is_about_objects: bool,
+}
+
+#[derive(Serialize)]
+struct Covered {
+    log: String,
+    /// Time of its newest checkpoint.
+    until: String,
+}
+
+impl Evidence {
+    /// `history` is given for a question about objects, which needs private records.
+    pub(super) fn of(report: &Report, history: Option<&History>) -> Self {
+        let is_opened = |id: &str| history.is_none_or(|history| history.logs.keys().any(|log| log.to_string() == id));
+        let shown = report.logs.iter().filter(|log| is_opened(&log.log));
+        let mut logs: Vec<Covered> =
+            shown.filter_map(|log| Some(Covered { log: log.origin.clone(), until: when(log.newest?) })).collect();
+        logs.sort_by(|a, b| a.log.cmp(&b.log));
+        // The gravest first, so that the cause of the verdict is never among those left out.
+        let mut findings: Vec<_> = report.findings.iter().collect();
+        findings.sort_by_key(|finding| finding.verdict != report.verdict);
+        Self {
+            verdict: report.verdict,
+            meaning: report.verdict().words(),
+            scope: report.narrowed_to(),
+            logs,
+            without_private_records: history.map(History::without_records).unwrap_or_default(),
+            findings_omitted: report.findings_omitted + findings.len().saturating_sub(FINDINGS_SHOWN) as u64,
+            findings: findings.iter().take(FINDINGS_SHOWN).map(|finding| report.finding_in_words(finding)).collect(),
+            limits: report.limits.0.clone(),
+            is_about_objects: history.is_some(),
+        }
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        let mut lines = self.findings.clone();
+        if self.findings_omitted > 0 {
+            lines.push(format!("{} more findings: `cresset-audit replay` lists them.", self.findings_omitted));
+        }
+        let kind = if self.is_about_objects { "Private" } else { "Public" };
+        if let Some(until) = self.logs.iter().map(|covered| &covered.until).min() {
+            let logs = list(self.logs.iter().map(|covered| covered.log.trim_end_matches("/prov/1")));
+            lines.push(format!("{kind} records of {logs}, up to {until} at least."));
+        }
+        lines.extend(self.scope.iter().map(|scope| format!("Only {scope} had to be shown.")));
+        if !self.without_private_records.is_empty() {
+            let hubs = list(&self.without_private_records);
+            lines.push(format!("No own bundle of {hubs}: what they gave, received or destroyed is unknown."));
+        }
+        if self.is_about_objects {
+            lines.push("Labels, named hubs, times and destruction are each hub's own signed word.".to_owned());
+        }
+        let mut text = format!("Evidence: {}, {}\n", self.verdict, self.meaning);
+        for line in lines {
+            // Writing to a String cannot fail.
+            let _ = writeln!(text, "  {line}");
+        }
+        text
+    }
+}

@@ -1,0 +1,215 @@
+//! Where one object went: decision, approvals, receipts, withdrawal and destruction, one row for each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::log::public::EraseCause;
+use cresset_protocol::log::slot::Outcome;
+
+use super::table::{QuestionError, Table, listed, time};
+use crate::facts::{Event, EventKind, Release};
+use crate::history::{History, Holding, LogHistory, State};
+use crate::names::Names;
+use crate::verdict::Verdict;
+use crate::words::{class_name, count, list, when};
+
+const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf"];
+const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];
+
+/// In the order in which the steps of one second are listed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Approved,
+    Decided,
+    Gave,
+    Withheld,
+    Held,
+    Refused,
+    Received,
+    Withdrew,
+    Stopped,
+    Kept,
+    Destroyed,
+}
+
+struct Step {
+    time: u64,
+    kind: Kind,
+    /// The hub whose log says so, in `leaf`.
+    hub: HubId,
+    leaf: u64,
+    version: u64,
+    detail: String,
+}
+
+pub(super) fn table<'h>(history: &History, object: &ObjectUuid, verdict: Verdict) -> Result<Table<'h>, QuestionError> {
+    let names = &history.names;
+    let mut releases = history.releases();
+    releases.retain(|(_, release)| release.object == *object);
+    if releases.is_empty() {
+        let hubs: BTreeSet<&str> = history.logs.values().map(|log| names.short(&log.hub)).collect();
+        let records = if hubs.is_empty() { "any hub".to_owned() } else { list(hubs) };
+        let uuid = object.hyphenated();
+        return Err(QuestionError::UnknownObject(format!(
+            "no release of {uuid} is shown in the records of {records} ({verdict})"
+        )));
+    }
+    let mut steps = Vec::new();
+    let mut states: BTreeMap<&str, State> = BTreeMap::new();
+    for (log, release) in &releases {
+        let holdings = history.holdings(log, release);
+        steps.extend(decision(names, log, release, &holdings));
+        steps.extend(log.events_of(release).map(|event| Step::of(event, release)));
+        for holding in holdings {
+            let state = states.entry(names.short(&holding.hub)).or_insert(holding.state);
+            *state = holding.state.max(*state);
+        }
+    }
+    steps.sort_by_key(|step| (step.time, step.version, step.kind, names.short(&step.hub), step.leaf));
+    // A hub withdraws and destroys each view by a leaf of its own, and may repeat a statement after a restore.
+    let mut seen = BTreeSet::new();
+    steps.retain(|step| {
+        step.kind <= Kind::Withheld || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
+    });
+    let row = |step: &Step| {
+        let (hub, domain, detail) = (names.short(&step.hub), names.domain(&step.hub), step.detail.as_str());
+        vec![
+            time(step.time),
+            hub.into(),
+            step.version.into(),
+            step.kind.name().into(),
+            detail.into(),
+            domain.into(),
+            step.leaf.into(),
+        ]
+    };
+    let summary = summary(names, &releases, &steps, &states);
+    Ok(Table { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows: listed(steps.iter().map(row).collect()) })
+}
+
+fn summary(
+    names: &Names,
+    releases: &[(&LogHistory, &Release)],
+    steps: &[Step],
+    states: &BTreeMap<&str, State>,
+) -> String {
+    let owners = list(releases.iter().map(|(log, _)| names.short(&log.hub)).collect::<BTreeSet<_>>());
+    let recipients = if states.is_empty() { "nobody".to_owned() } else { list(states.keys()) };
+    let mut sentences = vec![format!("{owners} gave it to {recipients}.")];
+    let versions: BTreeSet<u64> = releases.iter().map(|(_, release)| release.version.0).collect();
+    let owners_did = |kind| {
+        let by_owner = |step: &&Step| step.kind == kind && releases.first().is_some_and(|(log, _)| log.hub == step.hub);
+        let done: BTreeSet<u64> = steps.iter().filter(by_owner).map(|step| step.version).collect();
+        let what = if done == versions {
+            "it".to_owned()
+        } else {
+            format!("{} of {}", done.len(), count(versions.len() as u64, "version"))
+        };
+        steps.iter().rfind(by_owner).map(|last| (what, when(last.time)))
+    };
+    sentences.extend(owners_did(Kind::Withdrew).map(|(what, time)| format!("It withdrew {what} at {time}.")));
+    sentences.extend(owners_did(Kind::Destroyed).map(|(what, time)| format!("It destroyed {what} at {time}.")));
+    let mut by_state: BTreeMap<State, Vec<&str>> = BTreeMap::new();
+    states.iter().for_each(|(hub, state)| by_state.entry(*state).or_default().push(hub));
+    let destroyed = by_state.remove(&State::Destroyed).map_or("none".to_owned(), list);
+    let lines = by_state.into_iter().rev().map(|(state, hubs)| format!("\n  {}: {}", state.name(), list(hubs)));
+    format!("{} The recipients' copies:\n  destroyed: {destroyed}{}", sentences.join(" "), lines.collect::<String>())
+}
+
+/// The steps that the RELEASE itself records.
+fn decision(names: &Names, log: &LogHistory, release: &Release, holdings: &[Holding<'_>]) -> Vec<Step> {
+    let step = |kind, detail| Step {
+        time: release.time,
+        kind,
+        hub: log.hub,
+        leaf: release.leaf,
+        version: release.version.0,
+        detail,
+    };
+    let Some(reasons) = &release.reasons else { return Vec::new() };
+    let mut steps = Vec::new();
+    let mut decided = vec![count(release.units, "unit")];
+    if let Some(approval) = &reasons.approval {
+        decided.push(format!("published by user {}", approval.publisher));
+        let approvers = approval.approvers.iter();
+        steps
+            .extend(approvers.map(|by| Step { time: by.at.0, ..step(Kind::Approved, format!("by user {}", by.user)) }));
+    }
+    decided.extend(reasons.overrides.map(|overrides| overrides.to_string()));
+    decided.push(
+        if reasons.is_confirmed { "the replay confirms every decision" } else { "NOT confirmed by the replay" }
+            .to_owned(),
+    );
+    steps.push(step(Kind::Decided, decided.join("; ")));
+
+    let rules = |hub: &HubId| reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(list);
+    let mut alike: BTreeMap<(Kind, String), Vec<&str>> = BTreeMap::new();
+    for holding in holdings {
+        let named = if holding.is_named { "named" } else { "not named" };
+        let what = match (holding.units, rules(&holding.hub)) {
+            (None, _) => "WITHOUT a decision".to_owned(),
+            (Some(units), None) => count(units, "unit"),
+            (Some(units), Some(rules)) => format!("{}, the rest withheld by {rules}", count(units, "unit")),
+        };
+        alike
+            .entry((Kind::Gave, format!("({named}): {}, {what}", holding.tlp)))
+            .or_default()
+            .push(names.short(&holding.hub));
+    }
+    for hub in reasons.withheld.keys().filter(|hub| holdings.iter().all(|holding| holding.hub != **hub)) {
+        let why = rules(hub).map_or("(nothing was published)".to_owned(), |rules| format!("by {rules}"));
+        alike.entry((Kind::Withheld, why)).or_default().push(names.short(hub));
+    }
+    steps.extend(alike.into_iter().map(|((kind, what), mut hubs)| {
+        hubs.sort_unstable();
+        step(kind, format!("{} {} {what}", if kind == Kind::Gave { "to" } else { "from" }, list(hubs)))
+    }));
+    steps
+}
+
+impl Step {
+    fn of(event: &Event, release: &Release) -> Self {
+        let text = |text: &Option<Box<str>>| text.as_deref().unwrap_or_default().to_owned();
+        let (kind, detail) = match &event.kind {
+            EventKind::Received(Outcome::Admitted, _) => (Kind::Received, String::new()),
+            EventKind::Received(Outcome::Held, reason) => (Kind::Held, text(reason)),
+            EventKind::Received(Outcome::RefusedByPolicy | Outcome::RefusedInvalid, reason) => {
+                (Kind::Refused, text(reason))
+            }
+            EventKind::Withdrawn(class, None) => (Kind::Withdrew, class_name(*class).to_owned()),
+            EventKind::Withdrawn(class, Some(reason)) => (Kind::Withdrew, format!("{}: {reason}", class_name(*class))),
+            EventKind::StoppedServing => (Kind::Stopped, String::new()),
+            EventKind::Kept(ground) => (Kind::Kept, ground.to_string()),
+            EventKind::Destroyed(cause) => (Kind::Destroyed, cause_in_words(*cause).to_owned()),
+        };
+        Self { time: event.time, kind, hub: event.by, leaf: event.leaf, version: release.version.0, detail }
+    }
+}
+
+impl Kind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Approved => "approved",
+            Self::Decided => "decided",
+            Self::Gave => "gave",
+            Self::Withheld => "withheld",
+            Self::Held => State::Held.name(),
+            Self::Refused => State::Refused.name(),
+            Self::Received => State::Received.name(),
+            Self::Withdrew => "withdrew",
+            Self::Stopped => State::StoppedServing.name(),
+            Self::Kept => State::Kept.name(),
+            Self::Destroyed => State::Destroyed.name(),
+        }
+    }
+}
+
+const fn cause_in_words(cause: EraseCause) -> &'static str {
+    match cause {
+        EraseCause::Withdrawn => "after the withdrawal",
+        EraseCause::Retention => "at the end of its retention",
+        EraseCause::DataSubject => "for a data subject",
+        EraseCause::LegalOrder => "on a legal order",
+        EraseCause::Leaving => "on leaving the consortium",
+    }
+}

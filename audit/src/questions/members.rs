@@ -1,0 +1,48 @@
+//! Who was a member: one row for every hub, associate and officer in each standing, and for every suspension by an officer.
+
+use cresset_protocol::log::bundle_signature::Period;
+use serde_json::Value;
+
+use super::table::{Row, Table, listed, overlaps, time};
+use crate::history::History;
+use crate::report::Report;
+use crate::terms::{MemberKind, Term, terms};
+use crate::words::{count, plain, when};
+
+const COLUMNS: &[&str] = &["kind", "country", "name", "status", "since", "until", "roster", "note"];
+
+pub(super) fn table<'h>(history: &History, report: &Report, period: &Period) -> Table<'h> {
+    let roster = history.chain.current();
+    let terms = terms(&history.chain).into_iter().filter(|term| overlaps(period, term.since, term.until));
+    let mut rows: Vec<Row> = terms.map(row).collect();
+    let suspensions = report.rosters.iter().flat_map(|rosters| &rosters.suspensions);
+    rows.extend(suspensions.filter(|suspension| overlaps(period, suspension.from, Some(suspension.until))).map(
+        |suspension| {
+            let country = roster.hub_by_domain(&suspension.hub).map(|hub| hub.country.to_string());
+            let (name, note) = (suspension.hub.as_str(), format!("by {}: {}", suspension.officer, suspension.reason));
+            let (since, until) = (time(suspension.from), time(suspension.until));
+            vec!["hub".into(), country.into(), name.into(), "suspended".into(), since, until, Value::Null, note.into()]
+        },
+    ));
+    let body = roster.body();
+    let summary = format!(
+        "The newest roster of \"{}\" is version {} of {}: {}, {} and {}.",
+        plain(&body.name),
+        body.version,
+        when(body.issued.0),
+        count(roster.active_hubs().count() as u64, "active hub"),
+        count(body.associates.len() as u64, "associate"),
+        count(body.officers.len() as u64, "officer"),
+    );
+    Table { summary, columns: COLUMNS, main_columns: COLUMNS, rows: listed(rows) }
+}
+
+fn row(Term { standing, roster, since, until }: Term) -> Row {
+    let kind = match standing.kind {
+        MemberKind::Hub => "hub",
+        MemberKind::Associate => "associate",
+        MemberKind::Officer => "officer",
+    };
+    let (country, name, status) = (standing.country.into(), standing.name.into(), standing.status.into());
+    vec![kind.into(), country, name, status, time(since), time(until), roster.into(), standing.roles.into()]
+}

@@ -1,0 +1,92 @@
+//! An auditor's questions, answered from the records of a replay.
+//!
+//! An answer always carries the verdict and says whose records it rests on. From bundles that are INVALID or DIVERGED there is no
+//! answer, unless the auditor insists, and then every line says so.
+
+mod evidence;
+mod journey;
+mod members;
+mod output;
+mod policies;
+mod releases;
+mod table;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::log::bundle_signature::Period;
+
+use self::evidence::Evidence;
+pub use self::output::{Answer, Format};
+pub use self::releases::ReleaseFilter;
+pub use self::table::QuestionError;
+use self::table::Table;
+use crate::replay::{Examined, Keep};
+use crate::verdict::Verdict;
+
+/// A question.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Question {
+    /// Who gave what to whom.
+    Releases(ReleaseFilter),
+    /// Where an object went, and what became of each copy.
+    Journey(ObjectUuid),
+    /// Who was a member in a period.
+    Members(Period),
+    /// Which policy each of these hubs had in a period; all hubs if none is named.
+    Policies(Period, Vec<String>),
+    /// The rules of those policies.
+    Rules(Period, Vec<String>),
+}
+
+impl Question {
+    /// What a replay must keep to answer it.
+    pub fn needs(&self) -> Keep {
+        match self {
+            Self::Releases(_) => Keep::Releases,
+            Self::Journey(object) => Keep::Object(*object),
+            Self::Members(_) | Self::Policies(..) | Self::Rules(..) => Keep::Rosters,
+        }
+    }
+
+    /// Answers from a replay that kept what it [needs](Self::needs). `unverified` asks for the rows of bundles that do not verify.
+    ///
+    /// # Errors
+    /// A [`QuestionError`] for a hub or an object that the bundles do not know.
+    pub fn answer<'e>(&'e self, examined: &'e Examined, unverified: bool) -> Result<Answer<'e>, QuestionError> {
+        let Examined { report, history } = examined;
+        let verdict = report.verdict();
+        let is_sound = verdict < Verdict::Diverged;
+        let about_objects = history.as_ref().filter(|_| self.needs() != Keep::Rosters);
+        let evidence = Evidence::of(report, about_objects);
+        let Some(history) = history.as_ref().filter(|_| is_sound || unverified) else {
+            let remedy = if history.is_some() { " `--unverified` shows what the records claim." } else { "" };
+            let summary = format!("No answer: the verdict on these bundles is {verdict}.{remedy}");
+            return Ok(Answer { question: self.name(), is_answered: false, table: Table::empty(summary), evidence });
+        };
+        let mut table = match self {
+            Self::Releases(filter) => releases::table(history, filter, report)?,
+            Self::Journey(object) => journey::table(history, object, verdict)?,
+            Self::Members(period) => members::table(history, report, period),
+            Self::Policies(period, hubs) => policies::table(history, report, period, hubs)?,
+            Self::Rules(period, hubs) => policies::rules(history, report, period, hubs)?,
+        };
+        let warning = match verdict {
+            Verdict::Invalid | Verdict::Diverged => "NOT VERIFIED, the records may be forged. ",
+            Verdict::Unanchored => "UNANCHORED, the bundles may not be the consortium's. ",
+            Verdict::Incomplete => "INCOMPLETE, there may be more than this. ",
+            _ => "",
+        };
+        table.summary.insert_str(0, warning);
+        Ok(Answer { question: self.name(), is_answered: true, table, evidence })
+    }
+
+    const fn name(&self) -> &'static str {
+        match self {
+            Self::Releases(_) => "releases",
+            Self::Journey(_) => "journey",
+            Self::Members(_) => "members",
+            Self::Policies(..) => "policies",
+            Self::Rules(..) => "rules",
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! An answer as a table for people, as CSV and as JSON.
+
+use std::io::{self, Write};
+
+use serde_json::Value;
+
+use super::evidence::Evidence;
+use super::table::Table;
+
+/// Version of the JSON.
+const FORMAT: &str = "cresset-audit-answer/1";
+
+/// How an answer is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// The summary, the main columns, and the evidence.
+    Table,
+    /// RFC 4180: every column, and the verdict in each row. [`Answer::remarks`] has the rest.
+    Csv,
+    /// One document with everything.
+    Json,
+}
+
+/// The answer to a [question](super::Question).
+pub struct Answer<'h> {
+    pub(super) question: &'static str,
+    pub(super) is_answered: bool,
+    pub(super) table: Table<'h>,
+    pub(super) evidence: Evidence,
+}
+
+impl Answer<'_> {
+    /// Writes the answer.
+    ///
+    /// # Errors
+    /// The writer's.
+    pub fn write(&self, format: Format, out: &mut dyn Write) -> io::Result<()> {
+        match format {
+            Format::Table => self.write_table(out),
+            Format::Csv => self.write_csv(out),
+            Format::Json => self.write_json(out),
+        }
+    }
+
+    /// The summary and the evidence, for which CSV has no place.
+    pub fn remarks(&self) -> String {
+        format!("{}\n{}", self.table.summary, self.evidence.to_text())
+    }
+
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let Table { summary, columns, main_columns, rows } = &self.table;
+        let shown: Vec<usize> =
+            main_columns.iter().filter_map(|main| columns.iter().position(|name| name == main)).collect();
+        let cells =
+            |row: &[Value]| -> Vec<String> { shown.iter().filter_map(|at| row.get(*at)).map(for_people).collect() };
+        let heading: Vec<String> = main_columns.iter().map(|name| name.replace('_', " ").to_uppercase()).collect();
+        let mut widths: Vec<usize> = heading.iter().map(String::len).collect();
+        let mut has_rows = false;
+        rows(&mut |row| {
+            has_rows = true;
+            widths.iter_mut().zip(cells(row)).for_each(|(width, cell)| *width = cell.chars().count().max(*width));
+            Ok(())
+        })?;
+        let line = |cells: Vec<String>| {
+            let padded: String = cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}  ")).collect();
+            padded.trim_end().to_owned()
+        };
+        writeln!(out, "{summary}")?;
+        if has_rows {
+            writeln!(out, "\n{}", line(heading))?;
+            rows(&mut |row| writeln!(out, "{}", line(cells(row))))?;
+        }
+        write!(out, "\n{}", self.evidence.to_text())
+    }
+
+    fn write_csv(&self, out: &mut dyn Write) -> io::Result<()> {
+        // Not even a heading, which would read as "nothing was released".
+        if !self.is_answered {
+            return Ok(());
+        }
+        write!(out, "{},verdict\r\n", self.table.columns.join(","))?;
+        (self.table.rows)(&mut |row| {
+            let fields: Vec<String> = row.iter().map(csv_field).collect();
+            write!(out, "{},{}\r\n", fields.join(","), self.evidence.verdict)
+        })
+    }
+
+    fn write_json(&self, out: &mut dyn Write) -> io::Result<()> {
+        let evidence = serde_json::to_string_pretty(&self.evidence)?.replace('\n', "\n  ");
+        writeln!(out, "{{\n  \"format\": \"{FORMAT}\",\n  \"question\": \"{}\",", self.question)?;
+        writeln!(out, "  \"answer\": {},\n  \"evidence\": {evidence},", Value::from(self.table.summary.as_str()))?;
+        if !self.is_answered {
+            return writeln!(out, "  \"rows\": null\n}}");
+        }
+        write!(out, "  \"rows\": [")?;
+        let mut separator = "";
+        (self.table.rows)(&mut |row| {
+            let members = self.table.columns.iter().zip(row).map(|(name, value)| format!("\"{name}\": {value}"));
+            let members: Vec<String> = members.collect();
+            write!(out, "{}\n    {{{}}}", std::mem::replace(&mut separator, ","), members.join(", "))
+        })?;
+        writeln!(out, "\n  ]\n}}")
+    }
+}
+
+fn for_people(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::Bool(yes) => if *yes { "yes" } else { "no" }.to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// Text from a hub must stay text in a spreadsheet, which runs a cell that begins like a formula.
+fn csv_field(value: &Value) -> String {
+    let text = match value {
+        Value::Null => return String::new(),
+        Value::String(text) => text,
+        other => return other.to_string(),
+    };
+    let mut field = String::with_capacity(text.len());
+    // Where a semicolon is the separator, as in most of Europe, a cell also begins behind each one.
+    for part in text.split_inclusive(';') {
+        if part.trim_start_matches(|c: char| c.is_whitespace() || c == '"').starts_with(['=', '+', '-', '@']) {
+            field.push('\'');
+        }
+        field.push_str(part);
+    }
+    if field.contains([',', ';', '"', '\r', '\n', '\t']) {
+        format!("\"{}\"", field.replace('"', "\"\""))
+    } else {
+        field
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_csv_field_is_a_formula() {
+        let field = |text: &str| csv_field(&text.into());
+        assert_eq!(field("TLP:AMBER+STRICT"), "TLP:AMBER+STRICT");
+        assert_eq!(field("=1+1"), "'=1+1");
+        assert_eq!(field(" @SUM(A1)"), "' @SUM(A1)");
+        assert_eq!(field("case 7;-2+3"), "\"case 7;'-2+3\"");
+        assert_eq!(field("\"a\", b"), "\"\"\"a\"\", b\"");
+    }
+}

@@ -1,0 +1,133 @@
+//! Which policy each hub had in force when, and what its rules say.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::{HubId, PolicyDigest};
+use cresset_protocol::log::bundle_signature::Period;
+
+use super::table::{QuestionError, Row, Table, listed, overlaps, time};
+use crate::history::History;
+use crate::policy::PolicyInForce;
+use crate::report::Report;
+use crate::words::{count, plain};
+
+const COLUMNS: &[&str] = &["hub", "since", "until", "policy", "domain", "digests", "engine", "leaf"];
+const MAIN_COLUMNS: &[&str] = &["hub", "since", "until", "policy"];
+const RULE_COLUMNS: &[&str] = &["policy", "rule", "clause", "says", "digest"];
+const MAIN_RULE_COLUMNS: &[&str] = &["policy", "rule", "clause", "says"];
+/// Hexadecimal digits that name a bundle whose text is not at hand.
+const DIGITS_SHOWN: usize = 12;
+
+/// One policy of one hub.
+struct InForce<'r> {
+    hub: HubId,
+    policy: &'r PolicyInForce,
+    until: Option<u64>,
+}
+
+fn in_force<'r>(
+    history: &History,
+    report: &'r Report,
+    period: &Period,
+    hubs: &[String],
+) -> Result<Vec<InForce<'r>>, QuestionError> {
+    let wanted = history.names.find(hubs).map_err(QuestionError::UnknownHub)?;
+    let mut all = Vec::new();
+    for hub in history.names.all().into_iter().filter(|hub| wanted.is_empty() || wanted.contains(hub)) {
+        let mut logs: Vec<_> = report.logs.iter().filter(|log| log.hub == Some(hub.to_string())).collect();
+        logs.sort_by_key(|log| log.newest);
+        let policies: Vec<&PolicyInForce> = logs.iter().flat_map(|log| &log.policies).collect();
+        let ends = policies.iter().skip(1).map(|next| Some(next.time)).chain([None]);
+        all.extend(policies.iter().zip(ends).map(|(policy, until)| InForce { hub, policy, until }));
+    }
+    all.retain(|term| overlaps(period, term.policy.time, term.until));
+    Ok(all)
+}
+
+pub(super) fn table<'h>(
+    history: &History,
+    report: &Report,
+    period: &Period,
+    hubs: &[String],
+) -> Result<Table<'h>, QuestionError> {
+    let terms = in_force(history, report, period, hubs)?;
+    let row = |InForce { hub, policy, until }: &InForce<'_>| -> Row {
+        let unknown = |digest: &str| format!("{} (text not at hand)", digest.get(..DIGITS_SHOWN).unwrap_or(digest));
+        let names: Vec<String> = policy
+            .bundles
+            .iter()
+            .map(|bundle| bundle.name.clone().unwrap_or_else(|| unknown(&bundle.digest)))
+            .collect();
+        let digests: Vec<&str> = policy.bundles.iter().map(|bundle| bundle.digest.as_str()).collect();
+        vec![
+            history.names.short(hub).into(),
+            time(policy.time),
+            time(*until),
+            names.join(", ").into(),
+            history.names.domain(hub).into(),
+            digests.join(" ").into(),
+            policy.engine.as_str().into(),
+            policy.from.into(),
+        ]
+    };
+    let hubs: BTreeSet<HubId> = terms.iter().map(|term| term.hub).collect();
+    let bundles: BTreeSet<&str> =
+        terms.iter().flat_map(|term| &term.policy.bundles).map(|bundle| bundle.digest.as_str()).collect();
+    let summary = format!(
+        "{} had {} in force. `--rules` shows what they say.{}",
+        count(hubs.len() as u64, "hub"),
+        count(bundles.len() as u64, "policy bundle"),
+        omitted(report)
+    );
+    Ok(Table { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows: listed(terms.iter().map(row).collect()) })
+}
+
+pub(super) fn rules<'h>(
+    history: &History,
+    report: &Report,
+    period: &Period,
+    hubs: &[String],
+) -> Result<Table<'h>, QuestionError> {
+    let terms = in_force(history, report, period, hubs)?;
+    let mut rules: BTreeMap<_, Vec<Row>> = BTreeMap::new();
+    let (mut seen, mut unreadable) = (BTreeSet::new(), BTreeSet::new());
+    for bundles in terms.iter().map(|term| &term.policy.bundles) {
+        let digests: Vec<PolicyDigest> =
+            bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
+        // A bundle loads only on top of those below it.
+        for (at, (digest, bundle)) in
+            digests.iter().zip(bundles).enumerate().filter(|(_, (digest, _))| seen.insert(**digest))
+        {
+            let engine = digests.get(..=at).and_then(|below| history.policies.engine(below).ok());
+            let Some((engine, layer)) = engine.zip(history.policies.get(digest).map(|bundle| bundle.layer)) else {
+                unreadable.insert(*digest);
+                continue;
+            };
+            let rows = engine.rules().filter(|rule| rule.layer == layer).map(|rule| {
+                let (clause, words) = (rule.clause.as_deref().map(plain), plain(&rule.words));
+                vec![
+                    bundle.name.clone().into(),
+                    plain(&rule.id).into(),
+                    clause.into(),
+                    words.into(),
+                    bundle.digest.as_str().into(),
+                ]
+            });
+            rules.insert((at, &bundle.name, *digest), rows.collect());
+        }
+    }
+    let bundles = count(rules.len() as u64, "policy bundle");
+    let rows: Vec<Row> = rules.into_values().flatten().collect();
+    let mut summary = format!("{} in {bundles}.{}", count(rows.len() as u64, "rule"), omitted(report));
+    if !unreadable.is_empty() {
+        summary += &format!(" The text of {} more is only in its own hub's bundle.", unreadable.len());
+    }
+    Ok(Table { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: listed(rows) })
+}
+
+fn omitted(report: &Report) -> String {
+    match report.logs.iter().map(|log| log.policies_omitted).sum() {
+        0 => String::new(),
+        omitted => format!(" Left out: {}.", count(omitted, "later change")),
+    }
+}

@@ -1,0 +1,158 @@
+//! Who gave what to whom: one row for every release and recipient.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::log::bundle_signature::Period;
+use cresset_protocol::object::marking::Tlp;
+
+use super::table::{QuestionError, Row, Table, time};
+use crate::facts::Release;
+use crate::history::{History, Holding, LogHistory};
+use crate::report::Report;
+use crate::words::{count, list, thousands};
+
+const COLUMNS: &[&str] = &[
+    "time",
+    "from",
+    "to",
+    "tlp",
+    "named",
+    "object",
+    "version",
+    "units",
+    "state",
+    "from_domain",
+    "to_domain",
+    "object_units",
+    "decided",
+    "received",
+    "withdrawn",
+    "stopped_serving",
+    "destroyed",
+    "kept_on",
+    "leaf",
+];
+const MAIN_COLUMNS: &[&str] = &["time", "from", "to", "tlp", "named", "object", "version", "units", "state"];
+
+/// Which releases are asked for. An empty list admits everything.
+#[derive(Clone, Debug, Default)]
+pub struct ReleaseFilter {
+    /// Senders, by country, domain or id.
+    pub from: Vec<String>,
+    /// Recipients.
+    pub to: Vec<String>,
+    /// When it was released.
+    pub period: Period,
+    /// The strictest label in what the recipient got.
+    pub tlp: Vec<Tlp>,
+    /// Only recipients that the publisher did not name.
+    pub unnamed: bool,
+}
+
+struct Selected<'h> {
+    history: &'h History,
+    filter: &'h ReleaseFilter,
+    from: Vec<HubId>,
+    to: Vec<HubId>,
+    releases: Vec<(&'h LogHistory, &'h Release)>,
+}
+
+pub(super) fn table<'h>(
+    history: &'h History,
+    filter: &'h ReleaseFilter,
+    report: &Report,
+) -> Result<Table<'h>, QuestionError> {
+    let find = |names| history.names.find(names).map_err(QuestionError::UnknownHub);
+    let (from, to) = (find(&filter.from)?, find(&filter.to)?);
+    let mut releases = history.releases();
+    releases.retain(|(log, release)| admits(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time)));
+    let selected = Selected { history, filter, from, to, releases };
+    Ok(Table {
+        summary: selected.summary(report),
+        columns: COLUMNS,
+        main_columns: MAIN_COLUMNS,
+        rows: Box::new(move |sink| {
+            let mut wanted = selected.holdings().filter(|(.., holding)| !(filter.unnamed && holding.is_named));
+            wanted.try_for_each(|(log, release, holding)| sink(&row(history, log, release, &holding)))
+        }),
+    })
+}
+
+fn admits<T: PartialEq>(wanted: &[T], value: &T) -> bool {
+    wanted.is_empty() || wanted.contains(value)
+}
+
+impl<'h> Selected<'h> {
+    /// Whether named or not.
+    fn holdings(&self) -> impl Iterator<Item = (&'h LogHistory, &'h Release, Holding<'h>)> {
+        let all = self.releases.iter().flat_map(|&(log, release)| {
+            self.history.holdings(log, release).into_iter().map(move |holding| (log, release, holding))
+        });
+        all.filter(|(.., holding)| admits(&self.to, &holding.hub) && admits(&self.filter.tlp, &holding.tlp))
+    }
+
+    fn summary(&self, report: &Report) -> String {
+        let (mut named, mut by_tlp, mut objects) = (0, BTreeMap::<Tlp, u64>::new(), BTreeSet::new());
+        for (_, release, holding) in self.holdings() {
+            if self.filter.unnamed && holding.is_named {
+                named += 1;
+            } else {
+                *by_tlp.entry(holding.tlp).or_default() += 1;
+                objects.insert(release.object);
+            }
+        }
+        let names = &self.history.names;
+        let senders = self.history.logs.values().map(|log| log.hub).filter(|hub| admits(&self.from, hub));
+        let senders: BTreeSet<&str> = senders.map(|hub| names.short(&hub)).collect();
+        if senders.is_empty() {
+            return "Unknown: no bundle has the sender's own records.".to_owned();
+        }
+        let (senders, recipients) = (list(senders), list(self.to.iter().map(|hub| names.short(hub))));
+        let whom = match (recipients.is_empty(), self.filter.unnamed) {
+            (true, false) => "to other hubs".to_owned(),
+            (true, true) => "to a hub that was not named".to_owned(),
+            (false, false) => format!("to {recipients}"),
+            (false, true) => format!("to {recipients} without naming the recipient"),
+        };
+        let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
+        let labels = list(self.filter.tlp.iter().map(|tlp| tlp.label()));
+        let given = if objects.is_empty() {
+            let what = if labels.is_empty() { "nothing".to_owned() } else { format!("no {labels}") };
+            format!("{senders} gave {what} {whom}{scope}.")
+        } else {
+            let copies = list(by_tlp.iter().map(|(tlp, copies)| format!("{} {tlp}", thousands(*copies))));
+            format!("{senders} gave {} {whom}{scope}. Deliveries: {copies}.", count(objects.len() as u64, "object"))
+        };
+        match (self.filter.unnamed, objects.is_empty()) {
+            (false, _) => given,
+            (true, true) => format!("No. {given} Deliveries to named hubs: {}.", thousands(named)),
+            (true, false) => format!("Yes. {given}"),
+        }
+    }
+}
+
+fn row(history: &History, log: &LogHistory, release: &Release, holding: &Holding<'_>) -> Row {
+    let names = &history.names;
+    vec![
+        time(release.time),
+        names.short(&log.hub).into(),
+        names.short(&holding.hub).into(),
+        holding.tlp.label().into(),
+        holding.is_named.into(),
+        release.object.hyphenated().into(),
+        release.version.0.into(),
+        holding.units.into(),
+        holding.state.name().into(),
+        names.domain(&log.hub).into(),
+        names.domain(&holding.hub).into(),
+        release.units.into(),
+        holding.is_decided.into(),
+        time(holding.received),
+        time(holding.withdrawn.map(|(time, _)| time)),
+        time(holding.stopped),
+        time(holding.destroyed),
+        holding.kept_on.into(),
+        release.leaf.into(),
+    ]
+}

@@ -1,0 +1,59 @@
+//! The rows of an answer, whatever the question and the format.
+
+use std::io;
+
+use cresset_protocol::log::bundle_signature::Period;
+use serde_json::Value;
+use thiserror::Error;
+
+use crate::words::when;
+
+/// One value for every column.
+pub(super) type Row = Vec<Value>;
+/// Takes rows in order.
+pub(super) type Sink<'s> = &'s mut dyn FnMut(&[Value]) -> io::Result<()>;
+/// Makes the rows anew at every call, so that millions of them are never in memory.
+pub(super) type Rows<'h> = Box<dyn Fn(Sink<'_>) -> io::Result<()> + 'h>;
+
+pub(super) struct Table<'h> {
+    /// The answer in a sentence or a few.
+    pub(super) summary: String,
+    pub(super) columns: &'static [&'static str],
+    /// Those that fit a terminal.
+    pub(super) main_columns: &'static [&'static str],
+    pub(super) rows: Rows<'h>,
+}
+
+impl Table<'_> {
+    pub(super) fn empty(summary: String) -> Self {
+        Self { summary, columns: &[], main_columns: &[], rows: listed(Vec::new()) }
+    }
+}
+
+/// Rows that are few enough to keep.
+pub(super) fn listed<'h>(rows: Vec<Row>) -> Rows<'h> {
+    Box::new(move |sink| rows.iter().try_for_each(|row| sink(row)))
+}
+
+/// A time in RFC 3339, or null.
+pub(super) fn time(seconds: impl Into<Option<u64>>) -> Value {
+    seconds.into().map(when).into()
+}
+
+/// Whether a span of time, which may not have ended, reaches into a period.
+pub(super) fn overlaps(period: &Period, since: u64, until: Option<u64>) -> bool {
+    period.until.is_none_or(|end| since <= end.0)
+        && period.since.zip(until).is_none_or(|(start, until)| start.0 <= until)
+}
+
+/// Why a question cannot be answered.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum QuestionError {
+    /// No roster lists a hub of this name.
+    #[error("{0}")]
+    UnknownHub(String),
+    /// No release of the object is shown.
+    #[error("{0}")]
+    UnknownObject(String),
+}

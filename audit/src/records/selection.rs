@@ -1,0 +1,40 @@
+//! Which private records the auditor expects of a log: all, or those of a period, or those that concern some hubs.
+
+use std::ops::Range;
+
+use cresset_protocol::log::bundle::{BundledLog, LogPaths, decode_leaves, leaf_bundles};
+
+use crate::bundle::Bundle;
+use crate::context::Context;
+
+/// The private records that a log's own bundle must show.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Selection {
+    /// The leaves of the audited period.
+    pub(crate) period: Range<u64>,
+    /// The auditor accepts the hub's signed word that the absent ones concern none of the hubs in question.
+    pub(crate) is_by_hub: bool,
+}
+
+impl Selection {
+    pub(super) fn of(cx: &Context<'_>, bundle: &Bundle<'_>, listed: &BundledLog) -> Self {
+        if !listed.own {
+            return Self { period: 0..listed.size.0, is_by_hub: false };
+        }
+        let period = if cx.period.is_unbounded() {
+            0..listed.size.0
+        } else {
+            // The replay fails at the first file that cannot be read.
+            let paths = LogPaths(listed.log);
+            let leaves = |(number, width)| decode_leaves(&bundle.require(&paths.leaves(number, width)).ok()?).ok();
+            cx.period.leaves(leaf_bundles(listed.size).map_while(leaves).flatten().map(|leaf| leaf.time))
+        };
+        let signed = cx.signatures.get(&bundle.digest());
+        Self { period, is_by_hub: signed.is_some_and(|signed| signed.selects_for(&cx.concerning, &cx.period)) }
+    }
+
+    /// Whether the private opening of this leaf may be absent.
+    pub(super) fn excuses(&self, index: u64) -> bool {
+        self.is_by_hub || !self.period.contains(&index)
+    }
+}

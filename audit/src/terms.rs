@@ -1,0 +1,88 @@
+//! Who belonged to the consortium, in which standing, from when until when.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+
+use crate::words::plain;
+
+/// A member as one roster lists it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Standing {
+    pub(crate) kind: MemberKind,
+    pub(crate) country: Option<String>,
+    pub(crate) name: String,
+    pub(crate) status: &'static str,
+    pub(crate) roles: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum MemberKind {
+    Hub,
+    Associate,
+    Officer,
+}
+
+/// A run of rosters that list a member alike.
+pub(crate) struct Term {
+    pub(crate) standing: Standing,
+    /// The first of them, and when it was issued.
+    pub(crate) roster: u64,
+    pub(crate) since: u64,
+    /// When the roster was issued that changed it.
+    pub(crate) until: Option<u64>,
+}
+
+/// All terms, by kind, country, name and time.
+pub(crate) fn terms(chain: &RosterChain) -> Vec<Term> {
+    let mut terms: Vec<Term> = Vec::new();
+    let mut open: BTreeMap<Standing, usize> = BTreeMap::new();
+    for roster in chain.in_force() {
+        let issued = roster.body().issued.0;
+        let mut before = std::mem::take(&mut open);
+        for standing in standings(roster) {
+            let at = before.remove(&standing).unwrap_or_else(|| {
+                terms.push(Term { standing: standing.clone(), roster: roster.version().0, since: issued, until: None });
+                terms.len() - 1
+            });
+            open.insert(standing, at);
+        }
+        for at in before.into_values() {
+            if let Some(ended) = terms.get_mut(at) {
+                ended.until = Some(issued);
+            }
+        }
+    }
+    terms.sort_by_cached_key(|Term { standing, .. }| (standing.kind, standing.country.clone(), standing.name.clone()));
+    terms
+}
+
+fn standings(roster: &VerifiedRoster) -> impl Iterator<Item = Standing> {
+    let body = roster.body();
+    let active = |kind, country, name: &str, roles: String| Standing {
+        kind,
+        country,
+        name: plain(name),
+        status: "active",
+        roles,
+    };
+    let hubs = body.hubs.iter().map(move |hub| {
+        let status = match hub.status {
+            HubStatus::Active => "active",
+            HubStatus::Suspended => "suspended",
+            HubStatus::Removed => "removed",
+            HubStatus::Left => "left",
+        };
+        let roles: Vec<String> = hub.roles.iter().map(|role| plain(role)).collect();
+        Standing { status, ..active(MemberKind::Hub, Some(hub.country.to_string()), &hub.domain, roles.join(" ")) }
+    });
+    let associates = body.associates.iter().map(move |associate| {
+        let country = Some(associate.jurisdiction.to_string());
+        active(MemberKind::Associate, country, &associate.name, associate.role.word().to_owned())
+    });
+    let officers =
+        body.officers.iter().map(move |officer| active(MemberKind::Officer, None, &officer.role, String::new()));
+    hubs.chain(associates).chain(officers)
+}

@@ -1,0 +1,196 @@
+//! Months of sharing between the four hubs: any sender, any labels, receipts, withdrawals, and signed exports.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_audit::source::InMemory;
+use cresset_policy::{Carriage, Engine};
+use cresset_protocol::ids::{Binding, HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::bundle::{MANIFEST_PATH, file_digest};
+use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::log::leaf::{LeafFlags, LeafKind, WithdrawReason};
+use cresset_protocol::log::private::{WithdrawCode, WithdrawShare};
+use cresset_protocol::log::public::{EraseCause, EraseShare, ErasedExtent, PublicShare};
+use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
+use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::suite::Suite;
+
+use super::hub_id;
+use super::log::{Log, Record, START};
+use super::story::{Event, Story, plan_event};
+
+pub struct Traffic {
+    pub story: Story,
+    pub now: u64,
+    /// What each hub will state in its next slot.
+    pub waiting: [Vec<Statement>; 4],
+    engine: Engine,
+    roster: Arc<VerifiedRoster>,
+    /// Headers by sender and audience.
+    grants: BTreeMap<(usize, Vec<HubId>), Vec<u8>>,
+    objects: u128,
+}
+
+/// An object that was published.
+pub struct Shared {
+    pub sender: usize,
+    pub object: ObjectUuid,
+    /// Its views with their recipients.
+    pub views: Vec<(LeafRef, Vec<HubId>)>,
+}
+
+impl Shared {
+    pub fn view_of(&self, hub: usize) -> Option<LeafRef> {
+        self.views.iter().find(|(_, hubs)| hubs.contains(&hub_id(hub as u8))).map(|(leaf, _)| *leaf)
+    }
+}
+
+impl Traffic {
+    pub fn begin() -> Self {
+        let (story, engine) = (Story::begin(), Engine::baseline().unwrap());
+        let mut traffic = Self {
+            roster: story.roster(),
+            story,
+            now: 0,
+            waiting: Default::default(),
+            engine,
+            grants: BTreeMap::new(),
+            objects: 0,
+        };
+        traffic.set_clocks(START + 60);
+        traffic
+    }
+
+    pub fn set_clocks(&mut self, now: u64) {
+        self.now = now;
+        self.story.logs.iter_mut().for_each(|log| log.clock = Some(UnixSeconds(now)));
+    }
+
+    /// Publishes a new object, which every recipient admits a second later.
+    pub fn share(&mut self, sender: usize, markings: &[Marking], named: &[u8]) -> Shared {
+        self.objects += 1;
+        let object = ObjectUuid(self.objects.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835).to_be_bytes());
+        let (story, roster) = (&mut self.story, self.roster.clone());
+        (story.sender, story.object) = (sender, object);
+        let plan = plan_event(&self.engine, &roster, &Event { sender, object, markings, named, time: self.now });
+        story.decide(&plan, &plan.audit.to_bytes().unwrap(), plan.views.len() as u32, &roster);
+        let mut shared = Shared { sender, object, views: Vec::new() };
+        for view in plan.views {
+            let key = (view.carriage == Carriage::Audience).then(|| (sender, view.hubs.clone()));
+            let header = key.map(|key| self.grants.entry(key).or_insert_with(|| story.grant(&view.hubs)).clone());
+            let index = story.view(&view.marking, header);
+            shared.views.push((story.leaf(index), view.hubs));
+        }
+        for hub in 0..4 {
+            let (outcome, at) = (Outcome::Admitted, UnixSeconds(self.now + 1));
+            self.waiting[hub].extend(shared.view_of(hub).map(|target| Statement::Receive {
+                target,
+                outcome,
+                at,
+                reason: None,
+            }));
+        }
+        shared
+    }
+
+    /// Withdraws every view behind a leaf of the view's own visibility.
+    pub fn withdraw(&mut self, shared: &Shared, class: WithdrawReason, reason: &str) {
+        let log = &mut self.story.logs[shared.sender];
+        for (view, _) in &shared.views {
+            let (target, target_leaf, code) = (view.index, view.leaf, WithdrawCode(class));
+            let share = WithdrawShare {
+                kind: KindTag,
+                suite: Suite::Hybrid2026,
+                target,
+                target_leaf,
+                target_log: None,
+                reason: code,
+            };
+            let (share, audit) = (&share.to_bytes(), reason.as_bytes());
+            if log.leaves[target.0 as usize].kind == LeafKind::Private {
+                log.private(Record {
+                    kind: LeafKind::Private,
+                    flags: LeafFlags::default(),
+                    share,
+                    audit,
+                    header: None,
+                });
+            } else {
+                let flags = LeafFlags { withdraw: Some(class), ..LeafFlags::default() };
+                log.private_bound(
+                    Record { kind: LeafKind::Withdraw, flags, share, audit, header: None },
+                    Binding(target_leaf.0),
+                );
+            }
+        }
+    }
+
+    pub fn stop_serving(&mut self, shared: &Shared, hub: usize, after: u64) {
+        self.waiting[hub]
+            .push(Statement::Ack { target: shared.view_of(hub).unwrap(), at: UnixSeconds(self.now + after) });
+    }
+
+    /// A recipient destroys its copy, or keeps it on a ground.
+    pub fn destroy(&mut self, shared: &Shared, hub: usize, kept_on: Option<&str>) {
+        let (target, at, kept_on) = (shared.view_of(hub).unwrap(), UnixSeconds(self.now), kept_on.map(str::to_owned));
+        self.waiting[hub].push(Statement::Erase {
+            target,
+            extent: ErasedExtent::Payload,
+            cause: EraseCause::Withdrawn,
+            at,
+            kept_on,
+        });
+    }
+
+    pub fn destroy_own(&mut self, shared: &Shared) {
+        for (view, _) in &shared.views {
+            let (extent, cause, erased) = (ErasedExtent::Payload, EraseCause::Withdrawn, UnixSeconds(self.now));
+            let share = EraseShare {
+                kind: KindTag,
+                suite: Suite::Hybrid2026,
+                target: view.index,
+                target_log: None,
+                extent,
+                cause,
+                erased,
+            };
+            self.story.logs[shared.sender].public_bound(PublicShare::Erase(share), Binding(view.leaf.0));
+        }
+    }
+
+    /// Every hub logs its statements and signs; then each confirms the others.
+    pub fn heartbeat(&mut self) {
+        for hub in 0..4 {
+            self.story.state(hub, std::mem::take(&mut self.waiting[hub]));
+            self.story.logs[hub].checkpoint();
+        }
+        for hub in 0..4 {
+            let (before, rest) = self.story.logs.split_at_mut(hub);
+            let (log, after) = rest.split_first_mut().unwrap();
+            log.heads(&before.iter().chain(&*after).collect::<Vec<&Log>>(), &self.roster);
+            log.checkpoint();
+        }
+    }
+
+    /// A hub's whole bundle, signed.
+    pub fn export(&self, hub: usize) -> InMemory {
+        self.export_part(hub, Period::default(), &[])
+    }
+
+    /// The same with a statement of scope. The caller withholds the records.
+    pub fn export_part(&self, hub: usize, period: Period, concerning: &[u8]) -> InMemory {
+        let mut bundle = self.story.export(hub);
+        super::with_manifest(&mut bundle, |manifest| manifest.created = UnixSeconds(self.now));
+        sign(&mut bundle, &self.story.logs[hub], period, concerning);
+        bundle
+    }
+}
+
+pub fn sign(bundle: &mut InMemory, log: &Log, period: Period, concerning: &[u8]) {
+    let (manifest, hubs) = (file_digest(&bundle.0[MANIFEST_PATH]), concerning.iter().copied().map(hub_id).collect());
+    let statement = ExportStatement { manifest, log: log.id, period, hubs };
+    let signature = statement.sign_with(log.signer.sign_log(&statement.signing_bytes()));
+    bundle.0.insert(SIGNATURE_PATH.to_owned(), signature.to_bytes());
+}

@@ -1,0 +1,56 @@
+//! What the running hub adds to an exported audit bundle: its latest statements and its signature.
+
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::log::bundle_signature::{BundleSignature, ExportStatement};
+use cresset_protocol::signing::LogSignatures;
+use cresset_protocol::sync::heartbeat::SLOT_S;
+use cresset_token::KeyStoreError;
+use thiserror::Error;
+
+use super::Lifecycle;
+use crate::log::log_keys;
+use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
+
+/// Logs the receipts and destructions that wait for the next slot leaf, so that a bundle shows them.
+///
+/// # Errors
+/// If the leaf is not written. The statements then keep waiting.
+pub fn log_waiting_statements(lifecycle: &Lifecycle) -> Result<(), HeartbeatError> {
+    let log = &lifecycle.log;
+    let can_write = log.writer.status().gate_open && !log.leaving.is_ordered();
+    if !can_write || lifecycle.store.statements(1)?.is_empty() {
+        return Ok(());
+    }
+    HeartbeatWriter::resume(lifecycle.sync.clone()).slot(UnixSeconds(log.now().0 / SLOT_S * SLOT_S))
+}
+
+/// Signs a bundle with the keys that the roster lists for the statement's log at the bundle's time.
+///
+/// # Errors
+/// A [`SigningError`].
+pub fn sign(
+    lifecycle: &Lifecycle,
+    statement: &ExportStatement,
+    at: UnixSeconds,
+) -> Result<BundleSignature, SigningError> {
+    let snapshot = lifecycle.membership.snapshot();
+    let (_, entry) = snapshot.roster.log(&statement.log).ok_or(SigningError::NoKeys)?;
+    let held = log_keys::held(&*lifecycle.keys, entry)?;
+    let current = held.iter().find(|held| entry.keys_at(at) == Some(&held.period.keys)).ok_or(SigningError::NoKeys)?;
+    let message = statement.signing_bytes();
+    Ok(statement.sign_with(LogSignatures {
+        p384: lifecycle.keys.sign_p384(&current.names.p384, &message)?,
+        ml_dsa_65: lifecycle.keys.sign_ml_dsa_65(&current.names.ml_dsa_65, &message)?,
+    }))
+}
+
+/// Why a bundle cannot be signed.
+#[derive(Debug, Error)]
+pub enum SigningError {
+    /// The hub has left, or its keys were destroyed.
+    #[error("this hub holds no log keys that the roster lists for this time")]
+    NoKeys,
+    /// The token failed.
+    #[error(transparent)]
+    Token(#[from] KeyStoreError),
+}

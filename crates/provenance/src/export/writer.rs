@@ -1,0 +1,167 @@
+//! Writes the files of a bundle into a directory or one tar archive, and lists them in the manifest.
+
+use std::fs::File;
+use std::io::{self, BufWriter};
+use std::path::{Component, Path, PathBuf};
+
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::{BUNDLE_FILES_MAX, BUNDLE_MANIFEST_BYTES_MAX};
+use cresset_protocol::log::bundle::{BundleManifest, BundledFile, MANIFEST_PATH, file_digest};
+
+use crate::error::{Result, StoreError};
+
+/// Where a bundle goes.
+#[derive(Clone, Copy, Debug)]
+pub enum Destination<'p> {
+    /// A directory that is empty or absent.
+    Directory(&'p Path),
+    /// A new, uncompressed tar file, which a verifier can read without unpacking it.
+    Archive(&'p Path),
+}
+
+/// A bundle that has all its listed files and no manifest yet. Dropping it leaves nothing that passes for a bundle.
+pub struct UnfinishedBundle {
+    writer: BundleWriter,
+    manifest: BundleManifest,
+    encoded: Vec<u8>,
+}
+
+impl UnfinishedBundle {
+    /// Digest of the manifest file, which the hub signs.
+    pub fn digest(&self) -> [u8; 32] {
+        file_digest(&self.encoded)
+    }
+
+    /// Adds a file that the manifest does not list, such as the signature.
+    ///
+    /// # Errors
+    /// I/O errors.
+    pub fn add_unlisted(&mut self, path: &str, content: &[u8]) -> Result<()> {
+        self.writer.add_unlisted(path, content)
+    }
+
+    /// Writes the manifest, and gives an archive its name.
+    ///
+    /// # Errors
+    /// I/O errors.
+    pub fn finish(mut self) -> Result<BundleManifest> {
+        self.writer.add_unlisted(MANIFEST_PATH, &self.encoded)?;
+        if let Sink::Archive(archive) = &mut self.writer.sink {
+            archive.finish().map_err(StoreError::io(&archive.path))?;
+        }
+        Ok(self.manifest)
+    }
+}
+
+pub(super) struct BundleWriter {
+    sink: Sink,
+    files: Vec<BundledFile>,
+}
+
+enum Sink {
+    Directory(PathBuf),
+    Archive(Archive),
+}
+
+impl BundleWriter {
+    pub(super) fn create(destination: Destination<'_>, created: UnixSeconds) -> Result<Self> {
+        let sink = match destination {
+            Destination::Archive(path) => Sink::Archive(Archive::create(path, created).map_err(StoreError::io(path))?),
+            Destination::Directory(dir) => {
+                std::fs::create_dir_all(dir).map_err(StoreError::io(dir))?;
+                if std::fs::read_dir(dir).map_err(StoreError::io(dir))?.next().is_some() {
+                    return Err(StoreError::Foreign { what: "file in the directory to export to" });
+                }
+                Sink::Directory(dir.to_owned())
+            }
+        };
+        Ok(Self { sink, files: Vec::new() })
+    }
+
+    pub(super) fn add(&mut self, path: &str, content: &[u8]) -> Result<()> {
+        if self.files.len() == BUNDLE_FILES_MAX {
+            return Err(StoreError::BundleTooLarge);
+        }
+        self.add_unlisted(path, content)?;
+        self.files.push(BundledFile::of(path, content));
+        Ok(())
+    }
+
+    pub(super) fn add_unlisted(&mut self, path: &str, content: &[u8]) -> Result<()> {
+        // Paths are of our own making; a component that leads elsewhere would be a bug worth stopping at.
+        if !Path::new(path).components().all(|part| matches!(part, Component::Normal(_))) {
+            return Err(StoreError::Inconsistent { what: "bundle path" });
+        }
+        match &mut self.sink {
+            Sink::Archive(archive) => archive.append(path, content).map_err(StoreError::io(&archive.path)),
+            Sink::Directory(dir) => {
+                let full = dir.join(path);
+                let parent = full.parent().unwrap_or(dir);
+                std::fs::create_dir_all(parent).map_err(StoreError::io(parent))?;
+                std::fs::write(&full, content).map_err(StoreError::io(&full))
+            }
+        }
+    }
+
+    /// Completes a manifest with the files that were added.
+    pub(super) fn list_in(mut self, mut manifest: BundleManifest) -> Result<UnfinishedBundle> {
+        manifest.files = std::mem::take(&mut self.files);
+        manifest.files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        let encoded = manifest.to_bytes();
+        if encoded.len() > BUNDLE_MANIFEST_BYTES_MAX {
+            return Err(StoreError::BundleTooLarge);
+        }
+        Ok(UnfinishedBundle { writer: self, manifest, encoded })
+    }
+}
+
+/// A tar file under a temporary name, which is removed unless the archive is finished.
+struct Archive {
+    builder: tar::Builder<BufWriter<File>>,
+    path: PathBuf,
+    partial: PathBuf,
+    /// Top directory of all entries, so that two archives unpack side by side.
+    top: PathBuf,
+    created: UnixSeconds,
+}
+
+impl Archive {
+    fn create(path: &Path, created: UnixSeconds) -> io::Result<Self> {
+        if path.symlink_metadata().is_ok() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        let top = path.file_stem().filter(|stem| !stem.as_encoded_bytes().starts_with(b"."));
+        let top = top.map_or_else(|| "bundle".into(), PathBuf::from);
+        // The time keeps what a killed hub left behind from blocking the next export.
+        let partial = path.with_added_extension(format!("{created}.partial"));
+        let builder = tar::Builder::new(BufWriter::new(File::create_new(&partial)?));
+        Ok(Self { builder, path: path.to_owned(), partial, top, created })
+    }
+
+    fn append(&mut self, path: &str, content: &[u8]) -> io::Result<()> {
+        let mut header = tar::Header::new_ustar();
+        header.set_entry_type(tar::EntryType::Regular);
+        header.set_size(content.len() as u64);
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(self.created.0);
+        self.builder.append_data(&mut header, self.top.join(path), content)
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.builder.finish()?;
+        let file = self.builder.get_mut();
+        io::Write::flush(file)?;
+        file.get_ref().sync_all()?;
+        std::fs::rename(&self.partial, &self.path)
+    }
+}
+
+impl Drop for Archive {
+    fn drop(&mut self) {
+        // Gone already if the archive was finished.
+        let _ = std::fs::remove_file(&self.partial);
+    }
+}

@@ -1,0 +1,64 @@
+//! Which private records concern some other hubs: releases to them, the withdrawals of those, and receipts of their objects.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::ids::{Commitment, HubId, LeafIndex, LogId};
+use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::leaf::Leaf;
+use cresset_protocol::log::private::{PublishAudit, WithdrawShare};
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::log::slot::SlotAudit;
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_provenance::{Store, StoreError};
+
+/// Follows one log and says of each private record whether it concerns the hubs.
+pub(super) struct Counterparts<'s> {
+    store: &'s Store,
+    log: LogId,
+    hubs: BTreeSet<HubId>,
+    their_logs: BTreeSet<LogId>,
+    releases: BTreeSet<Commitment>,
+    views: BTreeSet<LeafIndex>,
+}
+
+impl<'s> Counterparts<'s> {
+    pub(super) fn new(store: &'s Store, log: LogId, hubs: &[HubEntry]) -> Self {
+        Self {
+            store,
+            log,
+            hubs: hubs.iter().map(|hub| hub.id).collect(),
+            their_logs: hubs.iter().flat_map(|hub| &hub.logs).map(|log| log.id).collect(),
+            releases: BTreeSet::new(),
+            views: BTreeSet::new(),
+        }
+    }
+
+    /// Must be asked in the order of the log. A record that cannot be read is left out, since it may be about anybody.
+    pub(super) fn concerns(&mut self, index: LeafIndex, leaf: &Leaf, opening: &Opening) -> Result<bool, StoreError> {
+        let audit = self.store.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
+        Ok(match RecordKind::of_share(&opening.share) {
+            Some(RecordKind::Release) => {
+                let is_to_them = ReleaseAudit::from_bytes(&audit).is_ok_and(|table| self.gets_something(&table));
+                self.releases.extend(is_to_them.then_some(leaf.commitment));
+                is_to_them
+            }
+            // All views of the release: a replay counts them.
+            Some(RecordKind::Publish) => {
+                let is_shown = PublishAudit::decode(&audit).is_ok_and(|view| self.releases.contains(&view.release));
+                self.views.extend(is_shown.then_some(index));
+                is_shown
+            }
+            Some(RecordKind::Withdraw) => WithdrawShare::decode(&opening.share)
+                .is_ok_and(|share| share.target_log.is_none() && self.views.contains(&share.target)),
+            Some(RecordKind::Slot) => SlotAudit::decode(&audit)
+                .is_ok_and(|slot| slot.statements.iter().any(|about| self.their_logs.contains(&about.target().log))),
+            _ => false,
+        })
+    }
+
+    fn gets_something(&self, table: &ReleaseAudit) -> bool {
+        let mut recipients = table.recipients.iter().enumerate();
+        recipients.any(|(at, recipient)| self.hubs.contains(&recipient.hub) && !table.released_classes(at).is_empty())
+    }
+}
