@@ -8,8 +8,8 @@ from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
 
-from .logs import Request
 from .replay import Result, replay
+from .request import Request
 from .sources import Unreadable, locate
 
 USAGE_ERROR = 2
@@ -28,7 +28,8 @@ def consortium_id(text: str) -> bytes:
 
 
 def point_in_time(text: str) -> int:
-    if text.isdecimal():
+    # `cresset-audit` reads four digits as a year.
+    if text.isdecimal() and len(text) != 4:
         return int(text)
     time = datetime.fromisoformat(text)
     if time.tzinfo is None:
@@ -63,11 +64,21 @@ def main() -> int:
     add("--consortium", metavar="ID", type=consortium_id, help="from a source that you trust: hexadecimal, or a file")
     add("--confirmed-by", choices=["any", "majority", "full"], default="majority", help="of the other Member States")
     add("--public-only", action="store_true", help="audit only the public records")
+    add("--since", metavar="TIME", type=point_in_time, help="start of the audited period")
     add("--until", metavar="TIME", type=point_in_time, help="end of the audited period (RFC 3339, or Unix time)")
     add("--hub", action="append", default=[], help="the audited hub: domain, country or id")
+    add("--concerning", metavar="HUB", action="append", default=[], help="accept bundles limited to this hub")
     add("--json", action="store_true", help="print the result as JSON")
     options = parser.parse_args()
-    request = Request(options.consortium, options.confirmed_by, options.public_only, options.until, options.hub)
+    request = Request(
+        options.consortium,
+        options.confirmed_by,
+        options.public_only,
+        options.until,
+        options.hub,
+        options.since,
+        options.concerning,
+    )
     try:
         result = replay([locate(path) for path in options.bundles], request)
     except Unreadable as error:

@@ -1,11 +1,10 @@
 """What logs say about each other: replicas, confirmations, receipts, coverage (steps 9 to 12 of 10.4, and 10.6)."""
 
 from collections import defaultdict
-from dataclasses import dataclass, field
-from typing import Literal
 
 from .leaf import Kind
 from .replica import Entry, Replica
+from .request import Request
 from .roster_rules import ACTIVE
 from .rosters import Chain
 from .shapes import Received
@@ -13,21 +12,6 @@ from .slots import ADMITTED, HELD
 from .verdict import Fault, Findings, Verdict, require
 
 STALE_SECONDS = 1800
-Demand = Literal["any", "majority", "full"]
-
-
-@dataclass
-class Request:
-    """What the auditor brings."""
-
-    consortium: bytes | None = None
-    demand: Demand = "majority"
-    public_only: bool = False
-    until: int | None = None
-    hubs: list[str] = field(default_factory=list)
-
-    def covers(self, time: int) -> bool:
-        return self.until is None or time <= self.until
 
 
 class Logs:
@@ -85,6 +69,8 @@ class Logs:
                     late = not self.request.covers(statement.time)
                     require(late, f"{stating.origin} received it, but it is not shown", Verdict.INCOMPLETE)
                 elif log.is_own:
+                    left_out = _is_left_out(log, stating, statement, self.request)
+                    require(not left_out, f"{stating.origin} received it, but it was left out", Verdict.INCOMPLETE)
                     require(_may_receive(log, stating, statement), f"no RELEASE gives it to {stating.origin}")
 
     def check_coverage(self, log: Replica) -> None:
@@ -130,7 +116,8 @@ class Logs:
     def size_in_scope(self, log: Replica) -> int:
         def needs_confirmation(entry: Entry) -> bool:
             unopened = entry.leaf.kind == Kind.PRIVATE and entry.opening is None
-            may_be_slot = entry.record == Kind.SLOT or (unopened and (self.request.public_only or not log.marked_own))
+            expected = log.marked_own and not self.request.public_only and log.selection.expects(entry.index)
+            may_be_slot = entry.record == Kind.SLOT or (unopened and not expected)
             return entry.leaf.kind != Kind.HEADS and not may_be_slot and self.request.covers(entry.leaf.time)
 
         return next((entry.index + 1 for entry in reversed(log.entries) if needs_confirmation(entry)), 0)
@@ -142,3 +129,16 @@ def _may_receive(log: Replica, receiver: Replica, statement: Received) -> bool:
         return hubs is None or receiver.manifest.hub in hubs
     # A hub may refuse what is not a view, and a leaf without its opening may be one.
     return statement.outcome not in (ADMITTED, HELD) or not log.has_all_openings
+
+
+def _is_left_out(log: Replica, receiver: Replica, statement: Received, request: Request) -> bool:
+    """Whether a receipt shows that a scoped bundle omits a record that the auditor asked for."""
+    index, selection = statement.target.index, log.selection
+    if index in log.records.recipients or statement.outcome not in (ADMITTED, HELD):
+        return False
+    post_dated = (
+        index >= selection.period.stop and request.covers(statement.time) and statement.time >= (request.since or 0)
+    )
+    if selection.hubs:
+        return receiver.manifest.hub in selection.hubs and (post_dated or index in selection.period)
+    return post_dated

@@ -91,7 +91,8 @@ class PrivateRecords:
 
     def _check_absent(self, entry: Entry) -> None:
         erased, kind = entry.index in self.log.records.erased, entry.leaf.kind
-        self.has_absent, self.has_gap = True, self.has_gap or not erased
+        expected = self.log.selection.expects(entry.index)
+        self.has_absent, self.has_gap = True, self.has_gap or not (erased and expected)
         release, direct, is_view = self.current, kind == Kind.PRIVATE, False
         if release and (direct or kind == Kind.PUBLISH) and release.lacks(direct):
             self._count_view(
@@ -100,7 +101,7 @@ class PrivateRecords:
             is_view = True
         elif kind != Kind.KEYGRANT:
             self.current = None
-        excused = self.public_only or (erased and is_view)
+        excused = self.public_only or not expected or (erased and is_view)
         require(excused, "the opening is neither shown nor that of an erased view", Verdict.INCOMPLETE)
 
     def _check_grant(self, entry: Entry, grant: KeyGrant) -> None:

@@ -6,10 +6,11 @@ from dataclasses import dataclass, field
 from . import cbor
 from .bundle import Bundle
 from .crypto import label, sha256
-from .logs import Logs, Request
+from .logs import Logs
 from .private import PrivateRecords
 from .public import PublicRecords
 from .replica import Replica
+from .request import Request, hubs_named
 from .rosters import Chain
 from .shapes import PolicyBundle
 from .sources import Source, Unreadable
@@ -51,18 +52,23 @@ def replay(sources: Sequence[Source], request: Request) -> Result:
     chain = _longest_chain(bundles, findings)
     if not chain.in_force:
         return Result(findings.items)
+    for name in request.concerning:
+        with findings.step("scope"):
+            require(hubs_named(chain.hubs, name), f"no roster lists the hub {name!r}", Verdict.INCOMPLETE)
     policies = _policy_bundles(bundles, findings)
     replicas: list[Replica] = []
     for bundle in bundles:
         with findings.step("suspensions"):
             chain.check_suspensions(bundle)
+        statement = None
         with findings.step("signature.cbor"):
-            chain.check_signature(bundle)
+            statement = chain.check_signature(bundle)
         for listed in bundle.manifest.logs:
             with findings.step(listed.origin, listed.id):
                 log = Replica(bundle, listed, chain, findings)
                 PublicRecords(log).check()
                 if listed.own:
+                    log.selection = request.selection([entry.leaf.time for entry in log.entries], statement, chain.hubs)
                     PrivateRecords(log, policies, request.public_only).check()
                 replicas.append(log)
     logs = Logs(replicas, chain, request, findings)
@@ -118,8 +124,7 @@ def _policy_bundles(bundles: list[Bundle], findings: Findings) -> dict[bytes, Po
 def _scope(bundles: list[Bundle], logs: Logs) -> set[bytes]:
     scope: set[bytes] = set()
     for name in logs.request.hubs:
-        hubs = [hub for hub in logs.chain.hubs if name.lower() in (hub.domain, hub.country.lower(), hub.id.hex())]
-        named = {log.id for hub in hubs for log in hub.logs}
+        named = {log.id for hub in hubs_named(logs.chain.hubs, name) for log in hub.logs}
         named |= {log.id for log in logs.replicas if log.origin.startswith(f"{name.lower()}/")}
         scope |= named
         with logs.findings.step("scope"):

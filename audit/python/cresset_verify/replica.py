@@ -6,6 +6,7 @@ from . import cbor, note
 from .bundle import Bundle
 from .crypto import label, mac, sha256
 from .leaf import LAYOUT, Kind, Leaf, commitment, header_digest
+from .request import Selection
 from .rosters import Chain
 from .shapes import (
     AuditPart,
@@ -66,6 +67,7 @@ class Replica:
         self.folder = f"logs/{self.id.hex()}"
         self.is_own = bundle.is_own(listed)
         self.records = Records()
+        self.selection = Selection(range(self.size))
         self.entries: list[Entry] = []
         self.tree = Tree(self._read_leaves())
         self.manifest = self._read_manifest()

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from . import cbor, roster_rules
 from .bundle import SUSPENSIONS, Bundle
 from .crypto import both_verify, label, sha256, u64
+from .note import keys_at
 from .shapes import (
     BundleSignature,
     ExportStatement,
@@ -134,10 +135,10 @@ class Chain:
             require(body.issued <= bundle.manifest.created + CLOCK_SKEW_SECONDS_MAX, "a suspension is dated ahead")
             require(any(hub.id == body.hub for hub in roster.hubs), "a suspension names an unknown hub")
 
-    def check_signature(self, bundle: Bundle) -> None:
-        """The exporting hub's signature, if there is one (2.13)."""
+    def check_signature(self, bundle: Bundle) -> ExportStatement | None:
+        """What the exporting hub has signed with the keys of the bundle's time, if anything (2.13)."""
         if bundle.signature is None:
-            return
+            return None
         signed = cbor.parse(BundleSignature, bundle.signature)
         statement = cbor.parse(ExportStatement, signed.statement)
         require(statement.manifest == bundle.digest, "it is over another manifest")
@@ -150,3 +151,5 @@ class Chain:
         require(
             any(both_verify(period.keys, message, signed.signatures) for period in log.periods), "it does not verify"
         )
+        keys = keys_at(log.periods, bundle.manifest.created)
+        return statement if keys and both_verify(keys, message, signed.signatures) else None

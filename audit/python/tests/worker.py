@@ -7,8 +7,8 @@ import json
 import sys
 
 from cresset_verify.cli import to_json
-from cresset_verify.logs import Request
 from cresset_verify.replay import replay
+from cresset_verify.request import Request
 from cresset_verify.sources import Unreadable
 
 
