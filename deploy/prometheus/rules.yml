@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "No backup in the last two days."
           description: "Run `cresset backup DIRECTORY` daily."
+      - alert: CressetTimeStampsFailing
+        expr: cresset_time_stamps_failing == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The time-stamp authority gives no tokens; auditors will see a gap."
+          description: "The hub's log has the cause. Check `[timestamps]` in the configuration."
       - alert: CressetReviewOverdue
         expr: cresset_review_overdue > 0
         for: 15m

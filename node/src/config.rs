@@ -18,6 +18,8 @@ use cresset_token::{KeyStoreConfig, PinSource};
 use serde::Deserialize;
 use thiserror::Error;
 
+use crate::timestamps::{Authority, TimestampConfig};
+
 /// Where the configuration is when nobody says otherwise.
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 
@@ -34,6 +36,8 @@ pub(crate) struct Config {
     pub(crate) api: Api,
     /// Prometheus metrics.
     pub(crate) metrics: Metrics,
+    /// The time-stamp authority, if there is one.
+    pub(crate) timestamps: Option<TimestampConfig>,
     /// Own organisation and constituents.
     pub(crate) national: GatewayConfig,
     /// MISP servers that events are exchanged with.
@@ -56,6 +60,8 @@ struct File {
     api: Api,
     #[serde(default)]
     metrics: Metrics,
+    #[serde(default)]
+    timestamps: Option<TimestampConfig>,
     #[serde(default)]
     log: Log,
     #[serde(default)]
@@ -87,6 +93,7 @@ impl From<File> for Config {
             network,
             api,
             metrics,
+            timestamps,
             log,
             storage,
             certificate,
@@ -114,6 +121,7 @@ impl From<File> for Config {
             },
             api,
             metrics,
+            timestamps,
             national,
             misp,
             feed,
@@ -198,6 +206,11 @@ impl Config {
         self.misp.iter().map(Into::into).chain(self.feed.iter().map(Into::into)).collect()
     }
 
+    /// A client of the time-stamp authority, if there is one.
+    pub(crate) fn timestamp_authority(&self) -> Result<Option<Authority>, ConfigError> {
+        self.timestamps.as_ref().map(TimestampConfig::authority).transpose().map_err(ConfigError::Timestamps)
+    }
+
     /// Accounts, certificate and local tags of the gateways.
     pub(crate) fn national_dir(&self) -> PathBuf {
         self.hub.data_dir.join("national")
@@ -231,6 +244,9 @@ pub(crate) enum ConfigError {
     /// The warning lists.
     #[error("the warning lists of [publish] cannot be used")]
     Warninglists(#[source] ListsError),
+    /// The time-stamp authority.
+    #[error("[timestamps] cannot be used")]
+    Timestamps(#[source] cresset_gateway::outbound::OutboundError),
     /// The file cannot be read.
     #[error("cannot read `{}`", path.display())]
     Read {

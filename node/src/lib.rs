@@ -24,3 +24,4 @@ mod monitoring;
 mod service;
 mod startup;
 mod telemetry;
+mod timestamps;

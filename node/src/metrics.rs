@@ -162,6 +162,18 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         "POSIX time of the last complete `cresset backup`; 0 for none",
         figures.last_backup,
     );
+    gauge(
+        &mut registry,
+        "last_time_stamp_timestamp_seconds",
+        "POSIX time in the newest RFC 3161 time stamp of the own log; 0 for none",
+        figures.last_time_stamp,
+    );
+    gauge(
+        &mut registry,
+        "time_stamps_failing",
+        "Whether the last request to the time-stamp authority failed",
+        u64::from(figures.time_stamps_failing),
+    );
     gauge(&mut registry, "ready", "Whether the hub can publish, as /readyz reports it", u64::from(figures.ready));
 
     let mut text = String::new();
@@ -206,6 +218,8 @@ mod tests {
             stopped: true,
             roster_expires: 1_810_000_000,
             last_backup: 1_790_000_001,
+            last_time_stamp: 0,
+            time_stamps_failing: false,
             ready: false,
             withdrawals: Default::default(),
         };

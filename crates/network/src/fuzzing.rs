@@ -20,7 +20,7 @@ use crate::transport::fixture::{Consortium, NOW, name};
 use crate::transport::{EXPORTER_BYTES, Hello, HelloAgreed, HelloProof, Membership, Role, ShownCertificate};
 use crate::{
     DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange, EnvelopesRequest, Head, LogRequest, LogResponse,
-    RangeHead, Refusal, RosterRequest, RosterResponse,
+    RangeHead, Receipt, ReceiptsRequest, Refusal, RosterRequest, RosterResponse,
 };
 
 /// One end of a TLS session, before the hello.
@@ -105,6 +105,8 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         codec::encode(&RangeHead { total: Some(5), length: 5, refusal: None }),
         codec::encode(&DeliveryHead { log, index, leaf, header: vec![4], note, proof: vec![hash], envelope_bytes: 1 }),
         codec::encode(&DeliveryAck::Stored),
+        codec::encode(&ReceiptsRequest { views: vec![(log, index)] }),
+        codec::encode(&vec![Receipt::Destroyed(NOW), Receipt::Held("order".to_owned())]),
     ];
     let ends = [Frame::End, Frame::Refused(Refusal::Busy)].into_iter().cycle();
     messages.into_iter().zip(ends).map(|(message, end)| [wire(&Frame::Data(message)), wire(&end)].concat()).collect()
@@ -129,6 +131,8 @@ pub fn check_frames(input: &[u8]) {
             round_trip::<RangeHead>(&payload);
             round_trip::<DeliveryHead>(&payload);
             round_trip::<DeliveryAck>(&payload);
+            round_trip::<ReceiptsRequest>(&payload);
+            round_trip::<Vec<Receipt>>(&payload);
         }
     }
     let announced = input.last().copied().unwrap_or_default();

@@ -138,6 +138,7 @@ async fn live(
 ) -> Result<End, CommandError> {
     let accounts = Arc::new(Accounts::open(&config.national_dir())?);
 
+    let authority = config.timestamp_authority()?;
     let mut node = Node::start(config, keys).await?;
     let (gateways, https) = match open_gateways(config, &node, accounts) {
         Ok(opened) => opened,
@@ -163,6 +164,10 @@ async fn live(
     servers.spawn(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
     for gateway in gateways.all() {
         servers.spawn(gateway.run(stop.clone()).map(Ok));
+    }
+    if let Some(authority) = authority {
+        let stamping = authority.run(node.services.log.clone(), node.control.status.timestamps.clone());
+        servers.spawn(stop.clone().run_until_cancelled_owned(stamping).map(|_| Ok(())));
     }
     let domain = domain(&gateways);
     // They would keep the database open.

@@ -60,6 +60,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     optional.extend([&mut national.certificate, &mut national.key, &mut national.client_ca, &mut national.taxonomies]);
     optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));
     optional.extend(config.feed.iter_mut().flat_map(|feed| [&mut feed.key_file, &mut feed.ca]));
+    optional.extend(config.timestamps.iter_mut().map(|authority| &mut authority.ca));
     for server in &mut config.misp {
         paths.push(&mut server.key_file);
         optional.push(&mut server.ca);

@@ -184,6 +184,7 @@ impl Control {
             contributions: contributions.clone(),
             replication: services.replication.clone(),
             sign_us: services.sign_us.clone(),
+            timestamps: Arc::default(),
             started: services.log.now(),
             disk: disk.clone(),
             reviews: reviews.clone(),

@@ -178,6 +178,7 @@ pub(crate) struct Status {
     pub(super) contributions: Arc<Contributions>,
     pub(super) replication: watch::Receiver<ReplicationStatus>,
     pub(super) sign_us: Arc<AtomicU64>,
+    pub(crate) timestamps: Arc<crate::timestamps::TimestampStatus>,
     pub(super) started: UnixSeconds,
     pub(super) disk: Disk,
     pub(super) reviews: Reviews,

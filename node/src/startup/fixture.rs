@@ -28,8 +28,15 @@ impl TestNode {
 
     async fn run(consortium: TestConsortium) -> Self {
         let (api, metrics, national) = (Api::default(), Metrics::default(), GatewayConfig::default());
-        let config =
-            Config { hub: consortium.config.clone(), api, metrics, national, misp: Vec::new(), feed: Vec::new() };
+        let config = Config {
+            hub: consortium.config.clone(),
+            api,
+            metrics,
+            timestamps: None,
+            national,
+            misp: Vec::new(),
+            feed: Vec::new(),
+        };
         let node = Node::start_at(&config, consortium.keys(), consortium.clock()).await.unwrap();
         until_signed(&node.services.log).await;
         Self { node, consortium }

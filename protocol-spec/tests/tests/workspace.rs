@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 18] = [
+const DIRECTION: [(&str, &[&str]); 19] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -17,6 +17,7 @@ const DIRECTION: [(&str, &[&str]); 18] = [
     ("crates/policy", &["protocol"]),
     ("crates/interop", &["protocol"]),
     ("crates/cli", &["protocol"]),
+    ("crates/timestamp", &["protocol"]),
     // Its tests send a policy bundle.
     ("crates/network", &["protocol", "crypto", "token", "policy"]),
     ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network"]),
@@ -24,10 +25,23 @@ const DIRECTION: [(&str, &[&str]); 18] = [
     ("crates/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     (
         "node",
-        &["protocol", "crypto", "token", "policy", "interop", "provenance", "cli", "network", "hub", "gateway", "misp"],
+        &[
+            "protocol",
+            "timestamp",
+            "crypto",
+            "token",
+            "policy",
+            "interop",
+            "provenance",
+            "cli",
+            "network",
+            "hub",
+            "gateway",
+            "misp",
+        ],
     ),
     ("pki", &["protocol", "crypto", "token", "policy", "cli"]),
-    ("audit", &["protocol", "crypto", "policy", "cli"]),
+    ("audit", &["protocol", "timestamp", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.
     ("testnet", &["protocol", "crypto", "token", "policy", "interop", "provenance", "audit"]),
     ("testnet/softtoken", &[]),

@@ -1,7 +1,7 @@
 //! HTTP requests to servers outside the consortium. All of them go through this module.
 //!
 //! URLs are written by people and names are resolved by machines that others control, so a [`Remote`] guards against request forgery: it is
-//! bound to one server, uses HTTPS only, checks the [`AllowList`] when it connects, and follows no redirect. A key that is meant for one
+//! bound to one server, uses HTTPS (but see [`Remote::for_signed_responses`]), checks the [`AllowList`] when it connects, and follows no redirect. A key that is meant for one
 //! host cannot reach another.
 
 mod allow_list;
@@ -68,10 +68,20 @@ pub struct Response {
 impl Remote {
     /// Validates the URL and the settings. Nothing is sent yet.
     pub fn new(address: &str, egress: &Egress) -> Result<Self, OutboundError> {
+        Self::with_schemes(address, egress, &["https"])
+    }
+
+    /// As [`Remote::new`], but the URL may be plain HTTP. Only for requests that hold no secret and whose responses the caller verifies by
+    /// their signature: most time-stamp authorities offer nothing else.
+    pub fn for_signed_responses(address: &str, egress: &Egress) -> Result<Self, OutboundError> {
+        Self::with_schemes(address, egress, &["https", "http"])
+    }
+
+    fn with_schemes(address: &str, egress: &Egress, schemes: &[&str]) -> Result<Self, OutboundError> {
         let unusable = || OutboundError::Address(address.to_owned());
         let base = Url::parse(address).map_err(|_| unusable())?;
         let has_user = !base.username().is_empty() || base.password().is_some();
-        if base.scheme() != "https" || has_user || base.query().is_some() || base.fragment().is_some() {
+        if !schemes.contains(&base.scheme()) || has_user || base.query().is_some() || base.fragment().is_some() {
             return Err(unusable());
         }
         let allow_list = Arc::new(egress.allow_list.clone());
@@ -81,7 +91,7 @@ impl Remote {
         let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
         let mut http = Client::builder()
             .use_preconfigured_tls(tls::config(egress.ca.as_deref())?)
-            .https_only(true)
+            .https_only(base.scheme() == "https")
             .http1_only()
             .redirect(Policy::none())
             .referer(false)
@@ -102,6 +112,11 @@ impl Remote {
             idle_timeout: IDLE_TIMEOUT,
             http: http.build().map_err(OutboundError::of)?,
         })
+    }
+
+    /// Builds a POST request for the server's URL itself.
+    pub fn post(&self) -> RequestBuilder {
+        self.http.post(self.base.clone())
     }
 
     /// Builds a request for a path below the server's URL. The path cannot change the host.

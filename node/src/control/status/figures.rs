@@ -66,6 +66,10 @@ pub(crate) struct Figures {
     pub(crate) roster_expires: u64,
     /// POSIX seconds of the last backup; 0 if there is none.
     pub(crate) last_backup: u64,
+    /// POSIX seconds of the newest RFC 3161 time stamp; 0 if there is none.
+    pub(crate) last_time_stamp: u64,
+    /// Whether the last request for one failed.
+    pub(crate) time_stamps_failing: bool,
     /// Whether the hub can publish.
     pub(crate) ready: bool,
 }
@@ -112,6 +116,8 @@ impl Status {
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,
             last_backup: backup::last_time(&self.store).unwrap_or(0),
+            last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
+            time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),
             ready: self.not_ready().is_empty(),
         }
     }

@@ -1,0 +1,172 @@
+//! RFC 3161 time stamps over checkpoints (`protocol-spec/14-timestamps.md`): requests, responses and their verification.
+//!
+//! No I/O. This crate is internal to the node and to `cresset-audit`.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod asn1;
+mod signature;
+
+use cresset_protocol::ids::{LogId, TreeSize, UnixSeconds};
+use cresset_protocol::log::checkpoint::Checkpoint;
+use der::asn1::{AnyRef, GeneralizedTime, ObjectIdentifier};
+use der::{Decode, Encode, Tag, Tagged};
+use sha2::{Digest, Sha256};
+use thiserror::Error;
+
+pub use signature::Authorities;
+
+use crate::asn1::{algorithm, members, sequence};
+use crate::signature::{SHA_256, Signer};
+
+/// Largest response. One with a chain of three RSA certificates has about 7 kB.
+pub const RESPONSE_BYTES_MAX: usize = 64 << 10;
+/// Longest quote of an authority's reason for a refusal.
+const REASON_CHARS_MAX: usize = 200;
+/// The directory of a bundle that holds the responses.
+pub const DIRECTORY: &str = "timestamps";
+
+/// Where a bundle has the response for a checkpoint.
+pub fn path(log: &LogId, size: TreeSize) -> String {
+    format!("{DIRECTORY}/{log}/{:015}.tsr", size.0)
+}
+
+/// The inverse of [`path`].
+pub fn parse_path(text: &str) -> Option<(LogId, TreeSize)> {
+    let (log, size) = text.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".tsr")?.split_once('/')?;
+    let (log, size) = (LogId::from_hex(log).ok()?, TreeSize(size.parse().ok()?));
+    (path(&log, size) == text).then_some((log, size))
+}
+
+/// A `TimeStampReq` that also asks for the authority's certificate.
+///
+/// # Errors
+/// None in practice: all lengths are small.
+pub fn request(checkpoint: &Checkpoint, nonce: u64) -> Result<Vec<u8>, TimestampError> {
+    let hash = sequence(&[SHA_256.to_der()?, AnyRef::NULL.to_der()?])?;
+    let imprint = sequence(&[hash, AnyRef::new(Tag::OctetString, &imprint(checkpoint))?.to_der()?])?;
+    Ok(sequence(&[1u8.to_der()?, imprint, nonce.to_der()?, true.to_der()?])?)
+}
+
+fn imprint(checkpoint: &Checkpoint) -> [u8; 32] {
+    Sha256::digest(checkpoint.to_text()).into()
+}
+
+/// A token whose signature verifies under a certificate in it. Whose that is, [`Token::is_from`] tells.
+#[derive(Clone, Debug)]
+pub struct Token {
+    /// The authority's time, without fractions of a second.
+    pub time: UnixSeconds,
+    /// The request's nonce, if it has at most 64 bits.
+    pub nonce: Option<u64>,
+    hash: ObjectIdentifier,
+    imprint: Vec<u8>,
+    signer: Signer,
+}
+
+impl Token {
+    /// Reads a `TimeStampResp` and verifies its signature.
+    ///
+    /// # Errors
+    /// A [`TimestampError`].
+    pub fn from_response(response: &[u8]) -> Result<Self, TimestampError> {
+        if response.len() > RESPONSE_BYTES_MAX {
+            return Err(TimestampError::Malformed);
+        }
+        let response = members(AnyRef::from_der(response)?, Tag::Sequence)?;
+        let [status, token @ ..] = &response[..] else { return Err(TimestampError::Malformed) };
+        check_status(*status)?;
+        let [token] = token else { return Err(TimestampError::Malformed) };
+        let (info, signer) = signature::open(*token)?;
+        let info = members(AnyRef::from_der(info)?, Tag::Sequence)?;
+        let [version, _policy, imprint, _serial, time, optional @ ..] = &info[..] else {
+            return Err(TimestampError::Malformed);
+        };
+        let [hash, imprint] = members(*imprint, Tag::Sequence)?[..] else { return Err(TimestampError::Malformed) };
+        if version.decode_as::<u8>()? != 1 {
+            return Err(TimestampError::Malformed);
+        }
+        let nonce = optional.iter().find(|member| member.tag() == Tag::Integer).and_then(|n| n.decode_as().ok());
+        Ok(Self {
+            time: whole_seconds(*time)?,
+            nonce,
+            hash: algorithm(hash)?,
+            imprint: imprint.value().to_vec(),
+            signer,
+        })
+    }
+
+    /// Checks that the token is over this checkpoint.
+    ///
+    /// # Errors
+    /// [`TimestampError::OtherData`].
+    pub fn covers(&self, checkpoint: &Checkpoint) -> Result<(), TimestampError> {
+        (self.hash == SHA_256 && self.imprint == imprint(checkpoint)).then_some(()).ok_or(TimestampError::OtherData)
+    }
+
+    /// Checks that the signer is one of these authorities, or was certified by one for time stamping at the token's time.
+    ///
+    /// # Errors
+    /// [`TimestampError::Untrusted`].
+    pub fn is_from(&self, authorities: &Authorities) -> Result<(), TimestampError> {
+        self.signer.chains_to(authorities, self.time)
+    }
+}
+
+/// Status 0 is "granted", 1 "granted with modifications".
+fn check_status(info: AnyRef<'_>) -> Result<(), TimestampError> {
+    let info = members(info, Tag::Sequence)?;
+    let [status, details @ ..] = &info[..] else { return Err(TimestampError::Malformed) };
+    let status: u8 = status.decode_as()?;
+    if status <= 1 {
+        return Ok(());
+    }
+    let texts = details.first().and_then(|texts| members(*texts, Tag::Sequence).ok()).unwrap_or_default();
+    let text = String::from_utf8_lossy(texts.first().map_or(&b"no reason given"[..], |text| text.value()));
+    let reason = text.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect();
+    Err(TimestampError::Refused { status, reason })
+}
+
+/// RFC 3161 allows fractions of a second, which the profile of RFC 5280 that `der` reads does not.
+fn whole_seconds(time: AnyRef<'_>) -> Result<UnixSeconds, TimestampError> {
+    let digits = time.value().strip_suffix(b"Z").and_then(|text| text.split(|byte| *byte == b'.').next());
+    let text = [digits.ok_or(TimestampError::Malformed)?, b"Z"].concat();
+    let time: GeneralizedTime = AnyRef::new(time.tag(), &text)?.decode_as()?;
+    Ok(UnixSeconds(time.to_unix_duration().as_secs()))
+}
+
+/// Why a response proves nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum TimestampError {
+    /// Not DER, or of another shape.
+    #[error("not an RFC 3161 response")]
+    Malformed,
+    /// The authority issued no token.
+    #[error("the authority refused with status {status}: {reason}")]
+    Refused {
+        /// `PKIStatus`.
+        status: u8,
+        /// Its own words.
+        reason: String,
+    },
+    /// Altered, or signed with an algorithm that is not accepted.
+    #[error("its signature does not verify (RSA or ECDSA with SHA-256, SHA-384 or SHA-512) under a certificate in it")]
+    Signature,
+    /// The imprint is another.
+    #[error("it is over other data than this checkpoint")]
+    OtherData,
+    /// No path to a given authority.
+    #[error("its signer is not certified for time stamps by the given authority ({0})")]
+    Untrusted(String),
+}
+
+impl From<der::Error> for TimestampError {
+    fn from(_: der::Error) -> Self {
+        Self::Malformed
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,116 @@
+//! The CMS signature of a token (RFC 5652 section 5), and the path from its signer to an authority.
+
+use std::time::Duration;
+
+use cresset_protocol::ids::UnixSeconds;
+use der::asn1::{AnyRef, ObjectIdentifier};
+use der::{Encode, Tag, Tagged};
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, UnixTime};
+use sha2::{Digest, Sha256, Sha384, Sha512};
+use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+
+use crate::TimestampError;
+use crate::asn1::{CONTEXT_0, algorithm, content, members};
+
+pub(crate) const SHA_256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.1");
+const SHA_384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
+const SHA_512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.3");
+const SIGNED_DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.2");
+const TST_INFO: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.16.1.4");
+const CONTENT_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.3");
+const MESSAGE_DIGEST: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.4");
+/// `id-kp-timeStamping`, 1.3.6.1.5.5.7.3.8.
+const TIME_STAMPING: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 8];
+/// Certificates of one token that are looked at.
+const CERTIFICATES_MAX: usize = 16;
+
+/// Certificates that an auditor trusts: of time-stamp authorities, or of those who certify them.
+#[derive(Clone, Debug)]
+pub struct Authorities(Vec<CertificateDer<'static>>);
+
+impl Authorities {
+    /// Reads certificates in PEM, or one in DER. `None` if there is none, or one is invalid.
+    pub fn parse(file: &[u8]) -> Option<Self> {
+        let mut certificates = CertificateDer::pem_slice_iter(file).collect::<Result<Vec<_>, _>>().ok()?;
+        if certificates.is_empty() {
+            certificates.push(file.to_vec().into());
+        }
+        let are_valid = certificates.iter().all(|certificate| anchor_from_trusted_cert(certificate).is_ok());
+        are_valid.then_some(Self(certificates))
+    }
+}
+
+/// The certificate that a token verifies under, and the others that came with it.
+#[derive(Clone, Debug)]
+pub(crate) struct Signer {
+    certificate: CertificateDer<'static>,
+    others: Vec<CertificateDer<'static>>,
+}
+
+impl Signer {
+    pub(crate) fn chains_to(&self, authorities: &Authorities, at: UnixSeconds) -> Result<(), TimestampError> {
+        if authorities.0.contains(&self.certificate) {
+            return Ok(());
+        }
+        let anchors: Vec<_> = authorities.0.iter().flat_map(anchor_from_trusted_cert).collect();
+        let (time, usage) = (UnixTime::since_unix_epoch(Duration::from_secs(at.0)), KeyUsage::required(TIME_STAMPING));
+        EndEntityCert::try_from(&self.certificate)
+            .and_then(|signer| {
+                signer
+                    .verify_for_usage(ALL_VERIFICATION_ALGS, &anchors, &self.others, time, usage, None, None)
+                    .map(drop)
+            })
+            .map_err(|error| TimestampError::Untrusted(error.to_string()))
+    }
+}
+
+/// Verifies a `TimeStampToken`. Returns its encoded `TSTInfo`, and who signed it.
+pub(crate) fn open(token: AnyRef<'_>) -> Result<(&[u8], Signer), TimestampError> {
+    let signed_data = members(content(token, SIGNED_DATA)?, Tag::Sequence)?;
+    let [_version, _digests, encapsulated, certificates, .., signers] = signed_data[..] else {
+        return Err(TimestampError::Signature);
+    };
+    let info = content(encapsulated, TST_INFO)?.value();
+    let [signer] = members(signers, Tag::Set)?[..] else { return Err(TimestampError::Malformed) };
+    let [_version, _id, hash, attributes, _algorithm, signature, ..] = members(signer, Tag::Sequence)?[..] else {
+        return Err(TimestampError::Malformed);
+    };
+    let digest = match algorithm(hash)? {
+        SHA_256 => Sha256::digest(info).to_vec(),
+        SHA_384 => Sha384::digest(info).to_vec(),
+        SHA_512 => Sha512::digest(info).to_vec(),
+        _ => return Err(TimestampError::Signature),
+    };
+    if attribute(attributes, MESSAGE_DIGEST)? != digest || attribute(attributes, CONTENT_TYPE)? != TST_INFO.as_bytes() {
+        return Err(TimestampError::Signature);
+    }
+    // The signature is over the attributes with the tag of a SET.
+    let message = AnyRef::new(Tag::Set, attributes.value())?.to_der()?;
+    let certificates = members(certificates, CONTEXT_0)?.into_iter().filter(|choice| choice.tag() == Tag::Sequence);
+    let certificates = certificates.take(CERTIFICATES_MAX).map(|certificate| certificate.to_der().map(Into::into));
+    let mut others: Vec<CertificateDer<'static>> = certificates.collect::<Result<_, _>>()?;
+    // The signer's id and algorithm are not signed, so they are no more than hints. Every accepted algorithm is tried.
+    let has_signed = |certificate: &CertificateDer<'_>| {
+        EndEntityCert::try_from(certificate).is_ok_and(|key| {
+            ALL_VERIFICATION_ALGS
+                .iter()
+                .any(|scheme| key.verify_signature(*scheme, &message, signature.value()).is_ok())
+        })
+    };
+    let position = others.iter().position(has_signed).ok_or(TimestampError::Signature)?;
+    Ok((info, Signer { certificate: others.swap_remove(position), others }))
+}
+
+/// The one value of a signed attribute.
+fn attribute(attributes: AnyRef<'_>, wanted: ObjectIdentifier) -> Result<&[u8], TimestampError> {
+    for attribute in members(attributes, CONTEXT_0)? {
+        if let [kind, values] = members(attribute, Tag::Sequence)?[..]
+            && kind.value() == wanted.as_bytes()
+            && let [value] = members(values, Tag::Set)?[..]
+        {
+            return Ok(value.value());
+        }
+    }
+    Err(TimestampError::Malformed)
+}

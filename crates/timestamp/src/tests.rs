@@ -1,0 +1,73 @@
+use cresset_protocol::ids::NodeHash;
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_test_support::timestamps::{OpensslAuthority, P384, RSA};
+
+use super::*;
+
+fn checkpoint(size: u64) -> Checkpoint {
+    Checkpoint {
+        origin: Origin::parse("hub.at.example/prov/1").unwrap(),
+        size: TreeSize(size),
+        root: NodeHash([1; 32]),
+    }
+}
+
+fn trusted(file: &std::path::Path) -> Authorities {
+    Authorities::parse(&std::fs::read(file).unwrap()).unwrap()
+}
+
+#[test]
+fn tokens_of_openssl_verify_under_their_authority_and_no_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(other) = OpensslAuthority::create(&directory.path().join("other"), P384) else { return };
+    for (name, key) in [("rsa", RSA), ("ecdsa", P384)] {
+        let authority = OpensslAuthority::create(&directory.path().join(name), key).unwrap();
+        let response = authority.respond(&request(&checkpoint(9), u64::MAX).unwrap());
+        assert!(authority.verifies(&response, checkpoint(9).to_text().as_bytes()));
+        let token = Token::from_response(&response).unwrap();
+        assert!(token.time.0.abs_diff(std::time::UNIX_EPOCH.elapsed().unwrap().as_secs()) < 3_600);
+        assert_eq!((token.nonce, token.covers(&checkpoint(9))), (Some(u64::MAX), Ok(())));
+        assert_eq!(token.covers(&checkpoint(8)), Err(TimestampError::OtherData));
+        assert_eq!(token.is_from(&trusted(&authority.root())), Ok(()));
+        assert_eq!(token.is_from(&trusted(&authority.certificate())), Ok(()));
+        assert!(matches!(token.is_from(&trusted(&other.root())), Err(TimestampError::Untrusted(_))));
+        let before_its_certificate = Token { time: UnixSeconds(token.time.0 - 86_400), ..token };
+        assert!(before_its_certificate.is_from(&trusted(&authority.root())).is_err());
+    }
+}
+
+#[test]
+fn no_changed_byte_changes_what_a_token_proves() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(authority) = OpensslAuthority::create(directory.path(), RSA) else { return };
+    let (response, root) = (authority.respond(&request(&checkpoint(9), 7).unwrap()), trusted(&authority.root()));
+    let honest = Token::from_response(&response).unwrap();
+    let mut refused = 0;
+    for at in 0..response.len() {
+        let mut changed = response.clone();
+        changed[at] ^= 1 << (at % 8);
+        match Token::from_response(&changed).and_then(|token| token.is_from(&root).map(|()| token)) {
+            Ok(token) => assert_eq!((token.time, &token.imprint), (honest.time, &honest.imprint), "byte {at}"),
+            Err(_) => refused += 1,
+        }
+        assert!(Token::from_response(&response[..at]).is_err());
+    }
+    assert!(refused > response.len() * 3 / 4, "only hints and parameters are unsigned: {refused}");
+}
+
+#[test]
+fn a_refusal_is_quoted_and_a_web_page_is_not_a_response() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(authority) = OpensslAuthority::create(directory.path(), P384) else { return };
+    let refusal = Token::from_response(&authority.respond(b"not a request")).unwrap_err();
+    assert!(refusal.to_string().contains("status 2: Bad request format"), "{refusal}");
+    assert_eq!(Token::from_response(b"<html>").unwrap_err(), TimestampError::Malformed);
+    assert!(Authorities::parse(b"<html>").is_none());
+}
+
+#[test]
+fn a_checkpoint_has_one_path() {
+    let (log, size) = (LogId([2; 32]), TreeSize(300));
+    assert_eq!(parse_path(&path(&log, size)), Some((log, size)));
+    assert_eq!(parse_path(&format!("timestamps/{log}/300.tsr")), None);
+}

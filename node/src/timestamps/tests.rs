@@ -1,0 +1,76 @@
+use axum::Router;
+use axum::body::Bytes;
+use axum::routing::post;
+use cresset_test_support::timestamps::{OpensslAuthority, RSA};
+use parking_lot::Mutex;
+
+use super::*;
+use crate::startup::fixture::TestNode;
+
+fn config(url: &str, networks: &str) -> TimestampConfig {
+    toml::from_str(&format!("url = {url:?}\nevery = \"1s\"\nnetworks = [{networks}]")).unwrap()
+}
+
+/// What the server on the loopback interface answers.
+#[derive(Clone)]
+enum Behaviour {
+    Away,
+    Repeats(Vec<u8>),
+    Stamps,
+}
+
+async fn serve(openssl: OpensslAuthority, behaviour: Arc<Mutex<Behaviour>>) -> String {
+    let answer = move |query: Bytes| {
+        let answer = match &*behaviour.lock() {
+            Behaviour::Away => Err(StatusCode::SERVICE_UNAVAILABLE),
+            Behaviour::Repeats(response) => Ok(response.clone()),
+            Behaviour::Stamps => Ok(openssl.respond(&query)),
+        };
+        std::future::ready(answer)
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/tsr", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, Router::new().route("/tsr", post(answer))).into_future());
+    url
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let wait = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait).await.expect(what);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_authority_that_is_away_shows_in_the_metrics_and_is_asked_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(openssl) = OpensslAuthority::create(&directory.path().join("tsa"), RSA) else { return };
+    let behaviour = Arc::new(Mutex::new(Behaviour::Away));
+    let url = serve(openssl.clone(), behaviour.clone()).await;
+    assert!(matches!(config(&url, "").authority(), Err(OutboundError::Blocked(_))));
+    let authority = || config(&url, "\"127.0.0.1/32\"").authority().unwrap();
+
+    let hub = TestNode::start(|_| {}).await;
+    let (log, control) = (&hub.node.services.log, &hub.node.control);
+    let stored = || paths(&log.store, &log.id, TreeSize(u64::MAX)).unwrap();
+    let metrics = || crate::metrics::render(&control.status.figures()).unwrap();
+    until("a checkpoint", || log.store.head(&log.id).unwrap().is_some()).await;
+
+    let other =
+        Checkpoint { origin: log.origin.clone(), size: TreeSize(1), root: cresset_protocol::ids::NodeHash([0; 32]) };
+    *behaviour.lock() = Behaviour::Repeats(openssl.respond(&cresset_timestamp::request(&other, 1).unwrap()));
+    assert!(matches!(authority().stamp(log).await, Err(StampError::Response(TimestampError::OtherData))));
+
+    *behaviour.lock() = Behaviour::Away;
+    let task = tokio::spawn(authority().run(log.clone(), control.status.timestamps.clone()));
+    until("the failure", || metrics().contains("\ncresset_time_stamps_failing 1\n")).await;
+    assert!(stored().is_empty() && metrics().contains("\ncresset_last_time_stamp_timestamp_seconds 0\n"));
+
+    *behaviour.lock() = Behaviour::Stamps;
+    until("a token", || !metrics().contains("\ncresset_last_time_stamp_timestamp_seconds 0\n")).await;
+    task.abort();
+    assert!(metrics().contains("\ncresset_time_stamps_failing 0\n"));
+    assert!(!stored().is_empty());
+}

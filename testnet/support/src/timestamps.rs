@@ -1,0 +1,92 @@
+//! An RFC 3161 time-stamp authority that is `openssl ts`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Arguments of `openssl req -newkey` for an RSA key.
+pub const RSA: &str = "rsa:2048";
+/// The same for a P-384 key.
+pub const P384: &str = "ec -pkeyopt ec_paramgen_curve:P-384";
+
+const CONFIGURATION: &str = "\
+[tsa]
+default_tsa = authority
+[authority]
+serial = serial
+signer_cert = tsa.pem
+signer_key = tsa.key
+signer_digest = sha384
+default_policy = 1.2.3.4.1
+digests = sha256
+accuracy = secs:1
+clock_precision_digits = 3
+";
+
+/// A root, and a certificate for time stamping under it.
+#[derive(Clone, Debug)]
+pub struct OpensslAuthority(PathBuf);
+
+impl OpensslAuthority {
+    /// Makes keys and certificates in a directory. Reports a skip if there is no `openssl`.
+    ///
+    /// # Panics
+    /// If `openssl` fails.
+    pub fn create(directory: &Path, key: &str) -> Option<Self> {
+        if Command::new("openssl").arg("version").output().is_err() {
+            crate::skip("openssl", "the program openssl");
+            return None;
+        }
+        fs::create_dir_all(directory).expect("the directory is writable");
+        let this = Self(directory.to_owned());
+        this.write("tsa.cnf", CONFIGURATION.as_bytes());
+        this.write("serial", b"01\n");
+        this.must(&format!("req -x509 -newkey {P384} -nodes -subj /CN=root -keyout root.key -out root.pem"));
+        this.must(&format!(
+            "req -x509 -newkey {key} -nodes -subj /CN=tsa -keyout tsa.key -out tsa.pem -CA root.pem -CAkey root.key \
+             -addext extendedKeyUsage=critical,timeStamping -addext basicConstraints=critical,CA:FALSE"
+        ));
+        Some(this)
+    }
+
+    /// The root certificate, PEM.
+    pub fn root(&self) -> PathBuf {
+        self.0.join("root.pem")
+    }
+
+    /// The certificate that signs tokens, PEM.
+    pub fn certificate(&self) -> PathBuf {
+        self.0.join("tsa.pem")
+    }
+
+    /// The response to a request. One at a time.
+    ///
+    /// # Panics
+    /// If `openssl` fails.
+    pub fn respond(&self, request: &[u8]) -> Vec<u8> {
+        self.write("request.tsq", request);
+        self.must("ts -reply -config tsa.cnf -queryfile request.tsq -out response.tsr");
+        fs::read(self.0.join("response.tsr")).expect("openssl wrote a response")
+    }
+
+    /// Whether `openssl ts -verify` accepts a response for these data.
+    pub fn verifies(&self, response: &[u8], data: &[u8]) -> bool {
+        self.write("checked.tsr", response);
+        self.write("data", data);
+        self.run("ts -verify -in checked.tsr -data data -CAfile root.pem").is_ok()
+    }
+
+    fn write(&self, name: &str, content: &[u8]) {
+        fs::write(self.0.join(name), content).expect("the directory is writable");
+    }
+
+    fn must(&self, arguments: &str) {
+        self.run(arguments).unwrap_or_else(|error| panic!("openssl {arguments}: {error}"));
+    }
+
+    fn run(&self, arguments: &str) -> Result<(), String> {
+        let output = Command::new("openssl").args(arguments.split_whitespace()).current_dir(&self.0).output();
+        let output = output.map_err(|error| error.to_string())?;
+        output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+}
