@@ -54,6 +54,15 @@ pub trait Format {
     /// The first fault of the document, with its place.
     fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError>;
 
+    /// Passes on what the detectors have restricted in a parsed object to the units that depend on it, such as relationships. It only
+    /// tightens markings.
+    ///
+    /// # Errors
+    /// Markings that grow beyond their limits.
+    fn restrict_dependents(&self, _object: &mut CtiObject) -> Result<(), ParseError> {
+        Ok(())
+    }
+
     /// Rebuilds the native document from a view: the whole one from a full copy, else what was disclosed.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ use cresset_protocol::object::view::VerifiedView;
 use uuid::Uuid;
 
 use crate::fields::{seconds, text, texts};
+use crate::json::keys;
 use crate::misp::default_category;
 use crate::misp::server::moment::in_seconds;
 use crate::observable::{Host, Observable, stated};
@@ -38,6 +39,8 @@ pub struct Indicator {
     pub first_seen: Option<u64>,
     /// When it was last seen.
     pub last_seen: Option<u64>,
+    /// When it stops being valid: a field with the key `valid_until`.
+    pub valid_until: Option<u64>,
     /// A remark on it.
     pub comment: Option<String>,
 }
@@ -67,6 +70,7 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
     let type_name = if is_misp_type { unit.type_name.as_str() } else { observables.first().map_or("text", misp_type) };
     let time = |role| first(role).and_then(|text| seconds(&text));
     let share = view.share();
+    let expiry = unit.attributes.iter().find(|field| keys(field).next_back() == Some("valid_until"));
     let is_protected = matches!(unit.marking.identifier_role, Some(IdentifierRole::Victim | IdentifierRole::Bystander));
     Some(Indicator {
         uuid: unit.uuid.unwrap_or_else(|| derived_uuid(&share.uuid, &format!("{type_name} {value}"))),
@@ -78,6 +82,7 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
         modified: time(FieldRoles::MODIFIED).unwrap_or_else(|| in_seconds(share.version.0)),
         first_seen: time(FieldRoles::FIRST_SEEN),
         last_seen: time(FieldRoles::LAST_SEEN),
+        valid_until: expiry.and_then(text).and_then(|text| seconds(&text)),
         comment: first(FieldRoles::COMMENT).filter(|comment| !comment.is_empty()).map(Cow::into_owned),
     })
 }

@@ -12,6 +12,7 @@ use crate::intake::Sample;
 use crate::intelmq::IntelMqFormat;
 use crate::misp::MispFormat;
 use crate::sightings::SightingsFormat;
+use crate::stix::StixFormat;
 
 /// A registry of formats. The default holds the built-in ones; clones are cheap.
 #[derive(Clone)]
@@ -22,6 +23,7 @@ impl Default for Formats {
         Self(Arc::new([]))
             .with(MispFormat)
             .with(SightingsFormat)
+            .with(StixFormat)
             .with(IntelMqFormat)
             .with(FileFormat(FileKind::Yara))
             .with(FileFormat(FileKind::Sigma))

@@ -202,6 +202,7 @@ fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]
     let marked = parallel::PUBLISH.map(objects, |mut parsed| {
         engine.label(&mut parsed.object);
         let repeats = service.detectors.examine_in(schema, &mut parsed.object)?;
+        format.restrict_dependents(&mut parsed.object).map_err(PublishError::Parse)?;
         parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
             Warning::Repeats { unit, type_name, source_unit: source, restriction }
         }));

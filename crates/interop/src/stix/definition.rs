@@ -75,7 +75,7 @@ impl Definitions {
     }
 }
 
-fn colour_of(id: &str) -> Option<Tlp> {
+pub(crate) fn colour_of(id: &str) -> Option<Tlp> {
     if id == OPENCTI_AMBER_STRICT {
         return Some(Tlp::AmberStrict);
     }
@@ -179,6 +179,17 @@ pub(super) fn under_all<'r>(references: impl Iterator<Item = &'r str>) -> Vec<St
     let strictest = all.iter().filter_map(|id| colour_of(id)).max();
     let counts = |id: &&str| colour_of(id).is_none_or(|colour| Some(colour) == strictest);
     all.into_iter().filter(counts).map(str::to_owned).collect()
+}
+
+/// The id of a colour for an object of either version of STIX. TLP 1 has no AMBER+STRICT.
+pub(super) fn id_of_colour(tlp: Tlp, is_2_1: bool) -> &'static str {
+    id_of(tlp, if is_2_1 || tlp == Tlp::AmberStrict { TlpVersion::Two } else { TlpVersion::One })
+}
+
+/// The text of a TLP definition, as STIX 2.1.
+pub(crate) fn definition_of(id: &str) -> Option<String> {
+    let (version, tlp, _) = TLP_DEFINITIONS.into_iter().find(|(_, _, known)| *known == id)?;
+    Some(if version == TlpVersion::One { tlp_1(tlp) } else { tlp_2(tlp) }.to_string())
 }
 
 fn id_of(tlp: Tlp, version: TlpVersion) -> &'static str {

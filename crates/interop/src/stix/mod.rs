@@ -1,11 +1,23 @@
-//! STIX 2.1: labels of objects and of their properties, read and written; MISP events as bundles.
+//! STIX 2.1 and 2.0: the format, the labels of objects and of their properties, and MISP events as bundles.
 //!
 //! An object has the markings that `object_marking_refs` names and the TLP tags among its `labels`; a granular marking adds
 //! to them for one property and everything inside it, and never takes away. A bundle is transport and has no marking.
 
 mod definition;
+mod document;
 mod event;
+mod format;
+mod intake;
+mod lattice;
+mod pattern;
+mod references;
+mod schema;
 mod selector;
+mod shown;
+mod survey;
+mod units;
+mod validate;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +28,19 @@ use crate::json::{self, Kind, Value};
 use crate::labels::{MarkedDocument, MarkedElement, Reading, Stated, printable};
 use crate::stix::definition::Definitions;
 pub use crate::stix::definition::{SAYABLE, StixLabels, TlpVersion, write_labels};
+pub(crate) use crate::stix::definition::{colour_of, definition_of};
+use crate::stix::document::not_stix;
 pub use crate::stix::event::{
     BUNDLE_BEGINNING, BundleWriter, Converted, EventConverter, Shared, convert_attributes, convert_event,
     convert_objects,
 };
+#[cfg(test)]
+pub(crate) use crate::stix::format::tests as fixtures;
+pub use crate::stix::format::{STIX_MEDIA_TYPE, StixFormat};
 use crate::stix::selector::{Selector, Step};
+pub(crate) use crate::stix::shown::{Defaults, each_object};
+pub(crate) use crate::stix::validate::is_observable;
+pub use crate::stix::validate::{Invalid, validate};
 
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
 ///
@@ -93,10 +113,6 @@ fn envelope<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
         Some(Value { kind: Kind::Array(objects), .. }) => Some(objects),
         _ => None,
     }
-}
-
-fn not_stix(reason: &'static str) -> ParseError {
-    ParseError::NotThisFormat { format: "STIX", reason }
 }
 
 fn object_name(object: &Value<'_>) -> String {

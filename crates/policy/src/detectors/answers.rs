@@ -43,6 +43,8 @@ impl Answers {
 pub fn answering_element(unit: &Unit) -> &[PathStep] {
     let shared = unit.attributes.first().and_then(|first| first.path.get(..common_steps(&unit.attributes)));
     let shared = shared.unwrap_or_default();
+    // What a format derives from an element stands under a named step of it.
+    let shared = shared.split(|step| matches!(step, PathStep::Tag(_))).next().unwrap_or_default();
     let member = shared.iter().rposition(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)));
     member.and_then(|member| shared.get(..=member)).unwrap_or_default()
 }

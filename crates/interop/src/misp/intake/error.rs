@@ -6,7 +6,7 @@ use crate::json::{JsonError, JsonFault};
 pub(super) const EXPORT_HINT: &str = "export the whole event from MISP (Download as > MISP JSON) and publish that";
 
 impl IntakeError {
-    pub(super) fn of_json(text: &[u8], error: JsonError) -> Self {
+    pub(crate) fn of_json(text: &[u8], error: JsonError) -> Self {
         let rest = text.get(error.offset..).unwrap_or_default();
         let before = text.get(..error.offset).unwrap_or_default().trim_ascii_end();
         let found = rest.utf8_chunks().next().and_then(|chunk| chunk.valid().chars().next());

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | event | report that refers to everything in it |
 //! | object | grouping of its attributes |
-//! | attribute for detection | indicator; rules for YARA, Sigma and Snort as they are |
+//! | attribute for detection | indicator; rules for YARA, Sigma, Snort and Suricata as they are |
 //! | other attribute that names something observable | observed data with the observable |
 //! | any other | `x-misp-attribute` |
 //!
@@ -24,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use cresset_protocol::object::marking::Marking;
 use serde_json::{Value, json};
 
+use crate::indicator::RULE_TYPES;
 use crate::misp::server::{Fields, ServedEvent, is_true};
 use crate::observable::plain_value;
 use bundle::identity;
@@ -75,6 +76,16 @@ impl EventConverter {
         self.losses.append(&mut writer.losses);
         self.share(writer.shared);
         writer.objects
+    }
+
+    /// Names something that the event lacked already, for the note on what is missing.
+    pub(crate) fn add_loss(&mut self, what: String) {
+        self.losses.insert(what);
+    }
+
+    /// What the portions so far have lost.
+    pub(crate) fn losses(&self) -> impl Iterator<Item = &String> {
+        self.losses.iter()
     }
 
     /// The report as one result, and what all portions refer to. `event` is any portion.
@@ -177,7 +188,7 @@ impl<'e> Writer<'e> {
         let (type_name, value) = (text(attribute, "type"), text(attribute, "value"));
         let observed = Observed::read(&type_name, plain_value(&type_name, &value).as_ref().unwrap_or(&value));
         let pattern = match type_name.as_str() {
-            "yara" | "sigma" | "snort" => Some((type_name.as_str(), value)),
+            rule if RULE_TYPES.contains(&rule) => Some((rule, value)),
             _ => observed.as_ref().map(|observed| ("stix", observed.pattern())),
         };
         let is_for_detection = is_true(attribute.get("to_ids"));

@@ -1,0 +1,252 @@
+//! The indicators of any object as a MISP event.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
+use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::fields::texts;
+use crate::format::{Loss, RebuildError};
+use crate::indicator::{self, Indicator, derived_uuid};
+use crate::labels::{Label, printable};
+use crate::misp::server::moment::in_seconds;
+use crate::misp::{MISP_MEDIA_TYPE, default_category};
+use crate::registry::Formats;
+
+/// Tags of one element that its values get.
+const TAGS_MAX: usize = 32;
+/// Types that a loss report names.
+const TYPES_MAX: usize = 64;
+
+/// An object of another format, to be served as a MISP event.
+#[derive(Clone, Debug)]
+pub struct MispEvent {
+    /// It has the UUID of the object and the markings of its units. It was never published, and proves nothing.
+    pub view: VerifiedView,
+    /// What it lacks. An event report in it says the same.
+    pub losses: Vec<Loss>,
+}
+
+/// Converts the view of an object that is not a MISP event; `None` if it shows no indicator.
+///
+/// # Errors
+/// An unknown format, and more values than one event can hold.
+pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
+    let Some(Event { mut units, losses }) = Event::of(formats, view)? else { return Ok(None) };
+    let (format, uuid) = (formats.get(&view.share().media_type)?.name(), derived_uuid(&view.share().uuid, "losses"));
+    let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
+    let fields = [
+        ("uuid", uuid.hyphenated().into()),
+        ("name", "Loss report".into()),
+        ("content", format!("Converted from the format `{format}`. Not carried over:\n{lines}").into()),
+        ("timestamp", in_seconds(view.share().version.0).to_string().into()),
+        ("deleted", false.into()),
+    ];
+    let place = member("EventReport", &uuid);
+    let report = unit(UnitKind::Other, "EventReport", &strictest(view.units()), &place, fields);
+    units.push(Unit { uuid: Some(uuid), ..report });
+    Ok(Some(MispEvent { view: view_of(view, units)?, losses }))
+}
+
+/// The units of a converted event.
+pub(super) struct Event {
+    pub(super) units: Units,
+    pub(super) losses: Vec<Loss>,
+}
+
+impl Event {
+    pub(super) fn of(formats: &Formats, view: &VerifiedView) -> Result<Option<Self>, RebuildError> {
+        let format = formats.get(&view.share().media_type)?;
+        let schema = format.schema();
+        let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Ok(None) };
+        let (mut units, tags) = (own_units(schema, view, &container.marking, format.name()), Tags::of(schema, view));
+        let (mut uuids, mut report) = (HashSet::new(), Report::default());
+        for source in view.units().iter() {
+            let Some(mut indicator) = indicator::of_unit(schema, view, &source) else {
+                report.add(schema, &source);
+                continue;
+            };
+            report.has_expiry |= indicator.valid_until.is_some();
+            // Units without a UUID of their own may repeat a value.
+            if uuids.insert(indicator.uuid) {
+                indicator.marking = indicator.marking.merge(&container.marking);
+                let place = member("Attribute", &indicator.uuid);
+                units.push(attribute(indicator, &place));
+                units.extend(tags.around(&source).map(|(name, marking)| tag(name, marking, &place)));
+            }
+        }
+        if uuids.is_empty() {
+            return Ok(None);
+        }
+        units.extend(tags.of_object.iter().map(|(name, marking)| tag(name, marking, &[key("Event")])));
+        Ok(Some(Self { units, losses: report.finish() }))
+    }
+}
+
+/// The view that a MISP event with these units would have.
+pub(super) fn view_of(source: &VerifiedView, units: Units) -> Result<VerifiedView, RebuildError> {
+    let share = source.share();
+    let object = CtiObject {
+        uuid: share.uuid,
+        version: ObjectVersion(in_seconds(share.version.0)),
+        media_type: MISP_MEDIA_TYPE.to_owned(),
+        kind: ObjectKind::Intelligence,
+        source: None,
+        marking: units.first().map_or_else(Marking::unlabelled, |container| container.marking.clone()),
+        units,
+        native_digest: [0; 32],
+    };
+    // No salt has to be secret: the tree never leaves this process.
+    VerifiedView::of_own(object, share.suite, AttributeSeed::new([0; 32])).map_err(|_| RebuildError::Overfull)
+}
+
+/// A marking that allows no more than any unit's. That of the share also counts units that were hidden since.
+pub(super) fn strictest(units: &Units) -> Marking {
+    units.markings().cloned().reduce(|all, marking| all.merge(&marking)).unwrap_or_else(Marking::unlabelled)
+}
+
+/// The container, the title and the creator, each under the marking that it had.
+fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, format: &str) -> Units {
+    let find = |role| {
+        let mut candidates = view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other));
+        candidates.find_map(|unit| Some((texts(schema, &unit, role).next()?.into_owned(), unit.marking.clone())))
+    };
+    let (uuid, event) = (view.share().uuid, [key("Event")]);
+    let fields = [("uuid", uuid.hyphenated().into()), ("analysis", "2".into())];
+    let mut units = vec![Unit { uuid: Some(uuid), ..unit(UnitKind::Container, "event", container, &event, fields) }];
+    let untitled = || (format!("Indicators ({format})"), container.clone());
+    let (title, marking) = find(FieldRoles::TITLE).unwrap_or_else(untitled);
+    units.push(unit(UnitKind::Other, "info", &marking, &event, [("info", title.into())]));
+    if let Some((name, mut marking)) = find(FieldRoles::CREATOR_NAME) {
+        let id = find(FieldRoles::CREATOR_ID).filter(|(id, _)| ObjectUuid::parse_hyphenated(id).is_ok());
+        marking = id.iter().fold(marking, |all, (_, marking)| all.merge(marking));
+        let fields = [("name", name.into())].into_iter().chain(id.map(|(id, _)| ("uuid", id.into())));
+        units.push(unit(UnitKind::Other, "Orgc", &marking, &[key("Event"), key("Orgc")], fields));
+    }
+    units.into()
+}
+
+fn attribute(indicator: Indicator, place: &[PathStep]) -> Unit {
+    let Indicator { uuid, type_name, value, marking, to_detect, modified, first_seen, last_seen, comment, .. } =
+        indicator;
+    let time = |seconds: u64| Some(Timestamp::from_second(seconds.try_into().ok()?).ok()?.to_string());
+    let optional =
+        [("first_seen", first_seen.and_then(time)), ("last_seen", last_seen.and_then(time)), ("comment", comment)];
+    let fields = [
+        ("uuid", uuid.hyphenated().into()),
+        ("type", type_name.as_str().into()),
+        ("category", default_category(&type_name).unwrap_or("Other").into()),
+        ("value", value.into()),
+        ("to_ids", to_detect.into()),
+        ("timestamp", modified.to_string().into()),
+    ];
+    let fields = fields.into_iter().chain(optional.into_iter().filter_map(|(key, text)| Some((key, text?.into()))));
+    Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, place, fields) }
+}
+
+fn tag(name: &str, marking: &Marking, owner: &[PathStep]) -> Unit {
+    let place = [owner, &[key("Tag"), PathStep::Tag(name.into())]].concat();
+    unit(UnitKind::Tag, "tag", marking, &place, [("name", name.into())])
+}
+
+fn unit<'k>(
+    kind: UnitKind,
+    type_name: &str,
+    marking: &Marking,
+    place: &[PathStep],
+    fields: impl IntoIterator<Item = (&'k str, Value)>,
+) -> Unit {
+    let field =
+        |(name, value): (&str, Value)| Attribute { path: [place, &[key(name)]].concat(), value: value.to_string() };
+    let attributes = fields.into_iter().map(field).collect();
+    Unit { kind, type_name: type_name.to_owned(), uuid: None, marking: marking.clone(), attributes }
+}
+
+fn member(list: &str, uuid: &ObjectUuid) -> [PathStep; 3] {
+    [key("Event"), key(list), PathStep::Uuid(uuid.0)]
+}
+
+fn key(name: &str) -> PathStep {
+    PathStep::Key(name.into())
+}
+
+/// Tags that say nothing about handling: markings say that.
+#[derive(Default)]
+struct Tags {
+    of_object: BTreeMap<String, Marking>,
+    /// By the member of the outermost list that they stand in.
+    of_elements: HashMap<Vec<PathStep>, BTreeMap<String, Marking>>,
+}
+
+impl Tags {
+    fn of(schema: &dyn Schema, view: &VerifiedView) -> Self {
+        let mut tags = Self::default();
+        for unit in view.units().of_kind(UnitKind::Tag) {
+            let is_of_object = texts(schema, &unit, FieldRoles::OBJECT_LABEL).next().is_some();
+            let known = match element_of(&unit).filter(|_| !is_of_object) {
+                Some(element) => tags.of_elements.entry(element.to_vec()).or_default(),
+                None => &mut tags.of_object,
+            };
+            for name in texts(schema, &unit, FieldRoles::LABEL).filter(|name| Label::of_tag(name) == Label::Other) {
+                if is_of_object || known.len() < TAGS_MAX {
+                    known.entry(name.into_owned()).or_insert_with(|| unit.marking.clone());
+                }
+            }
+        }
+        tags
+    }
+
+    fn around(&self, unit: &Unit) -> impl Iterator<Item = (&String, &Marking)> + use<'_> {
+        element_of(unit).and_then(|element| self.of_elements.get(element)).into_iter().flatten()
+    }
+}
+
+fn element_of(unit: &Unit) -> Option<&[PathStep]> {
+    let path = &unit.attributes.first()?.path;
+    path.get(..=path.iter().position(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)))?)
+}
+
+/// Counts what is not an indicator.
+#[derive(Default)]
+struct Report {
+    by_type: BTreeMap<String, usize>,
+    skipped_values: usize,
+    has_expiry: bool,
+}
+
+impl Report {
+    fn add(&mut self, schema: &dyn Schema, unit: &Unit) {
+        match unit.kind {
+            UnitKind::Attribute => self.skipped_values += 1,
+            UnitKind::Container | UnitKind::Tag => {}
+            _ if texts(schema, unit, FieldRoles::TITLE | FieldRoles::CREATOR_NAME).next().is_some() => {}
+            // Single properties count with their element.
+            UnitKind::Other if unit.uuid.is_none() || schema.unit_role(unit) == UnitRole::Derived => {}
+            _ => {
+                let is_named = self.by_type.len() < TYPES_MAX || self.by_type.contains_key(&unit.type_name);
+                *self.by_type.entry(if is_named { unit.type_name.clone() } else { "other".into() }).or_default() += 1;
+            }
+        }
+    }
+
+    fn finish(self) -> Vec<Loss> {
+        let elements = self.by_type.iter().map(|(type_name, count)| format!("`{}` ({count})", printable(type_name)));
+        let elements = Vec::from_iter(elements).join(", ");
+        let lines = [
+            Some(match elements.is_empty() {
+                true => "everything but values, their times, comments and tags".to_owned(),
+                false => format!("everything but values, their times, comments and tags, of {elements}"),
+            }),
+            (self.skipped_values > 0).then(|| format!("revoked or generalised values ({})", self.skipped_values)),
+            self.has_expiry.then(|| "until when indicators are valid".to_owned()),
+        ];
+        lines.into_iter().flatten().map(|what| Loss { what }).collect()
+    }
+}

@@ -1,0 +1,161 @@
+//! Any object as STIX objects.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::view::VerifiedView;
+use serde_json::Value;
+
+use super::misp::{Event, strictest, view_of};
+use crate::format::{Loss, RebuildError};
+use crate::json;
+use crate::misp::MISP_MEDIA_TYPE;
+use crate::misp::server::moment::in_seconds;
+use crate::misp::server::{Organisation, Portions, Shelf, is_annotation_event};
+use crate::registry::Formats;
+use crate::stix::{
+    Defaults, EventConverter, STIX_MEDIA_TYPE, TlpVersion, colour_of, definition_of, each_object, is_observable,
+    write_labels,
+};
+
+/// The creator of what names none: UUIDv5 of `cresset/unnamed-source` in the namespace for URLs.
+const UNNAMED_SOURCE: u128 = 0xa7d9_27c7_15f7_549c_87d9_109d_5d68_ac19;
+
+/// What an object is in STIX. The same view always gives the same.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StixObjects {
+    /// With the marking definitions and the creator that they refer to, which other objects may repeat.
+    pub objects: Vec<StixObject>,
+    /// What they lack. For other formats than STIX a `note` among them says the same.
+    pub losses: Vec<Loss>,
+}
+
+/// One STIX object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StixObject {
+    /// Its `id`.
+    pub id: String,
+    /// Its `type`.
+    pub type_name: String,
+    /// `2.0` or `2.1`.
+    pub spec_version: &'static str,
+    /// Its `modified`, else its `created`. Observables have neither.
+    pub version: Option<String>,
+    /// That of its marking.
+    pub tlp: Tlp,
+    /// The strictest of all that it shows.
+    pub marking: Marking,
+    /// Its text. It states its TLP, also where that is a default.
+    pub json: String,
+}
+
+/// Converts a view. STIX stays as it is, apart from what redaction makes necessary; an object without indicators in a format other than
+/// STIX and MISP gives nothing.
+///
+/// # Errors
+/// An unknown format, and a view that makes no document.
+pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, RebuildError> {
+    match view.share().media_type.as_str() {
+        STIX_MEDIA_TYPE => native(view),
+        // These carry notes on other events between hubs, and are not intelligence themselves.
+        MISP_MEDIA_TYPE if is_annotation_event(&view.share().uuid) => Ok(StixObjects::default()),
+        MISP_MEDIA_TYPE => of_event(view.clone(), Vec::new()),
+        _ => match Event::of(formats, view)? {
+            Some(Event { units, losses }) => of_event(view_of(view, units)?, losses),
+            None => Ok(StixObjects::default()),
+        },
+    }
+}
+
+fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
+    let (mut objects, mut colours) = (Vec::new(), BTreeMap::<String, Marking>::new());
+    let mut losses = each_object(view, Defaults::Written, |object, marking| {
+        let text = |key| object.get(key).and_then(json::Value::text).map(String::from);
+        let object_of = StixObject::new(text, marking, object.raw.to_owned());
+        let ids = object.get("object_marking_refs").into_iter().flat_map(json::Value::members);
+        for id in ids.filter_map(|id| id.text()).filter(|_| object_of.spec_version == "2.1") {
+            if colour_of(&id).is_some() && colours.get(&*id).is_none_or(|known| known.tlp > object_of.tlp) {
+                colours.insert(id.into_owned(), object_of.marking.clone());
+            }
+        }
+        objects.push(object_of);
+    })?;
+    losses.extend(json::generalised_losses(view.units()));
+    // The definitions of TLP are fixed, and yet many readers look for them.
+    objects.iter().for_each(|object| drop(colours.remove(&object.id)));
+    for (id, marking) in colours {
+        let definition = definition_of(&id).and_then(|text| serde_json::from_str(&text).ok());
+        objects.extend(definition.map(|definition| StixObject::of_value(&definition, marking)));
+    }
+    Ok(StixObjects { objects, losses })
+}
+
+fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, RebuildError> {
+    let markings = Markings::of(&view);
+    let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
+    let published = UnixSeconds(in_seconds(view.share().version.0));
+    let portions = Portions::new(view, Shelf { host: &unnamed, creator: &unnamed, published })?;
+    let (mut converter, mut objects, mut last) = (EventConverter::default(), Vec::new(), None);
+    losses.into_iter().for_each(|loss| converter.add_loss(loss.what));
+    let marked = |object: &Value| StixObject::of_value(object, markings.of_object(object));
+    for portion in portions.iter() {
+        let portion = last.insert(portion?);
+        objects.extend(converter.add(portion).iter().map(marked));
+    }
+    let losses = converter.losses().map(|what| Loss { what: what.clone() }).collect();
+    let end = last.map(|portion| converter.finish(&portion)).unwrap_or_default();
+    objects.extend(end.results.iter().flatten().chain(&end.shared).map(marked));
+    Ok(StixObjects { objects, losses })
+}
+
+/// Finds the marking of a converted object by the definitions that it refers to, which say less.
+struct Markings {
+    by_definitions: HashMap<BTreeSet<String>, Marking>,
+    container: Marking,
+    strictest: Marking,
+}
+
+impl Markings {
+    fn of(view: &VerifiedView) -> Self {
+        let mut by_definitions = HashMap::<_, Marking>::new();
+        for marking in BTreeSet::from_iter(view.units().markings()) {
+            let ids = BTreeSet::from_iter(write_labels(marking, TlpVersion::Two).labels.object_marking_refs);
+            by_definitions.entry(ids).and_modify(|all| *all = all.merge(marking)).or_insert_with(|| marking.clone());
+        }
+        let strictest = strictest(view.units());
+        let container = view.units().of_kind(UnitKind::Container).next().map(|unit| unit.marking.clone());
+        Self { by_definitions, container: container.unwrap_or_else(|| strictest.clone()), strictest }
+    }
+
+    fn of_object(&self, object: &Value) -> Marking {
+        let Some(ids) = object.get("object_marking_refs").and_then(Value::as_array) else {
+            return self.container.clone();
+        };
+        let ids = BTreeSet::from_iter(ids.iter().filter_map(Value::as_str).map(str::to_owned));
+        let known = self.by_definitions.get(&ids).filter(|_| object.get("granular_markings").is_none());
+        known.unwrap_or(&self.strictest).clone()
+    }
+}
+
+impl StixObject {
+    fn new(text: impl Fn(&'static str) -> Option<String>, marking: Marking, json: String) -> Self {
+        let type_name = text("type").unwrap_or_default();
+        // Only STIX 2.1 has observables outside an observation.
+        let is_2_1 = text("spec_version").map_or_else(|| is_observable(&type_name), |version| version == "2.1");
+        Self {
+            id: text("id").unwrap_or_default(),
+            spec_version: if is_2_1 { "2.1" } else { "2.0" },
+            version: text("modified").or_else(|| text("created")).filter(|_| !is_observable(&type_name)),
+            type_name,
+            tlp: marking.tlp,
+            marking,
+            json,
+        }
+    }
+
+    fn of_value(object: &Value, marking: Marking) -> Self {
+        Self::new(|key| object.get(key)?.as_str().map(str::to_owned), marking, object.to_string())
+    }
+}

@@ -1,0 +1,188 @@
+//! A STIX document as it is submitted, and as the hub keeps it until it is parsed.
+//!
+//! STIX gives a bundle no version and an envelope no identity. The intake writes both around the document, so that the objects stay
+//! as their producer wrote them: `{"x_cresset": {"uuid": "...", "version": 1}, "stix": ...}`.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::validate::{split_id, text, time};
+use super::values::properties;
+use crate::format::ParseError;
+use crate::json::{self, Kind, Value};
+
+pub(super) const OBJECTS: &str = "objects";
+const HEADER: &str = "x_cresset";
+const CONTENT: &str = "stix";
+
+/// How the objects of a document are packed. Its name is the type of the container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// A bundle, or a TAXII envelope, which becomes one.
+    Bundle,
+    List,
+    Object,
+}
+
+impl Shape {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Bundle => "bundle",
+            Self::List => "list",
+            Self::Object => "object",
+        }
+    }
+}
+
+/// One document.
+pub(super) struct Document<'v, 'a> {
+    /// What was submitted.
+    pub(super) content: &'v Value<'a>,
+    pub(super) shape: Shape,
+    header: Option<&'v Value<'a>>,
+}
+
+impl<'v, 'a> Document<'v, 'a> {
+    /// Reads a document with or without a header.
+    pub(super) fn of(value: &'v Value<'a>) -> Result<Self, ParseError> {
+        let (header, content) = value.get(HEADER).zip(value.get(CONTENT)).unzip();
+        let content = content.unwrap_or(value);
+        let is_list = |value: &Value<'_>| matches!(value.kind, Kind::Array(_) | Kind::Long(_));
+        let shape = match text(content, "type").as_deref() {
+            Some("bundle") | None if content.get(OBJECTS).is_some_and(is_list) => Shape::Bundle,
+            Some("bundle") => return Err(not_stix("the bundle has no list of `objects`")),
+            Some(_) => Shape::Object,
+            None if is_list(content) => Shape::List,
+            None => return Err(not_stix("it is neither a bundle, nor an envelope, nor an object with a `type`")),
+        };
+        let document = Self { content, shape, header };
+        let is_empty = document.objects().next().is_none();
+        if is_empty { Err(not_stix("it holds no objects")) } else { Ok(document) }
+    }
+
+    /// The array of its objects, unless it is one object.
+    pub(super) fn list(&self) -> Option<&'v Value<'a>> {
+        match self.shape {
+            Shape::Bundle => self.content.get(OBJECTS),
+            Shape::List => Some(self.content),
+            Shape::Object => None,
+        }
+    }
+
+    /// Its objects. Those of a large document are parsed again on each call.
+    pub(super) fn objects(&self) -> impl Iterator<Item = Cow<'v, Value<'a>>> + use<'v, 'a> {
+        let alone = (self.shape == Shape::Object).then_some(Cow::Borrowed(self.content));
+        alone.into_iter().chain(self.list().into_iter().flat_map(Value::members))
+    }
+
+    /// The bundle itself; `None` for an envelope, whose other members belong to the transport.
+    pub(super) fn bundle(&self) -> Option<&'v Value<'a>> {
+        (self.shape == Shape::Bundle && self.content.get("type").is_some()).then_some(self.content)
+    }
+
+    /// The UUID in its own id, else one that follows from the ids of its objects. The secret keeps that from confirming a guess about
+    /// a hidden one.
+    pub(super) fn uuid(&self, secret: &[u8; 32]) -> ObjectUuid {
+        let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&text(header, "uuid")?).ok());
+        let own = || split_id(&text(self.content, "id")?).map(|(_, uuid)| uuid);
+        stated.or_else(own).unwrap_or_else(|| {
+            let ids = Vec::from_iter(self.ids()).join(" ");
+            let digest = NATIVE.digest(&[b"stix ids", secret, ids.as_bytes()]);
+            let bytes = digest.first_chunk().copied().unwrap_or_default();
+            ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
+        })
+    }
+
+    /// The version in its header. A document that is named after one STIX object has that object's `modified`, in milliseconds, so
+    /// that an older version never replaces a newer one. The hub numbers all others by their content.
+    pub(super) fn version(&self) -> Option<u64> {
+        let stated = self.header.and_then(|header| header.get("version")?.raw.parse().ok());
+        stated.or_else(|| self.modified().filter(|_| self.bundle().is_none() && self.ids().len() == 1))
+    }
+
+    /// The latest `modified` of its objects, in milliseconds.
+    pub(super) fn modified(&self) -> Option<u64> {
+        let latest = self.objects().filter_map(|object| time(&object, "modified")).max()?;
+        latest.as_millisecond().try_into().ok()
+    }
+
+    fn ids(&self) -> BTreeSet<Cow<'a, str>> {
+        self.objects().filter_map(|object| text(&object, "id")).collect()
+    }
+
+    /// Its content with each object replaced by what `edit` returns, and `added` behind them if it is a bundle.
+    pub(super) fn rewritten(
+        &self,
+        mut edit: impl FnMut(usize, &Value<'_>) -> Option<String>,
+        added: Option<&str>,
+    ) -> String {
+        let mut objects = String::new();
+        for (index, object) in self.objects().enumerate() {
+            objects.extend([if index == 0 { "" } else { "," }, edit(index, &object).as_deref().unwrap_or(object.raw)]);
+        }
+        match self.shape {
+            Shape::Object => objects,
+            Shape::List => format!("[{objects}]"),
+            Shape::Bundle => {
+                objects.extend(added.into_iter().flat_map(|object| [",", object]));
+                let mut bundle = Edited::of(self.content);
+                bundle.set(OBJECTS, format!("[{objects}]"));
+                bundle.finish()
+            }
+        }
+    }
+}
+
+/// Appends a document with its header to a sequence of them.
+pub(super) fn write(out: &mut Vec<u8>, uuid: &ObjectUuid, version: Option<u64>, content: &str) {
+    let version = version.map(|version| format!(",\"version\":{version}")).unwrap_or_default();
+    let header = format!("{{\"{HEADER}\":{{\"uuid\":\"{}\"{version}}},\"{CONTENT}\":", uuid.hyphenated());
+    [&header, content, "}\n"].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+}
+
+pub(super) fn not_stix(reason: &'static str) -> ParseError {
+    ParseError::NotThisFormat { format: "STIX", reason }
+}
+
+/// A JSON object whose members can be replaced. All others keep their exact text.
+pub(super) struct Edited<'v>(Vec<(&'v str, Cow<'v, str>)>);
+
+impl<'v> Edited<'v> {
+    pub(super) fn of(object: &'v Value<'_>) -> Self {
+        Self(properties(Some(object)).map(|(key, value)| (key, Cow::Borrowed(value.raw))).collect())
+    }
+
+    pub(super) fn set(&mut self, key: &'v str, json: String) {
+        match self.0.iter_mut().find(|(known, _)| *known == key) {
+            Some((_, value)) => *value = json.into(),
+            None => self.0.push((key, json.into())),
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        self.0.retain(|(known, _)| *known != key);
+    }
+
+    pub(super) fn finish(self) -> String {
+        let mut out = String::from("{");
+        for (index, (key, value)) in self.0.iter().enumerate() {
+            out.push_str(if index == 0 { "" } else { "," });
+            json::write_key(key, &mut out);
+            out.extend([":", value]);
+        }
+        out + "}"
+    }
+}
+
+/// The strings in a list that is a property of an object.
+pub(super) fn strings<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {
+    object.get(key).into_iter().flat_map(Value::members).filter_map(|member| member.text()).collect()
+}
+
+/// A string as a JSON token.
+pub(super) fn token(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}

@@ -1,0 +1,376 @@
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::view::verify;
+use cresset_protocol::suite::Suite;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::fields::of_object;
+use crate::indicator::indicators;
+use crate::intake::StatedLabel;
+use crate::stix::definition::id_of_colour;
+use crate::stix::validate;
+
+pub(crate) const SAMPLE: &str = include_str!("../../../../../testnet/samples/stix-bundle.json");
+const TIME: &str = "2026-11-20T09:00:00.000Z";
+
+pub(crate) fn id(type_name: &str, number: u8) -> String {
+    format!("{type_name}--0b1c2d3e-0000-4000-8000-0000000000{number:02x}")
+}
+
+pub(crate) fn object(type_name: &str, number: u8, tlp: Option<Tlp>, more: Value) -> Value {
+    let mut object = json!({ "type": type_name, "spec_version": "2.1", "id": id(type_name, number), "created": TIME, "modified": TIME });
+    let members = object.as_object_mut().unwrap();
+    members.extend(tlp.map(|tlp| ("object_marking_refs".to_owned(), json!([id_of_colour(tlp, true)]))));
+    members.extend(more.as_object().unwrap().clone());
+    object
+}
+
+pub(crate) fn indicator(number: u8, tlp: Option<Tlp>, pattern: &str) -> Value {
+    object("indicator", number, tlp, json!({ "pattern": pattern, "pattern_type": "stix", "valid_from": TIME }))
+}
+
+fn tool(number: u8, tlp: Option<Tlp>) -> Value {
+    object("tool", number, tlp, json!({ "name": format!("tool {number}") }))
+}
+
+fn report(number: u8, tlp: Option<Tlp>, refs: &[String]) -> Value {
+    object("report", number, tlp, json!({ "name": "A report", "published": TIME, "object_refs": refs }))
+}
+
+fn relationship(number: u8, tlp: Option<Tlp>, kind: &str, source: String, target: String) -> Value {
+    object(
+        "relationship",
+        number,
+        tlp,
+        json!({ "relationship_type": kind, "source_ref": source, "target_ref": target }),
+    )
+}
+
+pub(crate) fn bundle(objects: &[Value]) -> Value {
+    json!({ "type": "bundle", "id": id("bundle", 0), "objects": objects })
+}
+
+fn normalised(text: &[u8]) -> Result<Normalised, IntakeError> {
+    StixFormat.normalise(text.to_vec(), &Context { secret: &[7; 32], groups: &[] })
+}
+
+pub(crate) fn parsed(document: &Value) -> CtiObject {
+    StixFormat.parse(&normalised(document.to_string().as_bytes()).unwrap().document).unwrap()
+}
+
+/// What a recipient gets.
+pub(crate) fn view_of(object: &CtiObject, keep: impl Fn(&Unit) -> bool) -> VerifiedView {
+    let tree = AttributeTree::build(object, AttributeSeed::new([1; 32])).unwrap();
+    let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, &tree), object.strictest_marking());
+    verify(&tree.view(&|_, unit| keep(unit)).unwrap().to_bytes(), &share).unwrap()
+}
+
+pub(crate) fn up_to(object: &CtiObject, tlp: Tlp) -> VerifiedView {
+    view_of(object, |unit| unit.marking.tlp <= tlp)
+}
+
+fn rebuilt(view: &VerifiedView) -> Value {
+    let text = StixFormat.rebuild(view).unwrap();
+    for object in json::parse(&text).unwrap().get(OBJECTS).into_iter().flat_map(json::Value::members) {
+        assert_eq!(validate(&object), Ok(()), "{}", object.raw);
+    }
+    serde_json::from_slice(&text).unwrap()
+}
+
+fn marking_of(object: &CtiObject, type_name: &str, number: u8) -> Marking {
+    let uuid = ObjectUuid::parse_hyphenated(&id("", number)[2..]).ok();
+    object.units.iter().find(|unit| unit.uuid == uuid && unit.type_name == type_name).unwrap().marking.clone()
+}
+
+const GREEN: Option<Tlp> = Some(Tlp::Green);
+const AMBER: Option<Tlp> = Some(Tlp::Amber);
+const RED: Option<Tlp> = Some(Tlp::Red);
+
+#[test]
+fn every_shape_comes_out_as_it_went_in() {
+    let extension = json!({ "x_vendor": { "deep": [1, 2.5, {}, []] }, "extensions": { "x-own-ext": { "a": null } } });
+    let (one, two) = (object("x-own-type", 1, RED, extension), tool(2, GREEN));
+    let mut custom = bundle(&[one.clone(), two.clone(), two.clone()]);
+    custom["x_note"] = json!(["kept"]);
+    for document in [serde_json::from_str(SAMPLE).unwrap(), custom, json!([one, two]), one.clone()] {
+        assert_eq!(rebuilt(&up_to(&parsed(&document), Tlp::Red)), document);
+    }
+    let envelope = parsed(&json!({ "more": true, "next": "7", "objects": [two] }));
+    let expected =
+        json!({ "type": "bundle", "id": format!("bundle--{}", envelope.uuid.hyphenated()), "objects": [two] });
+    assert_eq!(rebuilt(&up_to(&envelope, Tlp::Red)), expected);
+}
+
+#[test]
+fn hidden_equals_absent_and_no_hidden_id_is_named() {
+    let mut sample: Value = serde_json::from_str(SAMPLE).unwrap();
+    let view = up_to(&parsed(&sample), Tlp::AmberStrict);
+    let objects = sample["objects"].as_array_mut().unwrap();
+    let hidden = [objects.remove(7), objects.remove(4)].map(|object| object["id"].as_str().unwrap().to_owned());
+    objects[6]["object_refs"].as_array_mut().unwrap().retain(|id| !hidden.iter().any(|hidden| id == hidden));
+    objects[1].as_object_mut().unwrap().retain(|key, _| key != "description" && key != "granular_markings");
+    let by_id = |mut bundle: Value| {
+        for object in bundle["objects"].as_array_mut().unwrap() {
+            object
+                .get_mut("object_refs")
+                .into_iter()
+                .for_each(|ids| ids.as_array_mut().unwrap().sort_by_key(Value::to_string));
+            object
+                .get_mut("labels")
+                .into_iter()
+                .for_each(|ids| ids.as_array_mut().unwrap().sort_by_key(Value::to_string));
+        }
+        bundle["objects"].as_array_mut().unwrap().sort_by_key(|object| object["id"].to_string());
+        bundle
+    };
+    assert_eq!(by_id(rebuilt(&view)), by_id(sample));
+    let units = format!("{:?}", Vec::from_iter(view.units().iter()));
+    assert!(!units.contains("red-canary") && !hidden.iter().any(|id| units.contains(id)));
+}
+
+#[test]
+fn whatever_names_an_object_is_as_strict_as_it() {
+    let secret = id("tool", 1);
+    let object = parsed(&bundle(&[
+        object(
+            "note",
+            7,
+            GREEN,
+            json!({ "content": "Agreed.", "object_refs": [id("tool", 2), id("relationship", 3)] }),
+        ),
+        tool(1, RED),
+        tool(2, GREEN),
+        relationship(3, GREEN, "uses", id("tool", 2), secret.clone()),
+        object("sighting", 4, GREEN, json!({ "sighting_of_ref": secret })),
+        object("tool", 5, GREEN, json!({ "name": "a", "description": format!("See\n{}.", secret.to_uppercase()) })),
+        object("x-own", 6, GREEN, json!({ "extensions": { "x-ext": { "items": [{ "any": secret }] } } })),
+        report(8, GREEN, std::slice::from_ref(&secret)),
+    ]));
+    let shown = rebuilt(&up_to(&object, Tlp::AmberStrict));
+    assert_eq!(shown, bundle(&[tool(2, GREEN), report(8, GREEN, &[id("report", 8)])]));
+}
+
+#[test]
+fn what_the_detectors_restrict_later_is_passed_on() {
+    let link = relationship(3, GREEN, "uses", id("tool", 1), id("tool", 2));
+    let mut object = parsed(&bundle(&[tool(1, GREEN), tool(2, GREEN), link]));
+    let mut is_first = true;
+    object.units.change(|unit| {
+        if unit.type_name == "tool" && std::mem::take(&mut is_first) {
+            unit.marking = Marking::new(Tlp::Red);
+        }
+    });
+    StixFormat.restrict_dependents(&mut object).unwrap();
+    assert_eq!(rebuilt(&up_to(&object, Tlp::Green)), bundle(&[tool(2, GREEN)]));
+}
+
+#[test]
+fn a_default_for_the_source_lifts_no_stated_label() {
+    let mut own = tool(1, None);
+    own["created_by_ref"] = id("identity", 9).into();
+    let link = relationship(3, None, "uses", id("tool", 1), id("tool", 2));
+    let mut object = parsed(&bundle(&[own, tool(2, AMBER), link, tool(4, None), report(5, RED, &[id("tool", 4)])]));
+    assert_eq!(object.source.as_deref(), Some(&id("", 9)[2..]));
+    object.default_tlp(Tlp::Green);
+    assert_eq!(marking_of(&object, "relationship", 3).tlp, Tlp::AmberStrict);
+    assert_eq!(marking_of(&object, "tool", 4).tlp, Tlp::Red);
+}
+
+#[test]
+fn granular_markings_hide_their_part_and_stay_true() {
+    let entry = |tlp, selector: &str| json!({ "marking_ref": id_of_colour(tlp, false), "selectors": [selector] });
+    let (name, first, second) =
+        (entry(Tlp::Red, "name"), entry(Tlp::Red, "aliases.[0]"), entry(Tlp::Amber, "aliases.[1]"));
+    let more =
+        json!({ "name": "secret", "aliases": ["red", "amber", "green"], "granular_markings": [name, first, second] });
+    let mut pattern = indicator(2, GREEN, "[url:value = 'https://secret.example/']");
+    pattern["granular_markings"] = json!([entry(Tlp::Red, "pattern")]);
+    let parsed = parsed(&bundle(&[object("tool", 1, GREEN, more), pattern]));
+    let green = object("tool", 1, GREEN, json!({ "name": "(withheld)", "aliases": ["green"] }));
+    assert_eq!(rebuilt(&up_to(&parsed, Tlp::Green)), bundle(&[green]));
+    let amber = rebuilt(&up_to(&parsed, Tlp::Amber));
+    assert_eq!(amber["objects"][0]["granular_markings"], json!([entry(Tlp::Amber, "aliases")]));
+    assert_eq!(amber["objects"][0]["aliases"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn a_definition_goes_where_its_users_go() {
+    let statement = |number, text: &str| {
+        let more = json!({ "definition_type": "statement", "definition": { "statement": text } });
+        object("marking-definition", number, None, more)
+    };
+    let using = |mut object: Value, number| {
+        object["object_marking_refs"].as_array_mut().unwrap().push(id("marking-definition", number).into());
+        object
+    };
+    let shown = [statement(8, "Copyright A"), using(tool(1, GREEN), 8)];
+    let object = parsed(&bundle(&[&shown[..], &[statement(9, "From an informant"), using(tool(2, RED), 9)]].concat()));
+    assert_eq!(rebuilt(&up_to(&object, Tlp::Green)), bundle(&shown));
+}
+
+#[test]
+fn values_are_indexed_and_only_sufficient_ones_are_for_detection() {
+    let hash = "d41d8cd98f00b204e9800998ecf8427e";
+    let old = json!({ "first_observed": TIME, "last_observed": TIME, "number_observed": 1,
+                      "objects": { "0": { "type": "mutex", "name": "m" } } });
+    let mut revoked = indicator(6, GREEN, "[url:value = 'https://old.example/']");
+    let earlier = revoked.clone();
+    (revoked["revoked"], revoked["modified"]) = (true.into(), "2026-12-01T00:00:00Z".into());
+    let parsed = parsed(&bundle(&[
+        indicator(1, GREEN, "[domain-name:value IN ('a.example', 'b.example')]"),
+        indicator(2, GREEN, &format!("[file:name = 'a.exe' AND file:hashes.MD5 = '{hash}']")),
+        indicator(3, GREEN, "[network-traffic:dst_ref.value = '192.0.2.1' AND network-traffic:dst_port = 443]"),
+        json!({ "type": "ipv4-addr", "id": id("ipv4-addr", 4), "value": "192.0.2.2" }),
+        object("observed-data", 5, GREEN, old),
+        revoked,
+        earlier,
+    ]));
+    let view = up_to(&parsed, Tlp::Red);
+    let found = indicators(&StixSchema, &view).map(|it| match it.type_name.as_str() {
+        "stix2-pattern" => "pattern".to_owned(),
+        type_name => format!("{type_name} {} {}", it.value, it.to_detect),
+    });
+    let expected = format!(
+        "domain a.example true, domain b.example true, filename a.exe false, md5 {hash} true, pattern, \
+         ip-dst|port 192.0.2.1|443 true, ip-dst 192.0.2.2 false, mutex m false"
+    );
+    assert_eq!(Vec::from_iter(found).join(", "), expected);
+}
+
+#[test]
+fn targets_are_victims_and_a_reviewer_says_whose_a_mailbox_is() {
+    let identity = |number, class| object("identity", number, GREEN, json!({ "name": "n", "identity_class": class }));
+    let document = bundle(&[
+        identity(1, "organization"),
+        identity(2, "class"),
+        relationship(3, GREEN, "targets", id("tool", 9), id("identity", 1)),
+        relationship(4, GREEN, "targets", id("tool", 9), id("identity", 2)),
+        json!({ "type": "email-addr", "id": id("email-addr", 5), "value": "a@mail.example" }),
+    ]);
+    let role = |object: &CtiObject, type_name, number| marking_of(object, type_name, number).identifier_role;
+    let object = parsed(&document);
+    assert_eq!(role(&object, "relationship", 3), Some(IdentifierRole::Victim));
+    assert_eq!(role(&object, "relationship", 4), None);
+    assert_eq!(role(&object, "email-addr", 5), Some(IdentifierRole::Unknown));
+
+    let elements = [ObjectUuid::parse_hyphenated(&id("", 5)[2..]).unwrap()].into();
+    let native = normalised(document.to_string().as_bytes()).unwrap().document;
+    let native = StixFormat.amend(native, &[Amendment { timestamp: Some(10), ..Amendment::default() }]).unwrap();
+    let answered = StixFormat.correct(&native, &Correction::Role { elements, role: IdentifierRole::Attacker }).unwrap();
+    let answered = StixFormat.parse(&answered.native).unwrap();
+    assert_eq!((role(&answered, "email-addr", 5), answered.version.0), (None, 11));
+}
+
+#[test]
+fn a_label_goes_to_the_objects_that_have_none_and_are_not_said_to_be_stricter() {
+    let named = object("tool", 5, None, json!({ "name": "a", "description": "This is TLP:AMBER." }));
+    let document = bundle(&[tool(1, None), tool(2, RED), tool(3, None), report(4, AMBER, &[id("tool", 3)]), named]);
+    let native = normalised(document.to_string().as_bytes()).unwrap().document;
+    assert_eq!(StixFormat.summarise(&native).unwrap()[0].label, StatedLabel::Absent);
+    let labelled = |label| {
+        let amendment = Amendment { label: Some(label), timestamp: Some(5), distribution: None };
+        let object = StixFormat.parse(&StixFormat.amend(native.clone(), &[amendment]).unwrap()).unwrap();
+        assert_eq!((object.version.0, object.marking.tlp), (5, label));
+        [1, 2, 3, 5].map(|number| marking_of(&object, "tool", number).tlp)
+    };
+    assert_eq!(labelled(Tlp::Green), [Tlp::Green, Tlp::Red, Tlp::AmberStrict, Tlp::AmberStrict]);
+    assert_eq!(labelled(Tlp::Amber), [Tlp::Amber, Tlp::Red, Tlp::Amber, Tlp::Amber]);
+}
+
+#[test]
+fn identity_and_version_are_stable() {
+    let summary = |document: Value| {
+        let native = normalised(document.to_string().as_bytes()).unwrap().document;
+        assert_eq!(normalised(&native).unwrap().document, native);
+        StixFormat.summarise(&native).unwrap().remove(0)
+    };
+    let (before, after) = (summary(bundle(&[tool(1, GREEN)])), summary(bundle(&[tool(1, RED)])));
+    assert_eq!((before.uuid, before.timestamp), (after.uuid, None));
+    assert_ne!(before.digest, after.digest);
+    let envelope = |objects: &[Value]| summary(json!({ "objects": objects })).uuid;
+    assert_eq!(envelope(&[tool(1, GREEN), tool(2, None)]), envelope(&[tool(2, RED), tool(1, GREEN)]));
+    assert_ne!(envelope(&[tool(1, GREEN), tool(2, None)]), envelope(&[tool(1, GREEN)]));
+    let alone = summary(tool(1, GREEN));
+    assert_eq!(
+        (alone.uuid.unwrap().hyphenated().as_str(), alone.timestamp),
+        (&id("", 1)[2..], Some(1_795_165_200_000))
+    );
+}
+
+#[test]
+fn without_attribution_the_creator_is_gone_and_the_rest_is_valid() {
+    let object = parsed(&serde_json::from_str(SAMPLE).unwrap());
+    assert_eq!(of_object(&StixSchema, &object.units, FieldRoles::CREATOR_NAME).unwrap(), "Example CSIRT");
+    assert_eq!(
+        of_object(&StixSchema, &object.units, FieldRoles::TITLE).unwrap(),
+        "Refund phishing against ferry operators"
+    );
+    let view = up_to(&object, Tlp::Green).only(|_, unit, field| {
+        let roles = StixSchema.roles(unit, field);
+        assert!(!roles.is_empty(), "{field:?}");
+        !roles.has(FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT)
+    });
+    let shown = rebuilt(&view);
+    assert_eq!(shown["objects"].as_array().unwrap().len(), 6);
+    assert!(!shown.to_string().contains("identity") && !shown.to_string().contains("ferry operators"));
+    assert_eq!(view.units().of_kind(UnitKind::Attribute).count(), 3);
+}
+
+#[test]
+fn a_refusal_names_the_object_the_cause_and_the_place() {
+    let refusal = |text: &str| normalised(text.as_bytes()).unwrap_err().to_string();
+    let with = |key: &str, value: Value| {
+        let mut object = indicator(1, None, "[a:b = 1]");
+        object[key] = value;
+        refusal(&format!("[{},\n {object}]", tool(2, None)))
+    };
+    let expected =
+        format!("invalid STIX object 2 ({}): invalid `pattern`: syntax error at character 6", id("indicator", 1));
+    assert_eq!(with("pattern", "[a:b ~ 1]".into()), format!("{expected} (line 2, column 2)"));
+    for (key, value, cause) in [
+        ("id", id("tool", 1).into(), "expected `indicator--UUID`"),
+        ("valid_from", Value::Null, "`valid_from` is missing"),
+        ("created", "2026-11-20".into(), "invalid `created`"),
+        ("modified", "2020-01-01T00:00:00Z".into(), "earlier than `created`"),
+        ("spec_version", "3.0".into(), "unsupported"),
+    ] {
+        assert!(with(key, value).contains(cause), "{cause}");
+    }
+    for (text, cause) in
+        [("", "empty"), ("[]", "no objects"), ("7", "neither a bundle"), ("{\"type\":", "unexpected end")]
+    {
+        assert!(refusal(text).contains(cause), "{text}: {}", refusal(text));
+    }
+}
+
+#[test]
+fn each_file_of_the_corpus_comes_out_equal_or_is_invalid() {
+    let Some(corpus) = cresset_test_support::data("corpus") else { return };
+    let folders = ["stix", "stix21/examples/examples", "stix21/attack"];
+    let mut refused = Vec::new();
+    for path in folders.iter().flat_map(|folder| cresset_test_support::files_under(&corpus.join(folder))) {
+        let text = std::fs::read(&path).unwrap();
+        let name = path.file_name().unwrap().to_string_lossy().into_owned();
+        let native = match normalised(&text) {
+            Ok(normalised) => normalised.document,
+            Err(error) => {
+                println!("{name}: {error}");
+                refused.push(name);
+                continue;
+            }
+        };
+        assert!(StixFormat.recognises(&Sample::of(&text)), "{name}");
+        // Hashing the large ones takes most of a minute without optimisation.
+        if text.len() < 100_000 {
+            let view = up_to(&StixFormat.parse(&native).unwrap(), Tlp::Red);
+            assert!(rebuilt(&view) == serde_json::from_slice::<Value>(&text).unwrap(), "{name}");
+        }
+    }
+    refused.retain(|name| !name.starts_with("invalid_"));
+    assert_eq!(refused, [""; 0]);
+}

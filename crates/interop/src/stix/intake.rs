@@ -1,0 +1,161 @@
+//! What a hub does to a submitted STIX file: it checks each object, settles identity and version, and writes the operator's label or a
+//! reviewer's answer into it.
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::object::marking::Tlp;
+
+use super::definition::{definition_of, id_of_colour};
+use super::document::{Document, Edited, strings, token, write};
+use super::survey::{Facts, Survey};
+use super::validate::{is_observable, text, validate};
+use crate::correction::{CorrectError, Corrected, Correction};
+use crate::format::ParseError;
+use crate::intake::{Amendment, IntakeError, Normalised, StatedLabel, Summary};
+use crate::json::{self, Value};
+use crate::labels::{Label, printable};
+
+const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundle again";
+/// For documents that are normalised already, and so have their UUID.
+pub(super) const NO_SECRET: &[u8; 32] = &[0; 32];
+
+pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<Normalised, IntakeError> {
+    let mut normalised = Normalised { document: Vec::with_capacity(file.len() + 128), lacks_timestamp: false };
+    each_document(file, |document| {
+        for (number, object) in (1..).zip(document.objects()) {
+            validate(&object).map_err(|invalid| {
+                let id = text(&object, "id").map(|id| format!(" ({})", printable(&id))).unwrap_or_default();
+                at(file, &object, format!("invalid STIX object {number}{id}: {invalid}"))
+            })?;
+        }
+        let version = document.version();
+        normalised.lacks_timestamp |= version.is_none();
+        write(&mut normalised.document, &document.uuid(secret), version, document.content.raw);
+        Ok(())
+    })?;
+    if normalised.document.is_empty() { Err(IntakeError::new("the file is empty", HINT)) } else { Ok(normalised) }
+}
+
+pub(super) fn summarise(file: &[u8]) -> Result<Vec<Summary>, IntakeError> {
+    let mut summaries = Vec::new();
+    each_document(file, |document| {
+        let survey = Survey::of(document).map_err(refusal)?;
+        let widest = &survey.widest;
+        summaries.push(Summary {
+            uuid: Some(document.uuid(NO_SECRET)),
+            timestamp: document.version(),
+            digest: Some(NATIVE.digest(&[document.content.raw.as_bytes()])),
+            label: match document.objects().zip(&survey.objects).filter_map(|(it, facts)| floor(&it, facts)).min() {
+                Some(Tlp::Clear) => StatedLabel::Absent,
+                Some(floor) => StatedLabel::InText(floor),
+                None if widest.held.is_some() => StatedLabel::Unreadable,
+                None if widest.tlp_is_default => StatedLabel::Absent,
+                None => StatedLabel::Tag(widest.tlp),
+            },
+            distribution: None,
+        });
+        Ok(())
+    })?;
+    Ok(summaries)
+}
+
+pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
+    let (mut amended, mut amendments) = (Vec::with_capacity(file.len() + 128), amendments.iter());
+    each_document(file, |document| {
+        let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
+        let content = label.map(|label| labelled(document, label)).transpose().map_err(refusal)?.flatten();
+        let content = content.as_deref().unwrap_or(document.content.raw);
+        write(&mut amended, &document.uuid(NO_SECRET), timestamp.or_else(|| document.version()), content);
+        Ok(())
+    })?;
+    Ok(amended)
+}
+
+pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
+    let value = json::parse_large(native)?;
+    let document = Document::of(&value).map_err(|_| CorrectError::Unsupported)?;
+    let version = document.version().and_then(|version| version.checked_add(1)).ok_or(CorrectError::NoVersion)?;
+    let (content, at_the_source) = match correction {
+        Correction::Label(label) => {
+            let content = labelled(&document, *label).ok().flatten().ok_or(CorrectError::Labelled)?;
+            (content, format!("mark the objects that have no TLP as {}", label.label()))
+        }
+        Correction::Role { elements, role } => {
+            let tag = role.tag().ok_or(CorrectError::NoRole)?;
+            let survey = Survey::of(&document).map_err(|_| CorrectError::Unsupported)?;
+            let is_asked = |at: usize| survey.objects.get(at).is_some_and(|facts| elements.contains(&facts.uuid));
+            if !(0..survey.objects.len()).any(is_asked) {
+                return Err(CorrectError::NoElement);
+            }
+            let edit = |at, object: &Value<'_>| is_asked(at).then(|| appended(object, "labels", tag));
+            (document.rewritten(edit, None), format!("add `{tag}` to the `labels` of these objects"))
+        }
+    };
+    let mut native = Vec::new();
+    write(&mut native, &document.uuid(NO_SECRET), Some(version), &content);
+    Ok(Corrected { native, at_the_source })
+}
+
+/// The content with a label on every object that takes it; `None` if none does.
+fn labelled(document: &Document<'_, '_>, label: Tlp) -> Result<Option<String>, ParseError> {
+    let survey = Survey::of(document)?;
+    let is_2_1 = |object: &Value<'_>| {
+        text(object, "spec_version").as_deref() == Some("2.1")
+            || text(object, "type").is_some_and(|it| is_observable(&it))
+    };
+    let is_2_1 = document.objects().any(|object| is_2_1(&object));
+    let id = id_of_colour(label, is_2_1);
+    // The definitions of TLP are fixed, so STIX 2.0 and documents that are not bundles can do without.
+    let missing = definition_of(id).filter(|_| is_2_1 && !survey.by_id.contains_key(id));
+    let mut is_changed = false;
+    let edit = |at, object: &Value<'_>| {
+        floor(object, survey.objects.get(at)?).filter(|floor| *floor <= label)?;
+        is_changed = true;
+        Some(appended(object, "object_marking_refs", id))
+    };
+    let content = document.rewritten(edit, missing.as_deref());
+    Ok(is_changed.then_some(content))
+}
+
+/// The weakest label that an object can be given; `None` if it has one, or follows the objects that use it.
+fn floor(object: &Value<'_>, facts: &Facts<'_>) -> Option<Tlp> {
+    if facts.is_labelled || facts.is_definition() {
+        return None;
+    }
+    let texts = ["name", "description", "abstract", "content"].into_iter().filter_map(|key| text(object, key));
+    let texts = texts.filter(|text| text.as_bytes().windows(3).any(|word| word.eq_ignore_ascii_case(b"tlp")));
+    let named = texts.filter_map(|text| {
+        let floor = |label| if let Label::AtLeast(floor) = label { Some(floor) } else { None };
+        Label::mentioned_in(&text).into_iter().filter_map(floor).max()
+    });
+    Some(named.chain(facts.floor).max().unwrap_or(Tlp::Clear))
+}
+
+/// An object with a further string in a list.
+fn appended(object: &Value<'_>, key: &str, added: &str) -> String {
+    let known = strings(object, key);
+    let others = known.iter().map(|known| &**known).filter(|known| *known != added);
+    let all: Vec<String> = others.chain([added]).map(token).collect();
+    let mut edited = Edited::of(object);
+    edited.set(key, format!("[{}]", all.join(",")));
+    edited.finish()
+}
+
+fn each_document(
+    file: &[u8],
+    mut visit: impl FnMut(&Document<'_, '_>) -> Result<(), IntakeError>,
+) -> Result<(), IntakeError> {
+    let invalid = |error| IntakeError::of_json(file, error);
+    for value in json::parse_sequence(file).map_err(invalid)? {
+        let value = value.map_err(invalid)?;
+        visit(&Document::of(&value).map_err(|error| at(file, &value, error.to_string()))?)?;
+    }
+    Ok(())
+}
+
+fn at(file: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
+    IntakeError::new(cause, HINT).at(file, value.raw.as_ptr().addr().saturating_sub(file.as_ptr().addr()))
+}
+
+fn refusal(error: ParseError) -> IntakeError {
+    IntakeError::new(error.to_string(), HINT)
+}

@@ -1,0 +1,52 @@
+//! Markings of things that depend on several objects.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+
+/// As strict as both, also after a default was agreed for the source: that must not lift a stated TLP:AMBER.
+pub(super) fn strictest(one: &Marking, other: &Marking) -> Marking {
+    let both = one.merge(other);
+    let is_amber = |marking: &Marking| marking.tlp == Tlp::Amber && !marking.tlp_is_default;
+    if both.tlp_is_default && (is_amber(one) || is_amber(other)) {
+        return with(&both, Handling::new(Tlp::AmberStrict));
+    }
+    both
+}
+
+/// A marking with further limits; their PAP does not count.
+pub(super) fn with(marking: &Marking, limits: Handling) -> Marking {
+    Marking::stated(Handling { pap: Pap::Clear, ..limits }).map_or_else(|_| marking.clone(), |it| marking.merge(&it))
+}
+
+/// The limits that both have: for what goes to whoever gets either.
+pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
+    if one == other {
+        return one.clone();
+    }
+    let (tlp, is_stated) = (one.tlp, !one.tlp_is_default).min((other.tlp, !other.tlp_is_default));
+    let common = Handling {
+        pap: one.pap.min(other.pap),
+        releasable_to: union(&one.releasable_to, &other.releasable_to),
+        not_releasable_to: &one.not_releasable_to & &other.not_releasable_to,
+        releasable_to_hubs: union(&one.releasable_to_hubs, &other.releasable_to_hubs),
+        not_releasable_to_hubs: &one.not_releasable_to_hubs & &other.not_releasable_to_hubs,
+        groups: union(&one.groups, &other.groups),
+        purposes: &one.purposes & &other.purposes,
+        lawful_bases: &one.lawful_bases & &other.lawful_bases,
+        licences: &one.licences & &other.licences,
+        exercise: one.exercise && other.exercise,
+        strip_attribution: one.strip_attribution && other.strip_attribution,
+        not_before: one.not_before.min(other.not_before),
+        destroy_by: one.destroy_by.zip(other.destroy_by).map(|(one, other)| one.max(other)),
+        held: one.held.min(other.held),
+        tlp_is_default: !is_stated,
+        ..Handling::new(tlp)
+    };
+    Marking::stated(common).unwrap_or_else(|_| one.merge(other))
+}
+
+/// `None` is no restriction.
+fn union<T: Ord + Clone>(one: &Option<BTreeSet<T>>, other: &Option<BTreeSet<T>>) -> Option<BTreeSet<T>> {
+    Some(one.as_ref()? | other.as_ref()?)
+}

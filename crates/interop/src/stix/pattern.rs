@@ -1,0 +1,238 @@
+//! STIX patterns (STIX 2.1 section 9): their syntax, and the values that they look for.
+
+/// Parentheses within each other.
+const DEPTH_MAX: usize = 32;
+
+/// A comparison that holds for one value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Comparison {
+    /// The type of the observable.
+    pub(super) type_name: String,
+    /// Its property, without quotes and list indexes: `hashes.SHA-256`, `to_refs.value`.
+    pub(super) property: String,
+    /// Unescaped.
+    pub(super) value: String,
+}
+
+/// What a pattern looks for.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Pattern {
+    /// Comparisons by `=`, `IN` and `ISSUBSET`, but for those that only name the type of a referenced object.
+    pub(super) comparisons: Vec<Comparison>,
+    /// It has other comparisons, or qualifiers.
+    pub(super) has_other_terms: bool,
+    /// Several of its terms have to hold together.
+    pub(super) is_conjunction: bool,
+    /// It has alternatives.
+    pub(super) is_disjunction: bool,
+}
+
+impl Pattern {
+    /// Parses a pattern. The error is the position of the first character that cannot stand there, from 1.
+    pub(super) fn parse(text: &str) -> Result<Self, usize> {
+        let mut parser = Parser { rest: text, pattern: Self::default() };
+        match parser.expression(false, 0) {
+            Some(_) if parser.rest.trim_start().is_empty() => Ok(parser.pattern),
+            _ => Err(text.chars().count() - parser.rest.trim_start().chars().count() + 1),
+        }
+    }
+}
+
+struct Parser<'t> {
+    rest: &'t str,
+    pattern: Pattern,
+}
+
+/// Each rule returns `None` at a syntax error. Terms return whether they restrict what matches.
+impl<'t> Parser<'t> {
+    /// Comparisons or observations, joined by operators.
+    fn expression(&mut self, is_inside: bool, depth: usize) -> Option<bool> {
+        let (mut restricts, mut is_joined) = (false, false);
+        let mut conjunct = false;
+        loop {
+            let term = self.term(is_inside, depth)?;
+            self.pattern.is_conjunction |= is_joined && conjunct && term;
+            conjunct = term || (is_joined && conjunct);
+            restricts |= term;
+            is_joined = self.keyword("AND") || (!is_inside && self.keyword("FOLLOWEDBY"));
+            if !is_joined {
+                if !self.keyword("OR") {
+                    return Some(restricts);
+                }
+                self.pattern.is_disjunction = true;
+            }
+        }
+    }
+
+    fn term(&mut self, is_inside: bool, depth: usize) -> Option<bool> {
+        let restricts = if depth < DEPTH_MAX && self.symbol("(") {
+            self.expression(is_inside, depth + 1).filter(|_| self.symbol(")"))?
+        } else if is_inside {
+            self.comparison()?
+        } else {
+            self.symbol("[").then(|| self.expression(true, depth))?.filter(|_| self.symbol("]"))?
+        };
+        while !is_inside && self.qualifier()? {
+            (self.pattern.has_other_terms, self.pattern.is_conjunction) = (true, true);
+        }
+        Some(restricts)
+    }
+
+    /// Whether there was one.
+    fn qualifier(&mut self) -> Option<bool> {
+        let forms = [("WITHIN", "SECONDS"), ("REPEATS", "TIMES"), ("START", "STOP")];
+        let Some((_, end)) = forms.into_iter().find(|(start, _)| self.keyword(start)) else { return Some(false) };
+        self.literal().filter(|_| self.keyword(end))?;
+        if end == "STOP" { self.literal().map(|_| true) } else { Some(true) }
+    }
+
+    fn comparison(&mut self) -> Option<bool> {
+        let is_absence = self.keyword("NOT");
+        if self.keyword("EXISTS") || is_absence {
+            self.pattern.has_other_terms = true;
+            return self.path().map(|_| true);
+        }
+        let (type_name, property) = self.path()?;
+        let is_negated = self.keyword("NOT");
+        let (is_equality, values) = if self.keyword("IN") {
+            (true, self.set()?)
+        } else if self.symbol("==") || self.symbol("=") || self.keyword("ISSUBSET") {
+            (true, vec![self.literal()?])
+        } else if ["!=", "<>", "<=", ">=", "<", ">"].iter().any(|operator| self.symbol(operator))
+            || ["LIKE", "MATCHES", "ISSUPERSET"].iter().any(|operator| self.keyword(operator))
+        {
+            (false, vec![self.literal()?])
+        } else {
+            return None;
+        };
+        if is_negated || !is_equality {
+            self.pattern.has_other_terms = true;
+        } else if property.ends_with("_ref.type") || property.ends_with("_refs.type") {
+            return Some(false);
+        } else {
+            self.pattern.is_disjunction |= values.len() > 1;
+            // A long path stands once in the text, and here once for each value.
+            let short = |text: &str| text.chars().take(PATH_CHARS_MAX).collect::<String>();
+            let comparison = |value| Comparison { type_name: short(type_name), property: short(&property), value };
+            self.pattern.comparisons.extend(values.into_iter().map(comparison));
+        }
+        Some(true)
+    }
+
+    fn path(&mut self) -> Option<(&'t str, String)> {
+        self.rest = self.rest.trim_start();
+        let type_name = self.run(is_name).filter(|_| self.symbol(":"))?;
+        let mut steps = Vec::new();
+        loop {
+            self.rest = self.rest.trim_start();
+            steps.push(if self.rest.starts_with('\'') { self.quoted()? } else { self.run(is_name)?.to_owned() });
+            while self.symbol("[") {
+                self.run(|c| c.is_ascii_digit() || "*+-".contains(c)).filter(|_| self.symbol("]"))?;
+            }
+            if !self.symbol(".") {
+                return Some((type_name, steps.join(".")));
+            }
+        }
+    }
+
+    fn set(&mut self) -> Option<Vec<String>> {
+        let mut values = Vec::new();
+        self.symbol("(").then_some(())?;
+        while !self.symbol(")") {
+            (values.is_empty() || self.symbol(",")).then_some(())?;
+            values.push(self.literal()?);
+        }
+        Some(values)
+    }
+
+    fn literal(&mut self) -> Option<String> {
+        self.rest = self.rest.trim_start();
+        // Timestamps, hexadecimal and binary constants.
+        let typed = self.rest.strip_prefix(['t', 'h', 'b']).filter(|rest| rest.starts_with('\''));
+        self.rest = typed.unwrap_or(self.rest);
+        if self.rest.starts_with('\'') {
+            return self.quoted();
+        }
+        let word = ["true", "false"].into_iter().find(|word| self.keyword(word));
+        let number = || self.run(|c| c.is_ascii_digit() || "+-.".contains(c)).filter(|it| it.parse::<f64>().is_ok());
+        word.or_else(number).map(str::to_owned)
+    }
+
+    /// A text whose opening quote stands here.
+    fn quoted(&mut self) -> Option<String> {
+        let (mut text, mut chars) = (String::new(), self.rest.get(1..)?.chars());
+        loop {
+            self.rest = chars.as_str();
+            match chars.next()? {
+                '\'' => break,
+                '\\' => text.push(chars.next().filter(|escaped| matches!(escaped, '\'' | '\\'))?),
+                other => text.push(other),
+            }
+        }
+        self.rest = chars.as_str();
+        Some(text)
+    }
+
+    /// The characters of one class that stand here, if any.
+    fn run(&mut self, is_member: impl Fn(char) -> bool) -> Option<&'t str> {
+        let (run, rest) = self.rest.split_at(self.rest.find(|c| !is_member(c)).unwrap_or(self.rest.len()));
+        self.rest = rest;
+        (!run.is_empty()).then_some(run)
+    }
+
+    fn symbol(&mut self, symbol: &str) -> bool {
+        self.rest.trim_start().strip_prefix(symbol).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn keyword(&mut self, word: &str) -> bool {
+        let rest = self.rest.trim_start();
+        let is_there = rest.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+        let after = rest.get(word.len()..).filter(|after| is_there && !after.starts_with(is_name));
+        after.map(|after| self.rest = after).is_some()
+    }
+}
+
+/// Longer than any type or property whose values are indexed.
+const PATH_CHARS_MAX: usize = 64;
+
+fn is_name(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_' || c == '-'
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_come_out_of_patterns() {
+        let check = |text: &str, values: &[&str], is_conjunction: bool| {
+            let pattern = Pattern::parse(text).unwrap();
+            let found = pattern.comparisons.iter().map(|it| format!("{}:{}={}", it.type_name, it.property, it.value));
+            assert_eq!(Vec::from_iter(found), values, "{text}");
+            assert_eq!(pattern.is_conjunction, is_conjunction, "{text}");
+        };
+        check(
+            r"[file:hashes.'SHA-256'='ab' OR file:name = 'a\\b\'']",
+            &["file:hashes.SHA-256=ab", r"file:name=a\b'"],
+            false,
+        );
+        check("[a:b[*].c IN ('x', 2)] OR ([a:d ISSUBSET 'y'])", &["a:b.c=x", "a:b.c=2", "a:d=y"], false);
+        check("[a:dst_ref.type = 'ipv4-addr' AND a:dst_ref.value = 'x']", &["a:dst_ref.value=x"], false);
+        check("[a:b = 'x' AND a:c_ref.type = 't' AND a:d = true]", &["a:b=x", "a:d=true"], true);
+        check("[a:b = 'x' AND a:c NOT = 'y']", &["a:b=x"], true);
+        check("[a:b != 'x' OR a:c LIKE 'y%' OR EXISTS a:d OR a:e > t'2020-01-01T00:00:00Z']", &[], false);
+        check("[a:b = 'x'] REPEATS 5 TIMES WITHIN 1.5 SECONDS", &["a:b=x"], true);
+        check("([a:b = 1] FOLLOWEDBY [a:b = 2]) START t'a' STOP t'b'", &["a:b=1", "a:b=2"], true);
+    }
+
+    #[test]
+    fn a_syntax_error_has_its_position() {
+        let deep = "(".repeat(100_000);
+        for (text, position) in
+            [("", 1), ("a:b = 1", 1), ("[a:b 1]", 6), ("[a:b = 'é", 10), (r"[a:b = 'c:\d']", 11), ("[a:b = 1] x", 11)]
+        {
+            assert_eq!(Pattern::parse(text), Err(position), "{text}");
+        }
+        assert_eq!(Pattern::parse(&deep), Err(DEPTH_MAX + 1));
+    }
+}

@@ -1,0 +1,187 @@
+//! The objects of a view, each valid STIX by itself whatever was redacted.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cresset_protocol::object::cti::{PathStep, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::view::VerifiedView;
+
+use super::definition::{colour_of, id_of_colour};
+use super::document::{Edited, OBJECTS, Shape, strings, token};
+use super::selector::{self, Step};
+use super::units::{CREATOR, REFERENCE};
+use super::validate::{is_essential, is_observable, text, validate};
+use crate::format::{Loss, RebuildError};
+use crate::json::{self, DocumentBuilder, Value, is_derived, keys};
+use crate::labels::narrowest_tlp;
+
+/// Stands in for a required text.
+const WITHHELD: &str = "(withheld)";
+
+/// Whether objects that state no TLP get the one that applies to them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Defaults {
+    /// For the hub's own staff, who get the document as it was published.
+    Implied,
+    /// For other systems, which know no defaults.
+    Written,
+}
+
+/// Visits each valid object with the strictest marking of what it shows, and returns what had to be left out.
+pub(crate) fn each_object(
+    view: &VerifiedView,
+    defaults: Defaults,
+    mut visit: impl FnMut(&Value<'_>, Marking),
+) -> Result<Vec<Loss>, RebuildError> {
+    let own = own_markings(view);
+    let mut invalid = BTreeMap::<String, usize>::new();
+    json::each_member(view.units(), &[OBJECTS], |member| {
+        let object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
+        let marking = own.get(&member.step).unwrap_or(&member.marking);
+        let repaired = repair(&object, marking, view.is_full(), defaults);
+        let repaired = repaired.as_ref().map(|text| json::parse(text.as_bytes())).transpose();
+        let object = repaired.map_err(RebuildError::Value)?.unwrap_or(object);
+        match (validate(&object), text(&object, "type")) {
+            (Ok(()), _) => visit(&object, member.marking),
+            (Err(_), Some(type_name)) => *invalid.entry(crate::labels::printable(&type_name)).or_default() += 1,
+            // A creator who must not be named leaves no trace.
+            (Err(_), None) => {}
+        }
+        Ok(())
+    })?;
+    let loss = |(type_name, count)| Loss { what: format!("`{type_name}` ({count}): a required property is withheld") };
+    Ok(invalid.into_iter().map(loss).collect())
+}
+
+/// The document of a view: a complete copy exactly as it was published.
+pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+    let (mut objects, mut count) = (String::new(), 0);
+    let mut push = |object: &str| {
+        objects.extend([if count == 0 { "" } else { "," }, object]);
+        count += 1;
+    };
+    if view.is_full() {
+        json::each_member(view.units(), &[OBJECTS], |member| {
+            push(&member.json);
+            Ok(())
+        })?;
+    } else {
+        each_object(view, Defaults::Implied, |object, _| push(object.raw))?;
+    }
+    let container = view.units().of_kind(UnitKind::Container).next();
+    let has_shape = |shape: Shape| container.as_ref().is_some_and(|unit| unit.type_name == shape.name());
+    Ok(match count {
+        1 if has_shape(Shape::Object) => objects,
+        1.. if has_shape(Shape::List) => format!("[{objects}]"),
+        _ => {
+            let header = header(view)?;
+            let header = json::parse(&header).map_err(RebuildError::Value)?;
+            let mut bundle = Edited::of(&header);
+            // STIX has no empty lists.
+            if count > 0 {
+                bundle.set(OBJECTS, format!("[{objects}]"));
+            }
+            bundle.finish()
+        }
+    }
+    .into_bytes())
+}
+
+/// The bundle without its objects.
+fn header(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+    let mut header = DocumentBuilder::default();
+    for unit in view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other)) {
+        let mut own = unit.attributes.iter().filter(|field| !matches!(keys(field).next(), Some(OBJECTS | CREATOR)));
+        own.try_for_each(|field| header.insert(&field.path, &field.value))?;
+    }
+    for (key, value) in [("type", "bundle".to_owned()), ("id", format!("bundle--{}", view.share().uuid.hyphenated()))] {
+        let path = [PathStep::Key(key.into())];
+        if !header.contains(&path) {
+            header.insert(&path, &token(&value))?;
+        }
+    }
+    header.finish().ok_or(RebuildError::Conflict)
+}
+
+/// The strictest marking of each object, but for its optional references: their targets have labels of their own.
+fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
+    let mut markings = HashMap::<PathStep, Marking>::new();
+    for unit in view.units().iter().filter(|unit| unit.type_name != REFERENCE) {
+        if let Some(step) = unit.attributes.first().filter(|field| !is_derived(field)).and_then(|it| it.path.get(1)) {
+            let known = markings.entry(step.clone()).or_insert_with(|| unit.marking.clone());
+            *known = known.merge(&unit.marking);
+        }
+    }
+    markings
+}
+
+/// The text of an object that needs placeholders, other selectors or a stricter label; `None` if it needs nothing.
+fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaults) -> Option<String> {
+    let type_name = text(object, "type")?;
+    let mut changes = Vec::new();
+    let mut granular = granular_definitions(object);
+    if !is_full {
+        let is_family = object.get("is_family").is_none_or(|flag| flag.raw == "true") && type_name == "malware";
+        let needs = |key: &&str| is_essential(&type_name, key) || (*key == "name" && is_family);
+        let missing = ["name", "content"].into_iter().filter(|key| object.get(key).is_none()).filter(needs);
+        changes.extend(missing.map(|key| (key, Some(token(WITHHELD)))));
+        if matches!(&*type_name, "report" | "grouping") && object.get("object_refs").is_none() {
+            changes.push(("object_refs", Some(format!("[{}]", object.get("id")?.raw))));
+        }
+        if let Some(list) = object.get("granular_markings") {
+            let entries: Vec<_> = list.members().filter_map(|entry| reselected(object, &entry)).collect();
+            granular = entries.iter().filter_map(|(id, _)| id.clone()).collect();
+            let entries: Vec<_> = entries.into_iter().map(|(_, entry)| entry).collect();
+            changes.push(("granular_markings", (!entries.is_empty()).then(|| format!("[{}]", entries.join(",")))));
+        }
+    }
+    let needs_label = type_name != "marking-definition" && (defaults == Defaults::Written || !marking.tlp_is_default);
+    if needs_label {
+        changes
+            .extend(relabelled(object, &type_name, marking, &granular).map(|ids| ("object_marking_refs", Some(ids))));
+    }
+    if changes.is_empty() {
+        return None;
+    }
+    let mut edited = Edited::of(object);
+    for (key, value) in changes {
+        match value {
+            Some(value) => edited.set(key, value),
+            None => edited.remove(key),
+        }
+    }
+    Some(edited.finish())
+}
+
+/// The definitions that the granular markings of an object name.
+fn granular_definitions(object: &Value<'_>) -> Vec<String> {
+    let entries = object.get("granular_markings").into_iter().flat_map(Value::members);
+    entries.filter_map(|entry| text(&entry, "marking_ref").map(Into::into)).collect()
+}
+
+/// An entry of `granular_markings` with its definition, for what is left of its object. Lists may have lost members or their order, so
+/// it marks the whole list in place of a member.
+fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
+    let selectors = strings(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
+    let kept = selectors.filter_map(|mut steps| {
+        steps.truncate(steps.iter().take_while(|step| matches!(step, Step::Key(_))).count());
+        (!steps.is_empty() && selector::points_into(object, &steps)).then(|| token(&selector::text(&steps)))
+    });
+    let kept = Vec::from_iter(BTreeSet::from_iter(kept));
+    let mut edited = Edited::of(entry);
+    edited.set("selectors", format!("[{}]", kept.join(",")));
+    (!kept.is_empty()).then(|| (text(entry, "marking_ref").map(Into::into), edited.finish()))
+}
+
+/// `object_marking_refs` with the TLP that applies, if the object's own markings say less.
+fn relabelled(object: &Value<'_>, type_name: &str, marking: &Marking, granular: &[String]) -> Option<String> {
+    let (tlp, mut ids) = (narrowest_tlp(marking, &super::SAYABLE), strings(object, "object_marking_refs"));
+    let whole = ids.iter().filter_map(|id| colour_of(id)).max();
+    if whole.is_some() && whole.max(granular.iter().filter_map(|id| colour_of(id)).max()) >= Some(tlp) {
+        return None;
+    }
+    let is_2_1 = object.get("spec_version").is_some_and(|it| it.raw == "\"2.1\"") || is_observable(type_name);
+    ids.retain(|id| colour_of(id).is_none());
+    ids.push(id_of_colour(tlp, is_2_1).into());
+    Some(format!("[{}]", Vec::from_iter(ids.iter().map(|id| token(id))).join(",")))
+}

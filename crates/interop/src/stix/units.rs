@@ -1,0 +1,248 @@
+//! Cuts a STIX document into units (`protocol-spec/04-object.md`, 4.11).
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::{IdentifierRole, Marking};
+use cresset_protocol::object::units::Units;
+
+use super::document::{Document, OBJECTS, token};
+use super::lattice::strictest;
+use super::selector;
+use super::survey::{Facts, Survey, granular_marking, stated_role, with_role};
+use super::validate::{is_observable, split_id, text, time};
+use super::values::{self, Found, properties};
+use crate::format::ParseError;
+use crate::indicator::derived_uuid;
+use crate::json::{self, Derived, Kind, Part, Step, Value};
+
+/// The member of the container that names the creator. It is not in the document.
+pub(super) const CREATOR: &str = "x_cresset_creator";
+/// Types of units that are not objects. STIX's own types have no capitals.
+pub(super) const REFERENCE: &str = "Reference";
+pub(super) const PROPERTY: &str = "Property";
+pub(super) const CREATOR_PROPERTY: &str = "CreatorProperty";
+pub(super) const OBJECT_LABEL: &str = "ObjectLabel";
+const LABEL: &str = "Label";
+const TITLE: &str = "Title";
+
+/// Types whose name can be the title of their document, the best first.
+const TITLED: [&[&str]; 3] =
+    [&["report", "x-mitre-collection"], &["grouping", "incident"], &["campaign", "intrusion-set", "threat-actor"]];
+
+/// The units of a document, and the UUID of the identity that created all of it.
+pub(super) fn cut(
+    document: &Document<'_, '_>,
+    uuid: ObjectUuid,
+    survey: &Survey<'_>,
+) -> Result<(Units, Option<String>), ParseError> {
+    let outline = Outline::of(document, survey);
+    let header = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
+    let header = json::parse(header.as_bytes())?;
+    let creator = outline.creator.as_ref().map(|creator| json::parse(creator.json.as_bytes())).transpose()?;
+    let objects = document
+        .list()
+        .cloned()
+        .unwrap_or_else(|| Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) });
+    let own = properties(document.bundle().or(Some(&header))).filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
+    let mut members: Vec<_> = own.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
+    members.extend(creator.map(|creator| (CREATOR.into(), creator)));
+    members.push((OBJECTS.into(), objects));
+
+    let rule = Rule { uuid, survey, outline: &outline };
+    let container = Part::new(UnitKind::Container, document.shape.name(), survey.widest.clone()).with_uuid(uuid);
+    let root = Value { raw: "", kind: Kind::Object(members) };
+    let units = json::cut(&root, container, |place, value| Ok(rule.part(place, value)))?;
+    Ok((units, outline.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
+}
+
+/// What some objects say about the document as a whole.
+struct Outline {
+    /// The position of the object whose name is the title.
+    title: Option<usize>,
+    creator: Option<Creator>,
+    /// For ids with several versions, the position of the newest. Only its values count.
+    newest: HashMap<String, usize>,
+}
+
+struct Creator {
+    uuid: ObjectUuid,
+    json: String,
+    /// `None` if it stays in the container, where detectors look for the name of a source that must not be named.
+    marking: Option<Marking>,
+}
+
+impl Outline {
+    fn of(document: &Document<'_, '_>, survey: &Survey<'_>) -> Self {
+        let only_creator = survey.creators.first_key_value().filter(|_| survey.creators.len() == 1);
+        let (mut titles, mut name, mut newest) = (None, None, HashMap::new());
+        for (at, (object, facts)) in document.objects().zip(&survey.objects).enumerate() {
+            let Some(own) = text(&object, "name").map(|name| (name, facts.covering(&key("name")))) else { continue };
+            let is_creator = survey.creators.contains_key(&facts.id);
+            if !is_creator && !facts.is_definition() && facts.marking.identifier_role.is_none() {
+                let rank = TITLED.iter().position(|types| types.contains(&facts.type_name())).unwrap_or(TITLED.len());
+                // The widest first: a hidden object must not decide whether there is a title.
+                let candidate = (own.1.tlp, facts.type_name() == "identity", rank, at);
+                titles = Some(titles.map_or(candidate, |best| candidate.min(best)));
+            }
+            name = name.or(is_creator.then_some(own));
+        }
+        if survey.by_id.len() < survey.objects.len() {
+            let mut latest = HashMap::new();
+            for (at, (object, facts)) in document.objects().zip(&survey.objects).enumerate() {
+                let version = (time(&object, "modified"), at);
+                latest.entry(&facts.id).and_modify(|known| *known = version.max(*known)).or_insert(version);
+            }
+            newest.extend(latest.into_iter().map(|(id, (_, at))| (id.to_string(), at)));
+        }
+        let creator = only_creator.and_then(|(id, cited)| {
+            let uuid = split_id(id)?.1;
+            let marking = name.as_ref().map_or(cited.clone(), |(_, own)| strictest(cited, own));
+            let name = name.map(|(name, _)| format!(",\"name\":{}", token(&name))).unwrap_or_default();
+            let is_anonymous = survey.widest.strip_attribution && marking.tlp <= survey.widest.tlp;
+            let json = format!("{{\"uuid\":\"{}\"{name}}}", uuid.hyphenated());
+            Some(Creator { uuid, json, marking: (!is_anonymous && marking != survey.widest).then_some(marking) })
+        });
+        Self { title: titles.map(|(.., at)| at), creator, newest }
+    }
+}
+
+struct Rule<'r, 'a> {
+    uuid: ObjectUuid,
+    survey: &'r Survey<'a>,
+    outline: &'r Outline,
+}
+
+impl Rule<'_, '_> {
+    fn part(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<Part> {
+        let other = |marking: &Marking| Part::new(UnitKind::Other, PROPERTY, marking.clone());
+        match place {
+            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.object(*at, self.survey.objects.get(*at)?, value)),
+            [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.property(*at, inside, value),
+            [Step::Key(CREATOR)] => self.outline.creator.as_ref()?.marking.as_ref().map(other),
+            [Step::Key(OBJECTS | "type" | "id" | "spec_version")] => None,
+            // A custom property of the bundle may be about any object.
+            [_] => Some(other(&self.survey.strictest)),
+            _ => None,
+        }
+    }
+
+    fn object(&self, at: usize, facts: &Facts<'_>, object: &Value<'_>) -> Part {
+        let is_creator = facts.type_name() == "identity" && self.survey.creators.contains_key(&facts.id);
+        let kind = if is_creator || facts.is_definition() { UnitKind::Other } else { UnitKind::Object };
+        let mut part = Part::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
+        if self.outline.newest.get(&*facts.id).is_none_or(|newest| *newest == at) {
+            part.derived = self.values(facts, object);
+        }
+        if let Some(name) = object.get("name").filter(|_| self.outline.title == Some(at)) {
+            let (marking, fields) = (facts.covering(&key("name")), vec![("title", name.raw.to_owned())]);
+            part.derived.push(Derived { kind: UnitKind::Other, type_name: TITLE.into(), uuid: None, marking, fields });
+        }
+        part
+    }
+
+    /// A unit for each value of an object.
+    fn values(&self, facts: &Facts<'_>, object: &Value<'_>) -> Vec<Derived> {
+        let values = values::of_object(object, facts.type_name());
+        let copy = |&(from, to): &(&str, &'static str)| {
+            let value = object.get(from).filter(|it| it.kind == Kind::Scalar && it.raw.len() <= COPIED_BYTES_MAX)?;
+            Some((to, value.raw, facts.covering(&key(from))))
+        };
+        let copied: &[_] = match facts.type_name() {
+            _ if values.is_empty() => return Vec::new(),
+            "indicator" => &OF_INDICATOR,
+            _ => &OF_OBSERVATION,
+        };
+        let (copies, is_answered) = (Vec::from_iter(copied.iter().filter_map(copy)), stated_role(object).is_some());
+        let mut markings = HashMap::new();
+        let derive = |(number, found): (usize, Found)| {
+            let of_property = markings.entry(found.property).or_insert_with_key(|it| facts.covering(&key(it)));
+            let mut marking = Marking::clone(of_property);
+            let mut fields = vec![("value", token(&found.value)), ("to_ids", found.to_detect.to_string())];
+            // Many indicators are named after their value.
+            let adds = |key: &str, text: &str| key != "comment" || !text.contains(&found.value);
+            let shown = copies.iter().filter(|(key, text, own)| adds(key, text) && marking.at_least_as_strict_as(own));
+            fields.extend(shown.map(|(key, text, _)| (*key, (*text).to_owned())));
+            // Whoever receives a message is rarely its author, and a mailbox that was merely seen may be anybody's.
+            let is_seen = facts.type_name() == "observed-data" && found.type_name == "email";
+            if (found.type_name == "email-dst" || is_seen) && !is_answered {
+                marking = with_role(&marking, IdentifierRole::Unknown);
+            }
+            // The same indicator in two bundles must not be one attribute in two MISP events.
+            let uuid = Some(derived_uuid(&self.uuid, &format!("{} {number}", facts.id)));
+            Derived { kind: UnitKind::Attribute, type_name: found.type_name.to_owned(), uuid, marking, fields }
+        };
+        values.into_iter().enumerate().map(derive).collect()
+    }
+
+    /// Labels, granular markings, what they mark, and references that their object can do without.
+    fn property(&self, at: usize, inside: &[Step<'_>], value: &Value<'_>) -> Option<Part> {
+        let facts = self.survey.objects.get(at)?;
+        let granular = (!facts.parts.is_empty()).then(|| facts.parts.get(&selector_of(inside))).flatten();
+        let marking = || granular.map_or(facts.marking.clone(), |part| strictest(&facts.marking, part));
+        let other = |marking| {
+            let is_creator = self.survey.creators.contains_key(&facts.id);
+            Part::new(UnitKind::Other, if is_creator { CREATOR_PROPERTY } else { PROPERTY }, marking)
+        };
+        match inside {
+            [Step::Key("labels"), Step::Index(_)] if !self.survey.creators.contains_key(&facts.id) => {
+                let is_of_report = self.outline.title == Some(at) && facts.type_name() == "report";
+                Some(Part::new(UnitKind::Tag, if is_of_report { OBJECT_LABEL } else { LABEL }, marking()))
+            }
+            [Step::Key("granular_markings"), Step::Index(_)] => Some(other(granular_marking(facts, value))),
+            [Step::Key(key)] | [Step::Key(key), Step::Index(_)] if is_optional_reference(facts.type_name(), key) => {
+                let id = value.text().filter(|id| self.survey.by_id.contains_key(&**id));
+                match id.as_deref().and_then(split_id) {
+                    Some((_, target)) if granular.is_none() => {
+                        Some(Part::new(UnitKind::Other, REFERENCE, marking()).with_uuid(target))
+                    }
+                    _ => granular.map(|_| other(marking())),
+                }
+            }
+            _ => granular.map(|_| other(marking())),
+        }
+    }
+}
+
+/// Properties that are repeated beside each value of their object, and under which key.
+const OF_INDICATOR: [(&str, &str); 5] = [
+    ("modified", "modified"),
+    ("revoked", "revoked"),
+    ("valid_from", "first_seen"),
+    ("valid_until", "valid_until"),
+    ("name", "comment"),
+];
+const OF_OBSERVATION: [(&str, &str); 4] = [
+    ("modified", "modified"),
+    ("revoked", "revoked"),
+    ("first_observed", "first_seen"),
+    ("last_observed", "last_seen"),
+];
+/// Longer ones are not.
+const COPIED_BYTES_MAX: usize = 256;
+
+/// Whether an object still makes sense without what a property refers to. Any other reference makes it as strict as its target.
+fn is_optional_reference(type_name: &str, key: &str) -> bool {
+    let is_custom = key.starts_with("x_") && (key.ends_with("_ref") || key.ends_with("_refs"));
+    let is_about_its_targets = || {
+        is_observable(type_name)
+            || matches!(type_name, "sighting" | "note" | "opinion" | "observed-data" | "malware-analysis")
+    };
+    key == "created_by_ref"
+        || is_custom
+        || (key.ends_with("_refs") && key != "object_marking_refs" && !is_about_its_targets())
+}
+
+fn key(name: &str) -> [selector::Step; 1] {
+    [selector::Step::Key(name.to_owned())]
+}
+
+fn selector_of(steps: &[Step<'_>]) -> selector::Selector {
+    let step = |step: &Step<'_>| match *step {
+        Step::Key(key) => selector::Step::Key(key.to_owned()),
+        Step::Index(index) => selector::Step::Index(index),
+    };
+    steps.iter().map(step).collect()
+}

@@ -1,0 +1,217 @@
+//! What every STIX object needs: a type, an id of that type, sound timestamps, its required properties and a pattern that parses.
+
+use std::borrow::Cow;
+
+use cresset_protocol::ids::ObjectUuid;
+use jiff::Timestamp;
+use thiserror::Error;
+
+use super::pattern::Pattern;
+use crate::json::{Kind, Value};
+use crate::labels::printable;
+
+/// Longest type name (STIX 2.1 section 11.2.1).
+const TYPE_BYTES_MAX: usize = 250;
+
+/// Domain and relationship objects, with what they require beside `created` and `modified`.
+const DOMAIN_TYPES: [(&str, &[&str]); 22] = [
+    ("attack-pattern", &["name"]),
+    ("campaign", &["name"]),
+    ("course-of-action", &["name"]),
+    ("grouping", &["context", "object_refs"]),
+    ("identity", &["name"]),
+    ("incident", &["name"]),
+    ("indicator", &["pattern", "valid_from"]),
+    ("infrastructure", &["name"]),
+    ("intrusion-set", &["name"]),
+    ("language-content", &["object_ref", "contents"]),
+    ("location", &[]),
+    ("malware", &[]),
+    ("malware-analysis", &["product"]),
+    ("note", &["content", "object_refs"]),
+    ("observed-data", &["first_observed", "last_observed", "number_observed"]),
+    ("opinion", &["opinion", "object_refs"]),
+    ("relationship", &["relationship_type", "source_ref", "target_ref"]),
+    ("report", &["name", "published", "object_refs"]),
+    ("sighting", &["sighting_of_ref"]),
+    ("threat-actor", &["name"]),
+    ("tool", &["name"]),
+    ("vulnerability", &["name"]),
+];
+
+/// Cyber-observable objects, with what they require.
+const OBSERVABLE_TYPES: [(&str, &[&str]); 18] = [
+    ("artifact", &[]),
+    ("autonomous-system", &["number"]),
+    ("directory", &["path"]),
+    ("domain-name", &["value"]),
+    ("email-addr", &["value"]),
+    ("email-message", &["is_multipart"]),
+    ("file", &[]),
+    ("ipv4-addr", &["value"]),
+    ("ipv6-addr", &["value"]),
+    ("mac-addr", &["value"]),
+    ("mutex", &["name"]),
+    ("network-traffic", &["protocols"]),
+    ("process", &[]),
+    ("software", &["name"]),
+    ("url", &["value"]),
+    ("user-account", &[]),
+    ("windows-registry-key", &[]),
+    ("x509-certificate", &[]),
+];
+
+/// Types that need at least one of some properties.
+const ALTERNATIVES: [(&str, &[&str]); 7] = [
+    ("artifact", &["payload_bin", "url"]),
+    ("file", &["hashes", "name"]),
+    ("location", &["region", "country", "latitude"]),
+    ("malware-analysis", &["result", "analysis_sco_refs"]),
+    ("marking-definition", &["definition", "extensions"]),
+    ("network-traffic", &["src_ref", "dst_ref"]),
+    ("observed-data", &["object_refs", "objects"]),
+];
+
+/// What STIX 2.1 requires and 2.0 does not have.
+const SINCE_2_1: [(&str, &str); 2] = [("indicator", "pattern_type"), ("malware", "is_family")];
+
+/// Why something is not a STIX object.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum Invalid {
+    /// Another kind of JSON value.
+    #[error("not a JSON object")]
+    NotAnObject,
+    /// It lacks a property.
+    #[error("required property `{0}` is missing")]
+    Missing(&'static str),
+    /// It has none of several properties.
+    #[error("one of `{}` is required", .0.join("`, `"))]
+    MissingAll(&'static [&'static str]),
+    /// Its type is not a type name.
+    #[error(
+        "invalid `type`: expected 3 to {TYPE_BYTES_MAX} lower-case letters, digits and hyphens, other than `bundle`"
+    )]
+    Type,
+    /// Its id is not one of its type.
+    #[error("invalid `id`: expected `{0}--UUID`")]
+    Id(String),
+    /// A reference that is not an id.
+    #[error("invalid `{0}`: expected `TYPE--UUID`")]
+    Reference(&'static str),
+    /// Another version of STIX.
+    #[error("unsupported `spec_version`: expected 2.0 or 2.1")]
+    Version,
+    /// A time that is not written as STIX demands.
+    #[error("invalid `{0}`: expected a time in UTC, such as 2026-01-31T12:00:00.000Z")]
+    Timestamp(&'static str),
+    /// It was changed before it was made.
+    #[error("`modified` is earlier than `created`")]
+    ModifiedBeforeCreated,
+    /// A syntax error in its pattern.
+    #[error("invalid `pattern`: syntax error at character {0}")]
+    Pattern(usize),
+}
+
+/// Checks one STIX 2.0 or 2.1 object. Custom types, properties and extensions pass.
+///
+/// # Errors
+/// The first fault.
+pub fn validate(object: &Value<'_>) -> Result<(), Invalid> {
+    if !matches!(object.kind, Kind::Object(_)) {
+        return Err(Invalid::NotAnObject);
+    }
+    let type_name = text(object, "type").ok_or(Invalid::Missing("type"))?;
+    if !is_type_name(&type_name) {
+        return Err(Invalid::Type);
+    }
+    let id = text(object, "id").ok_or(Invalid::Missing("id"))?;
+    split_id(&id).filter(|(of, _)| *of == type_name).ok_or_else(|| Invalid::Id(printable(&type_name)))?;
+    let is_2_1 = match object.get("spec_version").map(|version| version.raw) {
+        None | Some("\"2.0\"") => false,
+        Some("\"2.1\"") => true,
+        Some(_) => return Err(Invalid::Version),
+    };
+    let has = |key: &str| object.get(key).is_some_and(|value| !matches!(value.raw, "null" | "[]"));
+    let since = SINCE_2_1.into_iter().filter(|(of, _)| is_2_1 && *of == type_name).map(|(_, key)| key);
+    for key in required(&type_name).chain(since) {
+        let reference = || text(object, key).is_some_and(|id| split_id(&id).is_some());
+        match has(key) {
+            false => return Err(Invalid::Missing(key)),
+            true if key.ends_with("_ref") && !reference() => return Err(Invalid::Reference(key)),
+            true => {}
+        }
+    }
+    if let Some(keys) = look_up(&ALTERNATIVES, &type_name).filter(|keys| !keys.iter().any(|key| has(key))) {
+        return Err(Invalid::MissingAll(keys));
+    }
+    check_times(object)?;
+    match stix_pattern(object).filter(|_| type_name == "indicator") {
+        Some(pattern) => Pattern::parse(&pattern).map(drop).map_err(Invalid::Pattern),
+        None => Ok(()),
+    }
+}
+
+fn check_times(object: &Value<'_>) -> Result<(), Invalid> {
+    let checked = |key| object.get(key).map(|_| time(object, key).ok_or(Invalid::Timestamp(key))).transpose();
+    for key in ["valid_from", "valid_until", "published", "first_observed", "last_observed"] {
+        // Custom types may use these names for something else.
+        if text(object, "type").is_some_and(|type_name| look_up(&DOMAIN_TYPES, &type_name).is_some()) {
+            checked(key)?;
+        }
+    }
+    match checked("created")?.zip(checked("modified")?) {
+        Some((created, modified)) if modified < created => Err(Invalid::ModifiedBeforeCreated),
+        _ => Ok(()),
+    }
+}
+
+/// The properties that a type requires in both versions, beside `type` and `id`.
+fn required(type_name: &str) -> impl Iterator<Item = &'static str> + use<> {
+    let domain = look_up(&DOMAIN_TYPES, type_name);
+    let times: &[&str] = if domain.is_some() { &["created", "modified"] } else { &[] };
+    times.iter().chain(domain.or_else(|| look_up(&OBSERVABLE_TYPES, type_name)).unwrap_or_default()).copied()
+}
+
+/// Whether an object may be invalid, or mean something else, without a property.
+pub(super) fn is_essential(type_name: &str, key: &str) -> bool {
+    matches!(key, "type" | "id" | "spec_version" | "revoked" | "object_marking_refs" | "granular_markings")
+        || required(type_name).any(|required| required == key)
+        || SINCE_2_1.contains(&(type_name, key))
+}
+
+/// Whether a type is a cyber-observable object of STIX 2.1.
+pub(crate) fn is_observable(type_name: &str) -> bool {
+    look_up(&OBSERVABLE_TYPES, type_name).is_some()
+}
+
+fn look_up(table: &[(&str, &'static [&'static str])], type_name: &str) -> Option<&'static [&'static str]> {
+    table.iter().find(|(known, _)| *known == type_name).map(|(_, keys)| *keys)
+}
+
+fn is_type_name(name: &str) -> bool {
+    let is_allowed = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
+    (3..=TYPE_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) && name != "bundle"
+}
+
+/// The type and the UUID of an id.
+pub(super) fn split_id(id: &str) -> Option<(&str, ObjectUuid)> {
+    let (type_name, uuid) = id.rsplit_once("--")?;
+    Some((type_name, ObjectUuid::parse_hyphenated(uuid).ok()?))
+}
+
+/// A property that is a string.
+pub(super) fn text<'a>(object: &Value<'a>, key: &str) -> Option<Cow<'a, str>> {
+    object.get(key)?.text()
+}
+
+/// A property that is a timestamp.
+pub(super) fn time(object: &Value<'_>, key: &str) -> Option<Timestamp> {
+    text(object, key).filter(|time| time.ends_with('Z') && time.get(10..11) == Some("T"))?.parse().ok()
+}
+
+/// The pattern of an indicator, if it is in STIX's own language.
+pub(super) fn stix_pattern<'a>(indicator: &Value<'a>) -> Option<Cow<'a, str>> {
+    let is_stix = text(indicator, "pattern_type").is_none_or(|language| language == "stix");
+    indicator.get("pattern").filter(|_| is_stix).map(|pattern| pattern.text().unwrap_or_default())
+}

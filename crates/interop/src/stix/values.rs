@@ -1,0 +1,157 @@
+//! The values in patterns and cyber-observable objects, under the names of MISP's attribute types.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::pattern::{Comparison, Pattern};
+use super::validate::{is_observable, stix_pattern, text};
+use crate::indicator::RULE_TYPES;
+use crate::json::{Kind, Value};
+use crate::observable::CveId;
+
+/// The type of a pattern that says more than its values do.
+pub(super) const PATTERN: &str = "stix2-pattern";
+
+/// A value in an object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Found {
+    pub(super) type_name: &'static str,
+    pub(super) value: String,
+    /// Whether seeing it is enough to raise an alarm.
+    pub(super) to_detect: bool,
+    /// The property of the object that holds it.
+    pub(super) property: String,
+}
+
+/// The distinct values of an object.
+pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<Found> {
+    let mut found = match type_name {
+        "indicator" => of_indicator(object),
+        "vulnerability" => {
+            let name = text(object, "name").filter(|name| CveId::read(name).is_some());
+            Vec::from_iter(name.map(|name| observed("vulnerability", name.into_owned(), "name")))
+        }
+        // STIX 2.0 has its observables inside.
+        "observed-data" => {
+            let inside = properties(object.get("objects")).flat_map(|(_, observable)| of_observable(observable));
+            inside.map(|found| Found { property: "objects".to_owned(), ..found }).collect()
+        }
+        _ if is_observable(type_name) => of_observable(object),
+        _ => Vec::new(),
+    };
+    let mut seen = BTreeSet::new();
+    found.retain(|found| !found.value.is_empty() && seen.insert((found.type_name, found.value.clone())));
+    found
+}
+
+fn of_indicator(indicator: &Value<'_>) -> Vec<Found> {
+    let mut types = ["indicator_types", "labels"].into_iter().filter_map(|key| indicator.get(key));
+    let is_benign = types.any(|types| types.members().any(|name| name.raw == "\"benign\""));
+    let found = |type_name, value, to_detect: bool| Found {
+        to_detect: to_detect && !is_benign,
+        ..observed(type_name, value, "pattern")
+    };
+    let Some(source) = stix_pattern(indicator) else {
+        let language = text(indicator, "pattern_type").unwrap_or_default();
+        let rule = RULE_TYPES.into_iter().find(|known| *known == language).zip(text(indicator, "pattern"));
+        return Vec::from_iter(rule.map(|(language, rule)| found(language, rule.into_owned(), true)));
+    };
+    let Ok(pattern) = Pattern::parse(&source) else { return Vec::new() };
+    if let Some((type_name, value)) = service(&pattern) {
+        return vec![found(type_name, value, true)];
+    }
+    let mut values = Vec::new();
+    let mut is_complete = !pattern.is_conjunction && !pattern.has_other_terms;
+    // Whatever else is said of one file, its hash identifies it.
+    let is_one_file = !pattern.has_other_terms && pattern.comparisons.iter().all(|it| it.type_name == "file");
+    let is_one_file = is_one_file && source.matches("[file").count() <= 1;
+    for Comparison { type_name, property, value } in pattern.comparisons {
+        let suffices = !pattern.is_conjunction || (is_one_file && property.starts_with("hashes."));
+        match attribute_type(&type_name, &property, &value) {
+            Some(type_name) => values.push(found(type_name, value, suffices)),
+            None => is_complete = false,
+        }
+    }
+    values.extend((!is_complete).then(|| found(PATTERN, source.into_owned(), true)));
+    values
+}
+
+/// A pattern for one port of one host, as MISP writes `ip-dst|port`.
+fn service(pattern: &Pattern) -> Option<(&'static str, String)> {
+    let [host, port] = pattern.comparisons.as_slice() else { return None };
+    let is_plain = pattern.is_conjunction && !pattern.is_disjunction && !pattern.has_other_terms;
+    let type_name = match (host.property.as_str(), port.property.as_str(), is_address(&host.value)) {
+        ("dst_ref.value", "dst_port", true) => "ip-dst|port",
+        ("src_ref.value", "src_port", true) => "ip-src|port",
+        ("dst_ref.value", "dst_port", false) => "hostname|port",
+        _ => return None,
+    };
+    is_plain.then(|| (type_name, format!("{}|{}", host.value, port.value)))
+}
+
+fn of_observable(observable: &Value<'_>) -> Vec<Found> {
+    let type_name = text(observable, "type").unwrap_or_default();
+    let own = properties(Some(observable)).map(|(key, value)| (key, key.to_owned(), value));
+    let hashes = properties(observable.get("hashes")).map(|(key, value)| ("hashes", format!("hashes.{key}"), value));
+    let found = |(property, path, value): (&str, String, &Value<'_>)| {
+        let value = value.text_or_number()?;
+        Some(observed(attribute_type(&type_name, &path, &value)?, value.into_owned(), property))
+    };
+    own.chain(hashes).filter_map(found).collect()
+}
+
+fn observed(type_name: &'static str, value: String, property: &str) -> Found {
+    Found { type_name, value, to_detect: false, property: property.to_owned() }
+}
+
+/// The members of a JSON object; of anything else none.
+pub(super) fn properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Iterator<Item = (&'v str, &'v Value<'a>)> {
+    let members = match object {
+        Some(Value { kind: Kind::Object(members), .. }) => members.as_slice(),
+        _ => &[],
+    };
+    members.iter().map(|(key, value)| (key.as_ref(), value))
+}
+
+fn attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'static str> {
+    if let Some(algorithm) = property.strip_prefix("hashes.") {
+        return hash_type(type_name, &algorithm.to_ascii_lowercase().replace('-', ""));
+    }
+    Some(match (type_name, property) {
+        ("ipv4-addr" | "ipv6-addr", "value") => "ip-dst",
+        ("network-traffic", "src_ref.value") if is_address(value) => "ip-src",
+        ("network-traffic", "dst_ref.value") | ("domain-name", "resolves_to_refs.value") if is_address(value) => {
+            "ip-dst"
+        }
+        ("network-traffic", "src_ref.value" | "dst_ref.value") | ("hostname", "value") => "hostname",
+        ("domain-name", "value" | "resolves_to_refs.value") => "domain",
+        ("url", "value") => "url",
+        ("email-addr", "value") => "email",
+        ("email-message", "from_ref.value" | "sender_ref.value") => "email-src",
+        ("email-message", "to_refs.value" | "cc_refs.value" | "bcc_refs.value") => "email-dst",
+        ("email-message", "subject") => "email-subject",
+        ("file", "name") => "filename",
+        ("mac-addr", "value") => "mac-address",
+        ("autonomous-system", "number") => "AS",
+        ("mutex", "name") => "mutex",
+        ("windows-registry-key", "key") => "regkey",
+        _ => return None,
+    })
+}
+
+fn hash_type(type_name: &str, algorithm: &str) -> Option<&'static str> {
+    const OF_FILES: [&str; 10] =
+        ["md5", "sha1", "sha224", "sha256", "sha384", "sha512", "sha3-256", "sha3-512", "ssdeep", "tlsh"];
+    match (type_name, algorithm) {
+        ("x509-certificate", "md5") => Some("x509-fingerprint-md5"),
+        ("x509-certificate", "sha1") => Some("x509-fingerprint-sha1"),
+        ("x509-certificate", "sha256") => Some("x509-fingerprint-sha256"),
+        ("file" | "artifact", _) => OF_FILES.into_iter().find(|known| known.replace('-', "") == algorithm),
+        _ => None,
+    }
+}
+
+/// An address or a network.
+fn is_address(value: &str) -> bool {
+    value.split('/').next().is_some_and(|address| address.parse::<IpAddr>().is_ok())
+}
