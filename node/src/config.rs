@@ -7,6 +7,7 @@ use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use cresset_csaf::{ProviderConfig, SourceConfig};
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::{Certificate, HubConfig, Log, Network, Policy, Publish, Review, Storage, Withdrawal};
 use cresset_hub::review::quality::{Checks, ListsError};
@@ -44,6 +45,10 @@ pub(crate) struct Config {
     pub(crate) misp: Vec<ServerConfig>,
     /// Feeds whose events this hub publishes.
     pub(crate) feed: Vec<FeedConfig>,
+    /// The hub as a CSAF provider.
+    pub(crate) csaf_provider: ProviderConfig,
+    /// CSAF providers whose advisories this hub publishes.
+    pub(crate) csaf: Vec<SourceConfig>,
 }
 
 /// The file as it is written. `serde(flatten)` would lose unknown keys and the positions of errors.
@@ -75,6 +80,10 @@ struct File {
     #[serde(default)]
     feed: Vec<FeedConfig>,
     #[serde(default)]
+    csaf_provider: ProviderConfig,
+    #[serde(default)]
+    csaf: Vec<SourceConfig>,
+    #[serde(default)]
     publish: Publish,
     #[serde(default)]
     review: Review,
@@ -100,6 +109,8 @@ impl From<File> for Config {
             national,
             misp,
             feed,
+            csaf_provider,
+            csaf,
             publish,
             review,
             withdrawal,
@@ -125,6 +136,8 @@ impl From<File> for Config {
             national,
             misp,
             feed,
+            csaf_provider,
+            csaf,
         }
     }
 }
@@ -179,6 +192,10 @@ impl Config {
         };
         if let Some((name, _)) = links.into_iter().find(is_taken) {
             return Err(ConfigError::SameName { path: path.to_owned(), name: name.clone() });
+        }
+        let mut names = BTreeSet::new();
+        if let Some(source) = config.csaf.iter().find(|source| !names.insert(source.name.clone())) {
+            return Err(ConfigError::SameName { path: path.to_owned(), name: source.name.clone() });
         }
         match &config.hub.former_keys {
             Some(former) if former.overlaps(&config.hub.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
@@ -270,7 +287,7 @@ pub(crate) enum ConfigError {
         path: PathBuf,
     },
     /// Two servers or feeds could not be told apart.
-    #[error("`{}` uses the name `{name}` for two [[misp]] or [[feed]] entries", path.display())]
+    #[error("`{}` uses the name `{name}` for two [[misp]], [[feed]] or [[csaf]] entries", path.display())]
     SameName {
         /// The file.
         path: PathBuf,

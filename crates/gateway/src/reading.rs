@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::{Access, Reader};
-use cresset_policy::Surface;
+use cresset_hub::access::{Access, AccountId, Principal, Reader};
+use cresset_policy::{Client, ClientKind, Surface};
+use cresset_protocol::ids::ObjectUuid;
 
 use crate::caller::Caller;
 use crate::error::HttpError;
@@ -15,11 +16,35 @@ pub async fn read_as<T: Send + 'static>(
     surface: Surface,
     work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
+    read(access, Some(caller), surface, work).await
+}
+
+/// [`read_as`] for a public route: policy decides what anybody may see.
+pub async fn read_as_public<T: Send + 'static>(
+    access: &Arc<Access>,
+    surface: Surface,
+    work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
+) -> Result<T, HttpError> {
+    read(access, None, surface, work).await
+}
+
+async fn read<T: Send + 'static>(
+    access: &Arc<Access>,
+    caller: Option<Caller>,
+    surface: Surface,
+    work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
+) -> Result<T, HttpError> {
     let (permit, request) = (access.permit().await.map_err(|error| HttpError::internal(&error))?, Arc::new(()));
     let (access, waiting) = (access.clone(), Arc::downgrade(&request));
     let work = move || {
         let _permit = permit;
-        work(&access.reader(caller.principal(), surface, waiting))
+        let principal = caller.as_ref().map_or_else(anybody, |caller| caller.principal());
+        work(&access.reader(principal, surface, waiting))
     };
     tokio::task::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
+}
+
+fn anybody() -> Principal {
+    let account = AccountId::of_connector("the public");
+    Principal { account, organisation: ObjectUuid([0; 16]), client: Client::new(ClientKind::Anyone) }
 }

@@ -48,6 +48,11 @@ pub trait Format {
         None
     }
 
+    /// Whether a hub keeps an object that is under embargo, and releases it when that ends. By default it must be published again.
+    fn waits_for_embargo(&self) -> bool {
+        false
+    }
+
     /// Parses a document that may hold several objects.
     ///
     /// # Errors

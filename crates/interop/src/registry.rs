@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
+use crate::csaf::CsafFormat;
 use crate::files::{FileFormat, FileKind};
 use crate::format::{Format, RebuildError};
 use crate::intake::Sample;
@@ -25,6 +26,7 @@ impl Default for Formats {
             .with(SightingsFormat)
             .with(StixFormat)
             .with(IntelMqFormat)
+            .with(CsafFormat)
             .with(FileFormat(FileKind::Yara))
             .with(FileFormat(FileKind::Sigma))
             .with(FileFormat(FileKind::File))

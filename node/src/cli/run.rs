@@ -226,7 +226,8 @@ fn open_gateways(
         &directory,
         &config.national,
         config.connectors(),
-    )?;
+    )?
+    .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
     let listener = Listener::open(&config.national, &directory, &domain(&gateways), gateways.context.hub.now())?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     Ok((gateways, listener.map(|listener| (listener, tokens))))

@@ -61,6 +61,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));
     optional.extend(config.feed.iter_mut().flat_map(|feed| [&mut feed.key_file, &mut feed.ca]));
     optional.extend(config.timestamps.iter_mut().map(|authority| &mut authority.ca));
+    optional.extend(config.csaf.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));
     for server in &mut config.misp {
         paths.push(&mut server.key_file);
         optional.push(&mut server.ca);

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
+use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::oidc::TokenVerifier;
@@ -21,6 +22,7 @@ use utoipa::openapi::OpenApi;
 pub(crate) struct Gateways {
     pub(crate) context: GatewayContext,
     pub(crate) misp: Arc<MispGateway>,
+    csaf: Arc<CsafGateway>,
 }
 
 impl Gateways {
@@ -36,11 +38,17 @@ impl Gateways {
         let context = GatewayContext::new(services, accounts, config.default_pap.clone());
         let taxonomies = config.taxonomies.as_deref();
         let misp = Arc::new(MispGateway::open(&context, contributions, directory, taxonomies, connectors)?);
-        Ok(Self { context, misp })
+        let csaf = Arc::new(CsafGateway::new(&context, ProviderConfig::default(), Vec::new()));
+        Ok(Self { context, misp, csaf })
+    }
+
+    /// With the operator's CSAF settings in place of the defaults.
+    pub(crate) fn with_csaf(self, provider: ProviderConfig, sources: Vec<SourceConfig>) -> Self {
+        Self { csaf: Arc::new(CsafGateway::new(&self.context, provider, sources)), ..self }
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {
-        vec![self.misp.clone()]
+        vec![self.misp.clone(), self.csaf.clone()]
     }
 
     /// Everything that the HTTPS listener serves.
@@ -50,6 +58,6 @@ impl Gateways {
 
     /// The OpenAPI description of that, without a running node.
     pub(crate) fn describe() -> OpenApi {
-        cresset_gateway::describe([MispGateway::describe()])
+        cresset_gateway::describe([MispGateway::describe(), CsafGateway::describe()])
     }
 }

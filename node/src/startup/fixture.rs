@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use cresset_csaf::ProviderConfig;
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::HubConfig;
 use cresset_hub::startup::fixture::{TestConsortium, until_signed};
@@ -36,6 +37,8 @@ impl TestNode {
             national,
             misp: Vec::new(),
             feed: Vec::new(),
+            csaf_provider: ProviderConfig::default(),
+            csaf: Vec::new(),
         };
         let node = Node::start_at(&config, consortium.keys(), consortium.clock()).await.unwrap();
         until_signed(&node.services.log).await;

@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 19] = [
+const DIRECTION: [(&str, &[&str]); 20] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -38,8 +38,10 @@ const DIRECTION: [(&str, &[&str]); 19] = [
             "hub",
             "gateway",
             "misp",
+            "csaf",
         ],
     ),
+    ("crates/csaf", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("pki", &["protocol", "crypto", "token", "policy", "cli"]),
     ("audit", &["protocol", "timestamp", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.

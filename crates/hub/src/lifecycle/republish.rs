@@ -6,13 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_interop::{Parsed, fields};
+use cresset_interop::Parsed;
 use cresset_policy::Overrides;
 use cresset_policy::plan::approval::Approval;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::schema::FieldRoles;
 use cresset_provenance::StoreError;
 use cresset_provenance::restored::ClosedPublish;
 
@@ -131,18 +130,8 @@ fn read(lifecycle: &Lifecycle, closed: &ClosedPublish) -> Result<Asked, String> 
     let words = |error: &dyn std::error::Error| error.to_string();
     let view = stored_view::read(&lifecycle.publisher.catalog, &closed.object).map_err(|error| words(&error))?;
     let asked = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(|error| words(&error))?;
-    let container = view.units().first().ok_or("the object has no container")?;
-    let schema = lifecycle.publisher.catalog.formats.schema(&view.share().media_type);
-    let object = CtiObject {
-        uuid: view.share().uuid,
-        version: view.share().version,
-        media_type: view.share().media_type.clone(),
-        kind: asked.situation.object.kind,
-        source: fields::of_object(schema, view.units(), FieldRoles::CREATOR_ID),
-        marking: container.marking.clone(),
-        units: view.units().clone(),
-        native_digest: *view.native_digest().ok_or("the object is not complete")?,
-    };
+    let object =
+        publish::embargo::stored_object(&lifecycle.publisher, &view, &asked).ok_or("the object is not complete")?;
     let (order, was_kept_at_home) =
         (PublishOrder::of(&asked, Overrides::of_record(&closed.audit.audit)), asked.groups_of_recipients().is_empty());
     Ok(Asked { object, order, seed: view.seed().cloned(), approval: asked.approval, was_kept_at_home })

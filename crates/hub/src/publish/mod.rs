@@ -2,6 +2,7 @@
 
 mod again;
 pub mod approvals;
+pub mod embargo;
 mod error;
 pub mod file;
 mod gateways;

@@ -311,6 +311,7 @@ fn at_once(
         for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
             let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
             planned.keep_at_home = request.keep_at_home || on_hold.range(earlier).next().is_some();
+            publish::embargo::keep(service, planned);
         }
     }
     let alone = plans.len() == 1;

@@ -37,7 +37,7 @@ use crate::log::{LocalLog, erasures};
 use crate::membership::first_contact::FirstContact;
 use crate::membership::{Membership, MembershipError};
 use crate::policy::{self, Policy};
-use crate::publish::{Publisher, hold};
+use crate::publish::{Publisher, embargo, hold};
 use crate::review::quality::Checks;
 use crate::review::{Drafts, ReviewQueue, ReviewTerms};
 use crate::sightings::{self, Sightings};
@@ -202,6 +202,7 @@ impl Services {
         tasks.restarting("receipts", on(&sync, withdrawals::collect_receipts));
         tasks.restarting("destruction", on(&recalls, withdrawal::destroy_when_due));
         tasks.restarting("stricter versions", on(&recalls, withdrawal::withdraw_too_wide));
+        tasks.restarting("embargoes", on(&publisher, embargo::run));
         tasks.restarting("sightings", on(&sightings, sightings::run));
         tasks.restarting("start-up check", on(&sync, gate::watch));
         tasks.restarting("direct deliveries", on(&sync, deliver::run));

@@ -263,3 +263,18 @@ async fn a_red_canary_is_in_no_export_for_the_own_organisation() {
     let published = publish_cases(&bench, &restrictions()[..1]).await;
     assert_exports_are_clean(&bench, &bench.account(AccountKind::Organisation, &["need to know"]), &published).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_red_note_of_an_advisory_is_in_no_export() {
+    let bench = Bench::open().await;
+    let advisory = include_bytes!("../../../../../testnet/samples/advisory.json").to_vec();
+    let query = PublishQuery { media_type: Some("application/csaf+json".to_owned()), ..PublishQuery::default() };
+    bench.alone.node.control.publishing.publish(OPERATOR, advisory, query).await.unwrap();
+    let key = bench.account(AccountKind::Organisation, &[]);
+    assert_exports_are_clean(&bench, &key, &[]).await;
+    let files = ["/csaf/green/2026/excert-2026-0042.json", "/.well-known/csaf/green/csaf-feed-tlp-green.json"];
+    for target in files.into_iter().chain(["/csaf/advisories?cve=CVE-2026-990042"]) {
+        let (_, text) = bench.ask(&key, "GET", target, &Value::Null).await;
+        assert!(text.contains("EXCERT-2026-0042") && !has_canary(&text), "{target}: {text}");
+    }
+}

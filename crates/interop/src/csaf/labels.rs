@@ -1,4 +1,4 @@
-//! CSAF 2.0 and 2.1: `document.distribution`, which holds for the whole advisory.
+//! Labels of CSAF: `document.distribution`, which holds for the whole advisory, and labels in the text of its parts.
 
 use std::collections::BTreeSet;
 
@@ -36,10 +36,14 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
 }
 
 /// What the head of an advisory states.
-fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
+pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     let mut reading = Reading::new("advisory", warnings);
     let Some(distribution) = head.get("distribution") else { return reading.finish() };
     let label = distribution.get("tlp").map(|tlp| tlp.get("label").and_then(Value::text));
+    let colour = match label.as_ref().and_then(|label| label.as_deref()).map(Label::of_colour) {
+        Some(Label::Tlp(tlp)) => Some(tlp),
+        _ => None,
+    };
     match label {
         Some(Some(label)) => reading.label(Label::of_colour(&label), &label),
         // The schema of 2.1 has CLEAR as a default. Nobody has said so here.
@@ -48,12 +52,26 @@ fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
         None => {}
     }
     if let Some(text) = distribution.get("text").and_then(Value::text) {
+        // Many vendors explain their label: "Disclosure is not limited. (TLPv2: TLP:CLEAR)".
+        let repeats = |text: &str| {
+            let named = Label::colour_in_prose(text);
+            let is_label = matches!(Label::of_tag(text), Label::Tlp(_));
+            !is_label && named.is_some() && named <= colour
+        };
         // Lines that are labels count as such, all others together as terms of use.
-        let (labels, terms): (Vec<&str>, Vec<&str>) =
-            text.lines().partition(|line| Label::of_text(line) != Label::Other);
-        labels.into_iter().for_each(|label| reading.text(label));
+        let (labels, terms): (Vec<&str>, Vec<&str>) = text
+            .lines()
+            .partition(|line| is_condition(line) || (Label::of_text(line) != Label::Other && !repeats(line)));
+        for label in labels {
+            if is_condition(label) { reading.tag(label.trim()) } else { reading.text(label) }
+        }
         match terms.join("\n").trim() {
             "" => {}
+            terms if repeats(terms) => {
+                let mut stated = Stated::default();
+                stated.add_term(terms);
+                reading.add(&stated);
+            }
             terms => reading.text(terms),
         }
     }
@@ -73,6 +91,39 @@ fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     reading.finish()
 }
 
+/// Whether a line is a machine tag such as `cresset:not-before="2027-01-15"`.
+fn is_condition(line: &str) -> bool {
+    line.split_once(':').is_some_and(|(name, rest)| name.trim().eq_ignore_ascii_case("cresset") && rest.contains('='))
+}
+
+/// Takes in what the texts in a part of an advisory restrict beyond `around`, without the members that `is_apart` names.
+///
+/// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They only ever restrict.
+pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: Tlp, reading: &mut Reading<'_>) {
+    let restrict = |text: &str, reading: &mut Reading<'_>| {
+        if let Some(tlp) = Label::colour_in_prose(text).filter(|tlp| *tlp > around) {
+            reading.label(Label::AtLeast(tlp), tlp.label());
+        }
+    };
+    if let Some(text) = value.text() {
+        restrict(&text, reading);
+        let is_tag =
+            |line: &&str| is_condition(line) || line.len() < 16 && matches!(Label::of_tag(line), Label::Pap(_));
+        text.lines().filter(is_tag).for_each(|line| reading.tag(line.trim()));
+    } else if let Kind::Object(members) = &value.kind {
+        for (key, member) in members.iter().filter(|(key, _)| !is_apart(key)) {
+            // A member of the author's own making, such as `"x_tlp": { "label": "RED" }`.
+            if key.to_ascii_lowercase().contains("tlp") {
+                let label = member.get("label").unwrap_or(member).text().unwrap_or_default();
+                restrict(&format!("TLP {label}"), reading);
+            }
+            read_texts(member, is_apart, around, reading);
+        }
+    } else {
+        value.members().for_each(|member| read_texts(&member, is_apart, around, reading));
+    }
+}
+
 /// Sharing group of 2.1 for what is public.
 const EVERYBODY: [u8; 16] = [0xff; 16];
 /// Sharing group of 2.1 for what is not to be shared.
@@ -88,6 +139,22 @@ pub enum CsafVersion {
 }
 
 impl CsafVersion {
+    /// As `document.csaf_version` states it.
+    pub const fn number(self) -> &'static str {
+        match self {
+            Self::V2_0 => "2.0",
+            Self::V2_1 => "2.1",
+        }
+    }
+
+    /// The identifier of its JSON schema.
+    pub const fn schema_url(self) -> &'static str {
+        match self {
+            Self::V2_0 => "https://docs.oasis-open.org/csaf/csaf/v2.0/csaf_json_schema.json",
+            Self::V2_1 => "https://docs.oasis-open.org/csaf/csaf/v2.1/schema/csaf.json",
+        }
+    }
+
     /// What it can say beside TLP.
     pub const fn sayable(self) -> &'static [Part] {
         match self {
@@ -197,6 +264,9 @@ mod tests {
         let marking = text("exercise:cyber-europe\nPAP:RED\n\nFor participants,\nnobody else.");
         assert_eq!((marking.pap, marking.exercise, marking.held), (Pap::Red, true, None));
         assert_eq!(marking.licences, ["For participants,\nnobody else.".to_owned()].into());
+        assert_eq!(text("Disclosure is not limited. (TLPv2: TLP:CLEAR)").tlp, Tlp::Clear);
+        assert_eq!(text("cresset:not-before=\"2027-01-15\"").not_before.map(|time| time.0), Some(1_799_971_200));
+        assert_eq!(text("cresset:not-before=\"soon\"").held, Some(HeldReason::UnknownLabel));
         assert_eq!(text("Handle as TLP AMBER, please.").held, Some(HeldReason::UnknownLabel));
     }
 }

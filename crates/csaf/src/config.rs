@@ -1,0 +1,84 @@
+//! The `[csaf_provider]` and `[[csaf]]` sections of the configuration.
+
+use std::path::PathBuf;
+
+use ipnet::IpNet;
+use jiff::civil::Date;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+use url::Url;
+
+/// `[csaf_provider]`
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ProviderConfig {
+    /// Serve TLP:CLEAR advisories to anybody, without an account.
+    pub public: bool,
+    /// The URL under which clients reach the listener; by default the one that each request names.
+    #[serde(deserialize_with = "some_https_url")]
+    pub url: Option<Url>,
+    /// The provider's name; by default the hub's country and domain.
+    pub name: Option<String>,
+    /// Where to report vulnerabilities, as a URI; by default `mailto:security@` and the hub's domain.
+    #[serde(deserialize_with = "some_uri")]
+    pub contact: Option<Url>,
+}
+
+/// `[[csaf]]`: a provider whose advisories this hub publishes.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SourceConfig {
+    /// Its name in the log, under which its state is stored.
+    pub name: String,
+    /// The URL of its `provider-metadata.json`, or of a server that has it under `/.well-known/csaf/`.
+    #[serde(deserialize_with = "https_url")]
+    pub url: Url,
+    /// The only OpenPGP keys that may sign; by default all that its metadata lists.
+    #[serde(default)]
+    pub fingerprints: Vec<String>,
+    /// Also take advisories without a signature or hash. One that is there must still be right.
+    #[serde(default)]
+    pub allow_unsigned: bool,
+    /// Skip advisories that were last changed before this day.
+    #[serde(default, deserialize_with = "some_date")]
+    pub since: Option<Date>,
+    /// File with the value of the `Authorization` header.
+    #[serde(default)]
+    pub key_file: Option<PathBuf>,
+    /// Its certificate or authority in PEM; the system's authorities if absent.
+    #[serde(default)]
+    pub ca: Option<PathBuf>,
+    /// Non-public networks that it may be in.
+    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
+    pub networks: Vec<IpNet>,
+    /// HTTP proxy to use.
+    #[serde(default)]
+    pub proxy: Option<String>,
+    /// Seconds between runs; 0 for never.
+    #[serde(default = "hourly", deserialize_with = "cresset_hub::duration::deserialize")]
+    pub every: u64,
+}
+
+const fn hourly() -> u64 {
+    3_600
+}
+
+fn https_url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Url, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let url = Url::parse(&text).ok().filter(|url| url.scheme() == "https" && !url.authority().contains('@'));
+    url.ok_or_else(|| D::Error::custom("invalid URL: expected https://HOST, without a user name"))
+}
+
+fn some_https_url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Url>, D::Error> {
+    https_url(deserializer).map(Some)
+}
+
+fn some_uri<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Url>, D::Error> {
+    let url = Url::parse(&String::deserialize(deserializer)?);
+    url.map(Some).map_err(|_| D::Error::custom("invalid URI: expected mailto:ADDRESS or https://HOST/PATH"))
+}
+
+fn some_date<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Date>, D::Error> {
+    let date = String::deserialize(deserializer)?.parse();
+    date.map(Some).map_err(|_| D::Error::custom("invalid date: expected \"2026-01-31\""))
+}

@@ -1,0 +1,171 @@
+//! Reads what a provider offers, from its ROLIE feeds or, without any, from `changes.csv`.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::object::marking::Tlp;
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use serde::Deserialize;
+use url::Url;
+
+use super::FetchError::{self, Invalid};
+use super::source::{Source, resolve};
+
+/// Largest feed or `changes.csv`; files and lists of one provider.
+const LIST_BYTES_MAX: usize = 64 << 20;
+const FILES_MAX: usize = 500_000;
+const LISTS_MAX: usize = 64;
+
+/// An item of `distributions` in the metadata.
+#[derive(Deserialize)]
+pub(super) struct Distribution {
+    /// CSAF 2.0.
+    directory_url: Option<String>,
+    /// CSAF 2.1.
+    directory: Option<List>,
+    rolie: Option<Rolie>,
+}
+
+#[derive(Deserialize)]
+struct Rolie {
+    feeds: Vec<List>,
+}
+
+/// A feed or a directory.
+#[derive(Clone, Deserialize)]
+struct List {
+    tlp_label: Option<String>,
+    url: String,
+}
+
+#[derive(Deserialize)]
+struct FeedFile {
+    feed: Feed,
+}
+
+#[derive(Deserialize)]
+struct Feed {
+    entry: Option<Vec<Entry>>,
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    updated: String,
+    #[serde(default)]
+    link: Vec<Link>,
+    content: Content,
+}
+
+#[derive(Deserialize)]
+struct Link {
+    rel: String,
+    href: String,
+}
+
+#[derive(Deserialize)]
+struct Content {
+    src: String,
+}
+
+/// An advisory at a provider.
+pub(super) struct Listed {
+    pub(super) url: Url,
+    /// The time of its last change, as the provider writes it.
+    pub(super) updated: String,
+    /// The label of its list, for an advisory that states none.
+    pub(super) label: Option<Tlp>,
+    /// Where its hash may be, in the order of trying.
+    pub(super) hashes: Vec<Url>,
+    pub(super) signature: Url,
+}
+
+impl Listed {
+    fn new(base: &Url, file: &str, updated: &str, links: &[Link], label: Option<Tlp>) -> Result<Self, FetchError> {
+        let url = resolve(base, file)?;
+        let linked = |rel: &'static str| links.iter().filter(move |link| link.rel == rel).map(|link| link.href.clone());
+        let hashes = linked("hash").take(2).chain([".sha512", ".sha256"].map(|suffix| format!("{url}{suffix}")));
+        let signature = linked("signature").next().unwrap_or_else(|| format!("{url}.asc"));
+        let hashes = hashes.map(|hash| resolve(base, &hash)).collect::<Result<_, _>>()?;
+        Ok(Self { updated: updated.to_owned(), label, hashes, signature: resolve(base, &signature)?, url })
+    }
+
+    fn time(&self) -> Option<Timestamp> {
+        self.updated.parse().ok()
+    }
+}
+
+/// The files that were changed on or after a day, the latest first.
+pub(super) async fn read(source: &Source<'_>, since: Option<Date>) -> Result<Vec<Listed>, FetchError> {
+    let distributions = source.distributions.iter();
+    let mut lists: Vec<List> = distributions.clone().flat_map(|it| &it.rolie).flat_map(|it| it.feeds.clone()).collect();
+    let has_feeds = !lists.is_empty();
+    if !has_feeds {
+        let of_2_0 = |it: &Distribution| it.directory_url.clone().map(|url| List { tlp_label: None, url });
+        lists.extend(distributions.filter_map(|it| it.directory.clone().or_else(|| of_2_0(it))));
+    }
+    if lists.is_empty() || lists.len() > LISTS_MAX {
+        return Err(Invalid(format!("its metadata must list 1 to {LISTS_MAX} feeds or directories")));
+    }
+    let since = since.and_then(|day| day.to_zoned(TimeZone::UTC).ok()).map(|start| start.timestamp());
+    let (mut files, mut is_any_open, mut closed) = (BTreeMap::<Url, Listed>::new(), false, None);
+    for list in lists {
+        let listed = if has_feeds { feed(source, &list).await } else { directory(source, &list).await };
+        let listed = match listed {
+            // Providers also list what is for their customers alone.
+            Err(error @ FetchError::Status { status: 401 | 403, .. }) => {
+                tracing::debug!(%error, "a list of advisories is closed to this hub");
+                closed = Some(error);
+                continue;
+            }
+            listed => listed?,
+        };
+        is_any_open = true;
+        for file in listed.into_iter().filter(|file| file.time().is_none_or(|time| Some(time) >= since)) {
+            // In several lists it has the strictest of their labels, and no label is stricter than most.
+            let strictness = |file: &Listed| file.label.unwrap_or(Tlp::AmberStrict);
+            if files.get(&file.url).is_none_or(|known| strictness(known) < strictness(&file)) {
+                files.insert(file.url.clone(), file);
+            }
+        }
+        if files.len() > FILES_MAX {
+            return Err(Invalid(format!("it lists more than {FILES_MAX} advisories; `since` takes the newer ones")));
+        }
+    }
+    if let Some(error) = closed.filter(|_| !is_any_open) {
+        return Err(error);
+    }
+    let mut files: Vec<_> = files.into_values().collect();
+    files.sort_by_cached_key(|file| std::cmp::Reverse(file.time()));
+    Ok(files)
+}
+
+impl List {
+    fn label(&self) -> Option<Tlp> {
+        let label = format!("TLP:{}", self.tlp_label.as_ref()?.replace("WHITE", "CLEAR"));
+        Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
+    }
+}
+
+async fn feed(source: &Source<'_>, list: &List) -> Result<Vec<Listed>, FetchError> {
+    let url = resolve(&source.url, &list.url)?;
+    let entries = source.json::<FeedFile>(&url, LIST_BYTES_MAX).await?.feed.entry.unwrap_or_default();
+    entries
+        .iter()
+        .map(|entry| Listed::new(&url, &entry.content.src, &entry.updated, &entry.link, list.label()))
+        .collect()
+}
+
+async fn directory(source: &Source<'_>, list: &List) -> Result<Vec<Listed>, FetchError> {
+    let url = resolve(&source.url, &format!("{}/changes.csv", list.url.trim_end_matches('/')))?;
+    let changes = source.get(&url, LIST_BYTES_MAX).await?;
+    let changes = String::from_utf8_lossy(&changes);
+    let lines = changes.trim_start_matches('\u{feff}').lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
+    let listed = lines.take(FILES_MAX + 1).map(|(line, number): (_, usize)| {
+        let fields =
+            line.rsplit_once(',').ok_or_else(|| Invalid(format!("line {number} of {url} is not FILE,TIME")))?;
+        let [file, updated] = [fields.0, fields.1].map(|field| field.trim().trim_matches('"'));
+        Listed::new(&url, file, updated, &[], list.label())
+    });
+    listed.collect()
+}

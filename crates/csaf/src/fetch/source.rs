@@ -1,0 +1,184 @@
+//! Another provider: its metadata, its keys, and verified downloads.
+
+use std::collections::HashMap;
+
+use aws_lc_rs::digest::{SHA256, SHA512, digest};
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderValue, Method};
+use cresset_gateway::outbound::{AllowList, Egress, Remote};
+use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
+use data_encoding::HEXLOWER_PERMISSIVE;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use url::{Origin, Url};
+
+use super::FetchError::{self, Invalid};
+use super::listing::{Distribution, Listed};
+use crate::config::SourceConfig;
+use crate::openpgp::{self, Certificate};
+
+/// Largest metadata or key file, and largest hash or signature file.
+const METADATA_BYTES_MAX: usize = 1 << 20;
+const SIGNATURE_BYTES_MAX: usize = 64 << 10;
+/// Servers that one provider may refer to, and keys that it may have.
+const SERVERS_MAX: usize = 16;
+const KEYS_MAX: usize = 16;
+
+#[derive(Deserialize)]
+struct Metadata {
+    #[serde(default)]
+    distributions: Vec<Distribution>,
+    #[serde(default)]
+    public_openpgp_keys: Vec<ListedKey>,
+}
+
+#[derive(Deserialize)]
+struct ListedKey {
+    fingerprint: Option<String>,
+    url: String,
+}
+
+/// A provider during one run.
+pub(super) struct Source<'a> {
+    config: &'a SourceConfig,
+    authorization: Option<HeaderValue>,
+    servers: Mutex<HashMap<Origin, Remote>>,
+    certificates: Vec<Certificate>,
+    /// The URL of its metadata.
+    pub(super) url: Url,
+    pub(super) distributions: Vec<Distribution>,
+}
+
+impl<'a> Source<'a> {
+    /// Reads the metadata and the keys.
+    pub(super) async fn open(config: &'a SourceConfig) -> Result<Self, FetchError> {
+        let is_server = config.url.path() == "/";
+        let url = resolve(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
+        let authorization = config.key_file.as_ref().map(|path| {
+            let unusable = |cause: &dyn std::fmt::Display| Invalid(format!("cannot use `{}`: {cause}", path.display()));
+            let text = std::fs::read_to_string(path).map_err(|error| unusable(&error))?;
+            let mut value = HeaderValue::from_str(text.trim()).map_err(|error| unusable(&error))?;
+            value.set_sensitive(true);
+            Ok::<_, FetchError>(value)
+        });
+        let (authorization, servers) = (authorization.transpose()?, Mutex::default());
+        let mut source =
+            Self { config, authorization, servers, certificates: Vec::new(), url, distributions: Vec::new() };
+        let metadata: Metadata = source.json(&source.url, METADATA_BYTES_MAX).await?;
+        source.distributions = metadata.distributions;
+        let mut cause = "its metadata lists none".to_owned();
+        for key in metadata.public_openpgp_keys.iter().take(KEYS_MAX) {
+            match source.certificates_of(key).await {
+                Ok(certificates) => source.certificates.extend(certificates.into_iter().take(KEYS_MAX)),
+                Err(error) => {
+                    tracing::warn!(provider = config.name, %error, "an OpenPGP key of a provider is not used");
+                    cause = error.to_string();
+                }
+            }
+        }
+        if source.certificates.is_empty() && !config.allow_unsigned {
+            return Err(Invalid(format!("the provider has no usable OpenPGP key: {cause}")));
+        }
+        Ok(source)
+    }
+
+    async fn certificates_of(&self, key: &ListedKey) -> Result<Vec<Certificate>, FetchError> {
+        let url = resolve(&self.url, &key.url)?;
+        let file = self.get(&url, METADATA_BYTES_MAX).await?;
+        let mut certificates = Certificate::read_all(&file).map_err(|error| Invalid(format!("{url}: {error}")))?;
+        let pinned = &self.config.fingerprints;
+        certificates.retain(|certificate| {
+            let is_named = |text: &String| text.replace(' ', "").eq_ignore_ascii_case(&certificate.fingerprint);
+            key.fingerprint.iter().all(is_named) && (pinned.is_empty() || pinned.iter().any(is_named))
+        });
+        if certificates.is_empty() {
+            return Err(Invalid(format!("the key at {url} is not the one that the metadata or `fingerprints` names")));
+        }
+        Ok(certificates)
+    }
+
+    /// An advisory whose hash and signature are right.
+    pub(super) async fn verified(&self, file: &Listed, now: u64) -> Result<Vec<u8>, FetchError> {
+        let document = self.get(&file.url, DOCUMENT_BYTES_MAX).await?;
+        let missing = |what: &str| match self.config.allow_unsigned {
+            true => Ok(()),
+            false => Err(Invalid(format!("it has no {what}; `allow_unsigned = true` takes such advisories"))),
+        };
+        match self.first_of(&file.hashes).await? {
+            Some(checksum) => check_hash(&document, &checksum)?,
+            None => missing("hash")?,
+        }
+        match self.first_of(std::slice::from_ref(&file.signature)).await? {
+            Some(signature) => {
+                openpgp::verify(&document, &signature, &self.certificates, now)
+                    .map_err(|error| Invalid(error.to_string()))?;
+            }
+            None => missing("signature")?,
+        }
+        Ok(document)
+    }
+
+    async fn first_of(&self, urls: &[Url]) -> Result<Option<Vec<u8>>, FetchError> {
+        for url in urls {
+            match self.get(url, SIGNATURE_BYTES_MAX).await {
+                // Object stores say 403 of a file that is not there.
+                Err(FetchError::Status { status: 403 | 404, .. }) => {}
+                file => return file.map(Some),
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn json<T: DeserializeOwned>(&self, url: &Url, bytes_max: usize) -> Result<T, FetchError> {
+        serde_json::from_slice(&self.get(url, bytes_max).await?).map_err(|error| {
+            Invalid(format!(
+                "{url} is not the JSON that CSAF describes (line {}, column {})",
+                error.line(),
+                error.column()
+            ))
+        })
+    }
+
+    pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>, FetchError> {
+        let server = self.server(url.origin())?;
+        let mut request = server.request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
+        if let Some(key) = self.authorization.as_ref().filter(|_| url.origin() == self.url.origin()) {
+            request = request.header(AUTHORIZATION, key);
+        }
+        let response = server.send(request, bytes_max).await?;
+        match response.status.as_u16() {
+            200 => Ok(response.body),
+            status => Err(FetchError::Status { url: url.to_string(), status }),
+        }
+    }
+
+    /// Providers keep keys and files on other servers. Those must be public: the operator's exceptions are for the configured one.
+    fn server(&self, origin: Origin) -> Result<Remote, FetchError> {
+        let mut servers = self.servers.lock();
+        if let Some(server) = servers.get(&origin) {
+            return Ok(server.clone());
+        }
+        if servers.len() >= SERVERS_MAX {
+            return Err(Invalid(format!("the provider refers to more than {SERVERS_MAX} servers")));
+        }
+        let mut egress = Egress { proxy: self.config.proxy.clone(), ..Egress::default() };
+        if origin == self.url.origin() {
+            (egress.ca, egress.allow_list) = (self.config.ca.clone(), AllowList(self.config.networks.clone()));
+        }
+        let server = Remote::new(&origin.ascii_serialization(), &egress)?;
+        Ok(servers.entry(origin).or_insert(server).clone())
+    }
+}
+
+pub(super) fn resolve(base: &Url, reference: &str) -> Result<Url, FetchError> {
+    base.join(reference).map_err(|error| Invalid(format!("{base} has an invalid link: {error}")))
+}
+
+/// A checksum file starts with the hash, whose length tells the algorithm.
+fn check_hash(document: &[u8], checksum: &[u8]) -> Result<(), FetchError> {
+    let first = checksum.trim_ascii().split(u8::is_ascii_whitespace).next().unwrap_or_default();
+    let stated = HEXLOWER_PERMISSIVE.decode(first).unwrap_or_default();
+    let algorithm = if stated.len() == SHA256.output_len() { &SHA256 } else { &SHA512 };
+    if digest(algorithm, document).as_ref() == stated { Ok(()) } else { Err(Invalid("its hash is wrong".to_owned())) }
+}

@@ -1,0 +1,61 @@
+//! The CSAF gateway: the hub as a trusted provider of the advisories that it holds, and a fetcher for other providers.
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod config;
+mod fetch;
+mod openpgp;
+mod provider;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use cresset_gateway::{Gateway, GatewayContext};
+use futures::future::{BoxFuture, join_all};
+use tokio_util::sync::CancellationToken;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+
+pub use config::{ProviderConfig, SourceConfig};
+use fetch::Fetcher;
+use provider::{Provider, routes};
+
+/// The provider's routes, and a fetcher for each configured source.
+pub struct CsafGateway {
+    provider: Arc<Provider>,
+    fetchers: Vec<Fetcher>,
+}
+
+impl CsafGateway {
+    /// Nothing is sent or written yet.
+    pub fn new(context: &GatewayContext, provider: ProviderConfig, sources: Vec<SourceConfig>) -> Self {
+        let fetchers = sources.into_iter().map(|source| Fetcher::new(context, source)).collect();
+        Self { provider: Arc::new(Provider::new(context, provider)), fetchers }
+    }
+
+    /// The description of its routes in the default configuration, without a running hub.
+    pub fn describe() -> OpenApi {
+        routes::for_accounts(false).into_openapi()
+    }
+}
+
+impl Gateway for CsafGateway {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        routes::for_accounts(self.provider.config.public).with_state(self.provider.clone())
+    }
+
+    fn public_routes(self: Arc<Self>) -> OpenApiRouter {
+        routes::for_anybody(self.provider.config.public).with_state(self.provider.clone())
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            stop.run_until_cancelled(join_all(self.fetchers.iter().map(Fetcher::run))).await;
+            stop.cancelled().await;
+        })
+    }
+}

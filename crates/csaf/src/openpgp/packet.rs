@@ -1,0 +1,136 @@
+//! Armor, packets and their fields.
+
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use data_encoding::{BASE64, HEXUPPER};
+
+use super::PgpError::{self, Malformed};
+
+// Packet types.
+pub(super) const SIGNATURE: u8 = 2;
+pub(super) const PUBLIC_KEY: u8 = 6;
+pub(super) const USER_ID: u8 = 13;
+pub(super) const PUBLIC_SUBKEY: u8 = 14;
+// Signature subpackets.
+pub(super) const CREATED: u8 = 2;
+pub(super) const KEY_FLAGS: u8 = 27;
+pub(super) const MAY_SIGN: u8 = 2;
+// Algorithms.
+pub(super) const EDDSA: u8 = 22;
+pub(super) const ED25519_OID: &[u8] = b"\x2b\x06\x01\x04\x01\xda\x47\x0f\x01";
+
+/// Reads fields from the front of a slice.
+pub(super) struct Fields<'a>(pub(super) &'a [u8]);
+
+impl<'a> Fields<'a> {
+    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], PgpError> {
+        self.0.split_off(..length).ok_or(Malformed)
+    }
+
+    pub(super) fn byte(&mut self) -> Result<u8, PgpError> {
+        self.0.split_off_first().copied().ok_or(Malformed)
+    }
+
+    /// A big-endian number of up to four bytes.
+    pub(super) fn number(&mut self, bytes: usize) -> Result<usize, PgpError> {
+        Ok(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
+    }
+
+    /// Bytes that follow their length.
+    pub(super) fn counted(&mut self, length_bytes: usize) -> Result<&'a [u8], PgpError> {
+        let length = self.number(length_bytes)?;
+        self.take(length)
+    }
+
+    /// A multiprecision integer.
+    pub(super) fn integer(&mut self) -> Result<&'a [u8], PgpError> {
+        let bits = self.number(2)?;
+        self.take(bits.div_ceil(8))
+    }
+
+    /// The body of a subpacket, or of a packet in the current format. Keys and signatures never have partial lengths.
+    pub(super) fn body(&mut self) -> Result<&'a [u8], PgpError> {
+        let length = match usize::from(self.byte()?) {
+            short @ ..192 => short,
+            255 => self.number(4)?,
+            high => ((high - 192) << 8) + self.number(1)? + 192,
+        };
+        self.take(length)
+    }
+}
+
+/// The types and bodies of the packets in binary data.
+pub(super) fn packets(bytes: &[u8]) -> Result<Vec<(u8, &[u8])>, PgpError> {
+    let (mut fields, mut packets) = (Fields(bytes), Vec::new());
+    while let Ok(header) = fields.byte() {
+        packets.push(match (header >> 6, header & 3) {
+            (3, _) => (header & 0x3f, fields.body()?),
+            (2, size @ ..3) => (header >> 2 & 0xf, fields.counted(1 << size)?),
+            _ => return Err(Malformed),
+        });
+    }
+    Ok(packets)
+}
+
+pub(super) fn packet(kind: u8, body: &[u8]) -> Vec<u8> {
+    match u8::try_from(body.len()) {
+        Ok(short @ ..192) => [&[0xc0 | kind, short][..], body].concat(),
+        _ => [&[0xc0 | kind, 255][..], &(body.len() as u32).to_be_bytes(), body].concat(),
+    }
+}
+
+/// Writes a multiprecision integer.
+pub(super) fn integer(bytes: &[u8]) -> Vec<u8> {
+    let bytes: Vec<u8> = bytes.iter().copied().skip_while(|byte| *byte == 0).collect();
+    let bits = bytes.first().map_or(0, |first| bytes.len() * 8 - first.leading_zeros() as usize);
+    [&(bits as u16).to_be_bytes()[..], &bytes].concat()
+}
+
+/// A key as signatures and fingerprints hash it.
+pub(super) fn hashed_key(body: &[u8]) -> Vec<u8> {
+    [&[0x99][..], &(body.len() as u16).to_be_bytes(), body].concat()
+}
+
+pub(super) fn hashed_user(user: &[u8]) -> Vec<u8> {
+    [&[0xb4][..], &(user.len() as u32).to_be_bytes(), user].concat()
+}
+
+/// What a signature signs: the data, the signature's own hashed fields, and their length.
+pub(super) fn message(data: &[u8], hashed: &[u8]) -> Vec<u8> {
+    [data, hashed, &[4, 0xff], &(hashed.len() as u32).to_be_bytes()].concat()
+}
+
+pub(super) fn fingerprint(key: &[u8]) -> Vec<u8> {
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, &hashed_key(key)).as_ref().to_vec()
+}
+
+pub(super) fn fingerprint_text(key: &[u8]) -> String {
+    HEXUPPER.encode(&fingerprint(key))
+}
+
+pub(super) fn armor(kind: &str, bytes: &[u8]) -> String {
+    let lines: Vec<String> = bytes.chunks(48).map(|line| BASE64.encode(line)).collect();
+    // Optional, but older GnuPG misreads some texts without it.
+    let [_, checksum @ ..] = crc24(bytes).to_be_bytes();
+    format!(
+        "-----BEGIN PGP {kind}-----\n\n{}\n={}\n-----END PGP {kind}-----\n",
+        lines.join("\n"),
+        BASE64.encode(&checksum)
+    )
+}
+
+fn crc24(bytes: &[u8]) -> u32 {
+    let shift = |crc: u32, _| if crc & 0x80_0000 == 0 { crc << 1 } else { (crc << 1) ^ 0x186_4cfb };
+    bytes.iter().fold(0xb7_04ce, |crc, byte| (0..8).fold(crc ^ (u32::from(*byte) << 16), shift))
+}
+
+/// The bytes of all armored blocks of a text. Binary data stays as it is.
+pub(super) fn dearmor(data: &[u8]) -> Result<Vec<u8>, PgpError> {
+    let Ok(text) = str::from_utf8(data) else { return Ok(data.to_vec()) };
+    let mut bytes = Vec::new();
+    for block in text.split("-----BEGIN PGP ").skip(1) {
+        let lines = block.lines().skip(1).map(str::trim).take_while(|line| !line.starts_with(['=', '-']));
+        let encoded: String = lines.filter(|line| !line.contains(':')).collect();
+        bytes.extend(BASE64.decode(encoded.as_bytes()).map_err(|_| Malformed)?);
+    }
+    if bytes.is_empty() { Err(Malformed) } else { Ok(bytes) }
+}

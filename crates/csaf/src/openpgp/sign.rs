@@ -1,0 +1,67 @@
+//! The provider's own key: Ed25519, in the form that every deployed OpenPGP implementation reads.
+
+use aws_lc_rs::digest::{SHA512, digest};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+
+use super::PgpError;
+use super::packet::{self, CREATED, ED25519_OID, EDDSA, KEY_FLAGS, MAY_SIGN, PUBLIC_KEY, SIGNATURE, USER_ID};
+
+const SHA_512: u8 = 10;
+const BINARY_DOCUMENT: u8 = 0x00;
+const POSITIVE_CERTIFICATION: u8 = 0x13;
+const ISSUER: u8 = 16;
+const ISSUER_FINGERPRINT: u8 = 33;
+const MAY_CERTIFY: u8 = 1;
+
+/// A key that certifies itself and signs documents. The same input always gives the same signature.
+pub(crate) struct SigningKey {
+    pair: Ed25519KeyPair,
+    created: u32,
+    /// The body of its public key packet.
+    public: Vec<u8>,
+}
+
+impl SigningKey {
+    /// `created` is part of the key's identity.
+    pub(crate) fn from_seed(seed: &[u8; 32], created: u32) -> Result<Self, PgpError> {
+        let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| PgpError::Malformed)?;
+        let point = packet::integer(&[&[0x40][..], pair.public_key().as_ref()].concat());
+        let public =
+            [&[4][..], &created.to_be_bytes(), &[EDDSA, ED25519_OID.len() as u8], ED25519_OID, &point].concat();
+        Ok(Self { pair, created, public })
+    }
+
+    pub(crate) fn fingerprint(&self) -> String {
+        packet::fingerprint_text(&self.public)
+    }
+
+    /// The armored public key with a self-certified user ID.
+    pub(crate) fn certificate(&self, user: &str) -> String {
+        let certified = [packet::hashed_key(&self.public), packet::hashed_user(user.as_bytes())].concat();
+        let flags = [2, KEY_FLAGS, MAY_CERTIFY | MAY_SIGN];
+        let packets = [
+            packet::packet(PUBLIC_KEY, &self.public),
+            packet::packet(USER_ID, user.as_bytes()),
+            self.signature(POSITIVE_CERTIFICATION, &certified, self.created, &flags),
+        ];
+        packet::armor("PUBLIC KEY BLOCK", &packets.concat())
+    }
+
+    /// An armored detached signature, dated `time` or, if that is earlier, the key's creation.
+    pub(crate) fn sign(&self, document: &[u8], time: u32) -> String {
+        packet::armor("SIGNATURE", &self.signature(BINARY_DOCUMENT, document, time.max(self.created), &[]))
+    }
+
+    fn signature(&self, kind: u8, data: &[u8], time: u32, more: &[u8]) -> Vec<u8> {
+        let fingerprint = packet::fingerprint(&self.public);
+        let subpackets =
+            [&[5, CREATED][..], &time.to_be_bytes(), &[22, ISSUER_FINGERPRINT, 4], &fingerprint, more].concat();
+        let hashed = [&[4, kind, EDDSA, SHA_512][..], &(subpackets.len() as u16).to_be_bytes(), &subpackets].concat();
+        let hash = digest(&SHA512, &packet::message(data, &hashed));
+        let signature = self.pair.sign(hash.as_ref());
+        let (r, s) = signature.as_ref().split_at(32);
+        let unhashed = [&[0, 10, 9, ISSUER][..], fingerprint.split_at(12).1].concat();
+        let body = [&hashed[..], &unhashed, hash.as_ref().split_at(2).0, &packet::integer(r), &packet::integer(s)];
+        packet::packet(SIGNATURE, &body.concat())
+    }
+}

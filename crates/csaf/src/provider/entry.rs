@@ -1,0 +1,157 @@
+//! The advisories that one reader sees, each with its place in the provider's directories.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, SHA512, digest};
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader, Term};
+use cresset_interop::csaf::{Advisory, CsafFormat, file_name, file_uuid, validate};
+use cresset_interop::{Format, json};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use data_encoding::HEXLOWER;
+
+use super::key::backdated;
+use crate::openpgp::SigningKey;
+
+/// The directories, each with the label of its feed. CSAF 2.0 has no AMBER+STRICT, and TLP:RED is never exported.
+pub(super) const DIRECTORIES: [(&str, Tlp, &str); 4] = [
+    ("white", Tlp::Clear, "WHITE"),
+    ("green", Tlp::Green, "GREEN"),
+    ("amber", Tlp::Amber, "AMBER"),
+    ("amber-strict", Tlp::AmberStrict, "AMBER"),
+];
+const UUID_CHARS: usize = 36;
+
+/// What is known of an advisory as one reader sees it. The reader's cache keeps it until the advisory changes.
+pub(super) struct Signed {
+    pub(super) advisory: Advisory,
+    /// The strictest label of anything that is shown.
+    pub(super) tlp: Tlp,
+    pub(super) sha256: String,
+    pub(super) sha512: String,
+    pub(super) signature: String,
+}
+
+impl Memo for Signed {
+    fn bytes(&self) -> usize {
+        let Advisory { namespace, id, title, .. } = &self.advisory;
+        [namespace, id, title, &self.sha256, &self.sha512, &self.signature].iter().map(|text| text.len()).sum()
+    }
+}
+
+pub(super) struct Entry {
+    pub(super) handle: ObjectHandle,
+    pub(super) signed: Arc<Signed>,
+    /// `YEAR/NAME.json`, inside the directory of its label.
+    pub(super) path: String,
+}
+
+impl Entry {
+    pub(super) fn directory(&self) -> Option<&'static str> {
+        DIRECTORIES.iter().find(|(_, tlp, _)| *tlp == self.signed.tlp).map(|(name, ..)| *name)
+    }
+}
+
+/// The provider as one reader sees it. Every call blocks.
+pub(super) struct Catalogue<'a> {
+    pub(super) reader: Reader<'a>,
+    pub(super) key: Arc<SigningKey>,
+    pub(super) hub: HubId,
+    /// Nothing stricter is served, whatever policy allows.
+    pub(super) ceiling: Tlp,
+}
+
+impl Catalogue<'_> {
+    /// All advisories, the latest change first.
+    pub(super) fn all(&self) -> Result<Vec<Entry>, StoreError> {
+        let mut entries = self.named(self.reader.scan(&Query::default()))?;
+        entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
+        Ok(entries)
+    }
+
+    /// The advisories that have a term of each group, in the same order.
+    pub(super) fn matching(&self, terms: Vec<Vec<Term>>) -> Result<Vec<Entry>, StoreError> {
+        let mut entries = Vec::new();
+        for listed in self.reader.list(&Query { terms, ..Query::default() }) {
+            let handle = listed?.handle;
+            let Some(signed) = self.signed(&handle)? else { continue };
+            let namesakes = self.namesakes(&file_name(&signed.advisory.id))?;
+            entries.extend(namesakes.into_iter().find(|entry| entry.handle.object == handle.object));
+        }
+        entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
+        Ok(entries)
+    }
+
+    /// The advisory at `YEAR/NAME.json` in a directory.
+    pub(super) fn find(&self, directory: &str, path: &str) -> Result<Option<Entry>, StoreError> {
+        let name = path.split_once('/').and_then(|(_, file)| file.strip_suffix(".json")).unwrap_or_default();
+        let without_suffix =
+            name.rsplit_once('_').filter(|(_, suffix)| suffix.len() == UUID_CHARS).map(|(name, _)| name);
+        for name in [name].into_iter().chain(without_suffix) {
+            let is_wanted = |entry: &Entry| entry.path == path && entry.directory() == Some(directory);
+            if let Some(entry) = self.namesakes(name)?.into_iter().find(is_wanted) {
+                return Ok(Some(entry));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The document of an entry, unless it has gone meanwhile.
+    pub(super) fn document(&self, entry: &Entry) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.reader.open(&entry.handle)?.and_then(|shown| CsafFormat.rebuild(shown.view()).ok()))
+    }
+
+    /// All advisories whose ID gives this file name, and maybe others.
+    fn namesakes(&self, name: &str) -> Result<Vec<Entry>, StoreError> {
+        // Where the ID is withheld, the object's UUID stands for it.
+        let terms =
+            [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(Term::Element).collect();
+        self.named(self.reader.scan(&Query { terms: vec![terms], ..Query::default() }))
+    }
+
+    /// IDs are unique for one publisher only. This hub's own advisory keeps a contested name; the others get their UUID appended.
+    fn named(&self, handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>) -> Result<Vec<Entry>, StoreError> {
+        let mut handles = handles.collect::<Result<Vec<_>, _>>()?;
+        handles.sort_by_key(|handle| (handle.origin != self.hub, handle.object.uuid));
+        let (mut entries, mut taken) = (Vec::new(), HashSet::new());
+        for handle in handles {
+            let Some(signed) = self.signed(&handle)? else { continue };
+            let stem = format!("{}/{}", signed.advisory.year, file_name(&signed.advisory.id));
+            let is_free = taken.insert((signed.tlp, stem.clone()));
+            let path = if is_free {
+                format!("{stem}.json")
+            } else {
+                format!("{stem}_{}.json", handle.object.uuid.hyphenated())
+            };
+            entries.push(Entry { handle, signed, path });
+        }
+        Ok(entries)
+    }
+
+    fn signed(&self, handle: &ObjectHandle) -> Result<Option<Arc<Signed>>, StoreError> {
+        let signed = self.reader.derive(handle, |shown| self.sign(&shown))?;
+        Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
+    }
+
+    /// `None` for the notice that an advisory is superseded, and for what another hub sent that is not valid CSAF.
+    fn sign(&self, shown: &AuthorisedView) -> Option<Signed> {
+        let document = CsafFormat.rebuild(shown.view()).ok()?;
+        let parsed = json::parse(&document).ok()?;
+        let advisory = Advisory::read(&parsed).ok()?;
+        if let Some(violation) = validate(&parsed).first() {
+            let object = shown.handle().object.uuid.hyphenated();
+            tracing::warn!(object, test = violation.test, "an invalid advisory is not provided");
+            return None;
+        }
+        Some(Signed {
+            advisory,
+            tlp: shown.view().units().markings().map(|marking| marking.tlp).max()?,
+            sha256: HEXLOWER.encode(digest(&SHA256, &document).as_ref()),
+            sha512: HEXLOWER.encode(digest(&SHA512, &document).as_ref()),
+            signature: self.key.sign(&document, backdated(shown.handle().stored.0)),
+        })
+    }
+}

@@ -1,0 +1,47 @@
+//! The provider's OpenPGP key. It is made at first use and kept encrypted in the database.
+
+use std::sync::Arc;
+
+use cresset_gateway::HttpError;
+use zeroize::Zeroizing;
+
+use super::Provider;
+use crate::openpgp::SigningKey;
+
+/// The row holds the time of creation, then the seed.
+const ROW: &str = "key";
+const ROW_BYTES: usize = 4 + 32;
+/// Times are set back so far, because clients refuse what is in the future by their own clock.
+const CLOCK_SKEW_SECONDS: u64 = 600;
+
+/// A time as OpenPGP writes it.
+pub(super) fn backdated(seconds: u64) -> u32 {
+    seconds.saturating_sub(CLOCK_SKEW_SECONDS).try_into().unwrap_or(u32::MAX)
+}
+
+impl Provider {
+    /// Blocks.
+    pub(super) fn key(&self) -> Result<Arc<SigningKey>, HttpError> {
+        let mut cached = self.key.lock();
+        if let Some(key) = &*cached {
+            return Ok(key.clone());
+        }
+        let stored = self.secrets.get(ROW)?.map(Zeroizing::new);
+        let row = stored.map_or_else(|| self.generate_key(), Ok)?;
+        let key = row.split_first_chunk().and_then(|(created, seed)| {
+            SigningKey::from_seed(seed.try_into().ok()?, u32::from_be_bytes(*created)).ok()
+        });
+        let key = key.ok_or_else(|| HttpError::internal(&"the stored OpenPGP key of the CSAF provider is damaged"))?;
+        Ok(cached.insert(Arc::new(key)).clone())
+    }
+
+    fn generate_key(&self) -> Result<Zeroizing<Vec<u8>>, HttpError> {
+        let mut row = Zeroizing::new(vec![0; ROW_BYTES]);
+        let (created, seed) = row.split_at_mut(4);
+        created.copy_from_slice(&backdated(self.hub.now().0).to_be_bytes());
+        aws_lc_rs::rand::fill(seed).map_err(|error| HttpError::internal(&error))?;
+        self.secrets.set(ROW, &row)?;
+        tracing::info!("made a new OpenPGP key for the CSAF provider");
+        Ok(row)
+    }
+}

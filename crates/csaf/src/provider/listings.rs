@@ -1,0 +1,91 @@
+//! The files that describe the provider and list its advisories. `base` is the URL of its root, without a final slash.
+
+use cresset_protocol::object::marking::Tlp;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::Provider;
+use super::entry::{DIRECTORIES, Entry};
+
+pub(super) const METADATA: &str = "provider-metadata.json";
+pub(super) const KEY: &str = "openpgp.asc";
+
+/// How long `security.txt` says that it is valid.
+const SECURITY_TXT_DAYS: u64 = 30;
+const DAY_SECONDS: u64 = 86_400;
+
+fn time(seconds: u64) -> Timestamp {
+    i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_default()
+}
+
+pub(super) fn feed_name(directory: &str) -> String {
+    format!("csaf-feed-tlp-{directory}.json")
+}
+
+impl Provider {
+    /// It lists no feed above `ceiling`: downloaders stop at the first one that is closed to them.
+    pub(super) fn metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
+        let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
+        let feed = |(name, tlp, label): &(&str, Tlp, &str)| json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": format!("{base}/{name}/{}", feed_name(name)) });
+        let mut distributions =
+            vec![json!({ "rolie": { "feeds": directories.clone().map(feed).collect::<Vec<_>>() } })];
+        distributions.extend(directories.map(|(name, ..)| json!({ "directory_url": format!("{base}/{name}/") })));
+        json!({
+            "canonical_url": format!("{base}/{METADATA}"),
+            "distributions": distributions,
+            "last_updated": time(self.started.0).to_string(),
+            "list_on_CSAF_aggregators": false,
+            "metadata_version": "2.0",
+            "mirror_on_CSAF_aggregators": false,
+            "public_openpgp_keys": [{ "fingerprint": fingerprint, "url": format!("{base}/{KEY}") }],
+            "publisher": {
+                "category": "coordinator",
+                "contact_details": self.contact(),
+                "name": self.name(),
+                "namespace": format!("https://{}", self.domain()),
+            },
+            "role": "csaf_trusted_provider",
+        })
+    }
+
+    /// RFC 9116.
+    pub(super) fn security_txt(&self, base: &str) -> String {
+        let expires = time((self.hub.now().0 / DAY_SECONDS + SECURITY_TXT_DAYS) * DAY_SECONDS);
+        format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact())
+    }
+}
+
+/// A ROLIE feed (RFC 8322) at `path`, of entries that have the latest change first.
+pub(super) fn feed(base: &str, path: &str, title: &str, entries: &[Entry]) -> Value {
+    let entry = |entry: &Entry| {
+        let (advisory, url) = (&entry.signed.advisory, format!("{base}/{}/{}", entry.directory()?, entry.path));
+        let links = [("self", ""), ("hash", ".sha256"), ("hash", ".sha512"), ("signature", ".asc")];
+        Some(json!({
+            "id": advisory.id,
+            "title": advisory.title,
+            "link": links.map(|(rel, suffix)| json!({ "rel": rel, "href": format!("{url}{suffix}") })),
+            "published": advisory.published.to_string(),
+            "updated": advisory.updated.to_string(),
+            "content": { "type": "application/json", "src": url },
+            "format": { "schema": advisory.standard.schema_url(), "version": advisory.standard.number() },
+        }))
+    };
+    json!({ "feed": {
+        "id": path.rsplit('/').next().map(|name| name.trim_end_matches(".json")),
+        "title": title,
+        "link": [{ "rel": "self", "href": format!("{base}/{path}") }],
+        "category": [{ "scheme": "urn:ietf:params:rolie:category:information-type", "term": "csaf" }],
+        "updated": entries.first().map(|entry| entry.signed.advisory.updated).unwrap_or_default().to_string(),
+        "entry": entries.iter().filter_map(entry).collect::<Vec<_>>(),
+    }})
+}
+
+pub(super) fn index(entries: &[Entry]) -> String {
+    let mut lines: Vec<_> = entries.iter().map(|entry| format!("{}\n", entry.path)).collect();
+    lines.sort_unstable();
+    lines.concat()
+}
+
+pub(super) fn changes(entries: &[Entry]) -> String {
+    entries.iter().map(|entry| format!("\"{}\",\"{}\"\n", entry.path, entry.signed.advisory.updated)).collect()
+}

@@ -1,0 +1,53 @@
+//! The hub as a trusted provider (CSAF 2.0, section 7). Every file is made for its reader from what policy shows; none is kept.
+
+mod entry;
+mod key;
+mod listings;
+pub(crate) mod routes;
+
+use std::sync::Arc;
+
+use cresset_gateway::storage::KeyValues;
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::access::Access;
+use cresset_protocol::ids::UnixSeconds;
+use parking_lot::Mutex;
+
+use crate::config::ProviderConfig;
+use crate::openpgp::SigningKey;
+
+/// The state of the provider's routes.
+pub(crate) struct Provider {
+    pub(crate) config: ProviderConfig,
+    hub: HubInfo,
+    /// The metadata follows from the configuration, so it has not changed since.
+    started: UnixSeconds,
+    access: Arc<Access>,
+    secrets: KeyValues,
+    key: Mutex<Option<Arc<SigningKey>>>,
+}
+
+impl Provider {
+    pub(crate) fn new(context: &GatewayContext, config: ProviderConfig) -> Self {
+        Self {
+            config,
+            hub: context.hub.clone(),
+            started: context.hub.now(),
+            access: context.access.clone(),
+            secrets: context.storage.key_values("csaf/provider/").encrypted(),
+            key: Mutex::default(),
+        }
+    }
+
+    fn name(&self) -> String {
+        self.config.name.clone().unwrap_or_else(|| self.hub.name())
+    }
+
+    fn domain(&self) -> String {
+        self.hub.domain().unwrap_or_else(|| "hub.invalid".to_owned())
+    }
+
+    fn contact(&self) -> String {
+        self.config.contact.as_ref().map_or_else(|| format!("mailto:security@{}", self.domain()), ToString::to_string)
+    }
+}

@@ -1,0 +1,228 @@
+//! The provider's routes.
+//!
+//! `/csaf/` always needs an account and has every label. So has `/.well-known/`, until the operator opens it to the public: then it has
+//! TLP:CLEAR alone, for everybody alike.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{FromRequestParts, Path, Query, State};
+use axum::http::request::Parts;
+use axum::http::uri::Authority;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::{Caller, HttpError, read_as, read_as_public};
+use cresset_hub::access::{Reader, Term};
+use cresset_interop::csaf::CSAF_MEDIA_TYPE;
+use cresset_interop::observable::{CveId, Sought};
+use cresset_policy::Surface;
+use cresset_protocol::object::marking::Tlp;
+use serde::Deserialize;
+use tokio::time::Instant;
+use utoipa::IntoParams;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::entry::{Catalogue, DIRECTORIES};
+use super::{Provider, listings};
+
+const PROTECTED: &str = "/csaf";
+const WELL_KNOWN: &str = "/.well-known/csaf";
+
+type Shared = State<Arc<Provider>>;
+
+pub(crate) fn for_accounts(is_public: bool) -> OpenApiRouter<Arc<Provider>> {
+    let routes = OpenApiRouter::new().routes(routes!(search)).routes(routes!(protected));
+    if is_public { routes } else { routes.routes(routes!(well_known)).routes(routes!(security_txt)) }
+}
+
+pub(crate) fn for_anybody(is_public: bool) -> OpenApiRouter<Arc<Provider>> {
+    let routes = OpenApiRouter::new();
+    if is_public { routes.routes(routes!(public)).routes(routes!(public_security_txt)) } else { routes }
+}
+
+/// Scheme and authority for the links in a response.
+struct Origin(String);
+
+impl FromRequestParts<Arc<Provider>> for Origin {
+    type Rejection = HttpError;
+
+    async fn from_request_parts(parts: &mut Parts, provider: &Arc<Provider>) -> Result<Self, HttpError> {
+        if let Some(url) = &provider.config.url {
+            return Ok(Self(url.as_str().trim_end_matches('/').to_owned()));
+        }
+        let host = parts.headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        let host = parts.uri.authority().cloned().or(host).map_or_else(|| provider.domain(), |host| host.to_string());
+        Ok(Self(format!("https://{host}")))
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct Search {
+    /// A CVE ID.
+    cve: Option<String>,
+    /// The whole name of a product, family or vendor, a CPE, or a package URL. Letter case does not matter.
+    product: Option<String>,
+}
+
+/// Advisories by CVE and product, as a ROLIE feed.
+#[utoipa::path(get, path = "/csaf/advisories", tag = "CSAF", params(Search),
+    responses((status = 200, description = "The advisories that meet all conditions, the latest change first.")))]
+async fn search(
+    State(provider): Shared,
+    caller: Caller,
+    Origin(origin): Origin,
+    query: Result<Query<Search>, QueryRejection>,
+) -> Result<Response, HttpError> {
+    let Query(Search { cve, product }) = query.map_err(|error| HttpError::bad_request(error.body_text()))?;
+    if cve.as_ref().is_some_and(|cve| CveId::read(cve.trim()).is_none()) {
+        return Err(HttpError::bad_request("Invalid `cve`: expected an ID such as CVE-2026-12345."));
+    }
+    let terms: Vec<_> = [cve, product].iter().flatten().map(|text| vec![Term::Value(Sought::read(text))]).collect();
+    let started = Instant::now();
+    let response = read(provider, Some(caller), move |_, catalogue| {
+        let entries = if terms.is_empty() { catalogue.all()? } else { catalogue.matching(terms)? };
+        Ok(Json(listings::feed(&format!("{origin}{PROTECTED}"), "advisories", "Advisories", &entries)).into_response())
+    });
+    let response = response.await;
+    pad_search(started).await;
+    response
+}
+
+/// A file of the CSAF provider, as this account may see it.
+///
+/// The files are `provider-metadata.json`, `openpgp.asc` and, in each of the directories `white`, `green`, `amber` and `amber-strict`:
+/// `csaf-feed-tlp-DIRECTORY.json`, `index.txt`, `changes.csv`, and `YEAR/NAME.json` with `.sha256`, `.sha512` and `.asc`. An advisory
+/// is in the directory of the strictest part that is shown.
+#[utoipa::path(get, path = "/csaf/{*file}", tag = "CSAF", params(("file" = String, Path, description = "The path of the file.")),
+    responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
+async fn protected(
+    State(provider): Shared,
+    caller: Caller,
+    Origin(origin): Origin,
+    Path(file): Path<String>,
+) -> Result<Response, HttpError> {
+    serve(provider, Some(caller), format!("{origin}{PROTECTED}"), file).await
+}
+
+/// The same files as under `/csaf/`.
+///
+/// With `public = true` in `[csaf_provider]`, this route needs no account and serves TLP:CLEAR alone.
+#[utoipa::path(get, path = "/.well-known/csaf/{*file}", tag = "CSAF",
+    params(("file" = String, Path, description = "The path of the file.")),
+    responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
+async fn well_known(
+    State(provider): Shared,
+    caller: Caller,
+    Origin(origin): Origin,
+    Path(file): Path<String>,
+) -> Result<Response, HttpError> {
+    serve(provider, Some(caller), format!("{origin}{WELL_KNOWN}"), file).await
+}
+
+/// The files of the CSAF provider for TLP:CLEAR.
+#[utoipa::path(get, path = "/.well-known/csaf/{*file}", tag = "CSAF", security(()),
+    params(("file" = String, Path, description = "The path of the file.")),
+    responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
+async fn public(
+    State(provider): Shared,
+    Origin(origin): Origin,
+    Path(file): Path<String>,
+) -> Result<Response, HttpError> {
+    serve(provider, None, format!("{origin}{WELL_KNOWN}"), file).await
+}
+
+/// The security contact, and where the CSAF provider is.
+///
+/// With `public = true` in `[csaf_provider]`, this route needs no account.
+#[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", responses((status = 200, description = "RFC 9116.")))]
+async fn security_txt(State(provider): Shared, Origin(origin): Origin) -> String {
+    provider.security_txt(&format!("{origin}{WELL_KNOWN}"))
+}
+
+/// The security contact, and where the CSAF provider is.
+#[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", security(()),
+    responses((status = 200, description = "RFC 9116.")))]
+async fn public_security_txt(provider: Shared, origin: Origin) -> String {
+    security_txt(provider, origin).await
+}
+
+async fn serve(
+    provider: Arc<Provider>,
+    caller: Option<Caller>,
+    base: String,
+    path: String,
+) -> Result<Response, HttpError> {
+    let started = Instant::now();
+    let response = read(provider, caller, move |provider, catalogue| {
+        let file = file(provider, catalogue, &base, &path)?;
+        file.ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, "The CSAF provider has no such file."))
+    });
+    let response = response.await;
+    if response.as_ref().is_err_and(HttpError::is_not_found) {
+        pad_latency(started).await;
+    }
+    response
+}
+
+/// Works on a blocking thread for an account, or for the public.
+async fn read(
+    provider: Arc<Provider>,
+    caller: Option<Caller>,
+    work: impl FnOnce(&Provider, &Catalogue<'_>) -> Result<Response, HttpError> + Send + 'static,
+) -> Result<Response, HttpError> {
+    let (access, ceiling) = (provider.access.clone(), if caller.is_some() { Tlp::AmberStrict } else { Tlp::Clear });
+    let work = move |reader: &Reader<'_>| {
+        let reader = reader.clone().of_format(CSAF_MEDIA_TYPE);
+        work(&provider, &Catalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })
+    };
+    let mut response = match caller {
+        Some(caller) => read_as(&access, caller, Surface::Csaf, work).await?,
+        None => read_as_public(&access, Surface::Csaf, work).await?,
+    };
+    // A withdrawn advisory must not live on in a proxy.
+    response.headers_mut().insert(header::CACHE_CONTROL, header::HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+fn file(provider: &Provider, catalogue: &Catalogue<'_>, base: &str, path: &str) -> Result<Option<Response>, HttpError> {
+    let typed = |media_type: &'static str, body: Vec<u8>| ([(header::CONTENT_TYPE, media_type)], body).into_response();
+    let Some((directory, inside)) = path.split_once('/') else {
+        return Ok(match path {
+            listings::METADATA => {
+                Some(Json(provider.metadata(base, &catalogue.key.fingerprint(), catalogue.ceiling)).into_response())
+            }
+            listings::KEY => {
+                let certificate = catalogue.key.certificate(&format!("CSAF provider {}", provider.domain()));
+                Some(typed("application/pgp-keys", certificate.into()))
+            }
+            _ => None,
+        });
+    };
+    let known = DIRECTORIES.iter().find(|(name, tlp, _)| *name == directory && *tlp <= catalogue.ceiling);
+    let Some((_, tlp, _)) = known else { return Ok(None) };
+    let entries = || catalogue.all().map(|all| all.into_iter().filter(|it| it.signed.tlp == *tlp).collect::<Vec<_>>());
+    Ok(match inside {
+        "index.txt" => Some(listings::index(&entries()?).into_response()),
+        "changes.csv" => Some(typed("text/csv", listings::changes(&entries()?).into())),
+        _ if inside == listings::feed_name(directory) => {
+            Some(Json(listings::feed(base, path, &format!("{tlp} advisories"), &entries()?)).into_response())
+        }
+        _ => {
+            let (advisory, suffix) = inside.split_at(inside.rfind(".json").map_or(0, |at| at + ".json".len()));
+            let Some(entry) = catalogue.find(directory, advisory)? else { return Ok(None) };
+            let checksum = |hash: &str| format!("{hash}  {}\n", advisory.rsplit('/').next().unwrap_or_default());
+            match suffix {
+                "" => catalogue.document(&entry)?.map(|document| typed("application/json", document)),
+                ".sha256" => Some(checksum(&entry.signed.sha256).into_response()),
+                ".sha512" => Some(checksum(&entry.signed.sha512).into_response()),
+                ".asc" => Some(typed("application/pgp-signature", entry.signed.signature.clone().into())),
+                _ => None,
+            }
+        }
+    })
+}

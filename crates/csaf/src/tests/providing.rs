@@ -1,0 +1,195 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_hub::access::{AccountId, Principal, Query};
+use cresset_hub::withdrawal::{Class, Order};
+use cresset_interop::Format;
+use cresset_interop::csaf::{CSAF_MEDIA_TYPE, CsafFormat};
+use cresset_policy::{Client, ClientKind, Surface};
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::{advisory, mounted, provider, revised};
+use crate::openpgp::{Certificate, verify};
+
+async fn publish(hub: &TestGateway, advisory: &Value) -> ObjectUuid {
+    let answer = hub.publish(CSAF_MEDIA_TYPE, advisory.to_string()).await;
+    ObjectUuid::parse_hyphenated(&answer.objects[0].uuid).unwrap()
+}
+
+fn withdraw(hub: &TestGateway, uuid: ObjectUuid) {
+    let order = Order { uuid, class: Class::Error, reason: "a mistake".into(), by: "test".into() };
+    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+}
+
+fn ids(feed: &Value) -> Vec<&str> {
+    feed["feed"]["entry"].as_array().unwrap().iter().map(|entry| entry["id"].as_str().unwrap()).collect()
+}
+
+/// Every advisory that another hub holds, as a person cleared for TLP:RED reads it.
+fn held_by(peer: &GatewayContext) -> String {
+    let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
+    let principal = Principal { account: AccountId::of_connector("test"), organisation: ObjectUuid([1; 16]), client };
+    let request = Arc::new(());
+    let reader = peer.access.reader(principal, Surface::Misp, Arc::downgrade(&request));
+    let shown = reader.scan(&Query::default()).filter_map(|handle| reader.open(&handle.unwrap()).unwrap());
+    shown.map(|shown| String::from_utf8(CsafFormat.rebuild(shown.view()).unwrap()).unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_reader_gets_its_labels_and_the_red_note_reaches_no_unnamed_hub() {
+    let hub = provider(true).await;
+    for (id, label) in [("W", "WHITE"), ("G", "GREEN"), ("A", "AMBER"), ("R", "RED")] {
+        publish(&hub, &advisory(id, label)).await;
+    }
+    let constituent = hub.account(AccountKind::Constituent, &[]);
+    let cleared = hub.account(AccountKind::Person, &[Right::Cleared]);
+    let readers = [
+        ("", "/.well-known/csaf", 1),
+        (&cleared, "/.well-known/csaf", 1),
+        (&constituent, "/csaf", 2),
+        (&cleared, "/csaf", 3),
+    ];
+    for (key, base, visible) in readers {
+        for (rank, (directory, name)) in
+            [("white", "w"), ("green", "g"), ("amber", "a"), ("red", "r")].into_iter().enumerate()
+        {
+            let file = hub.get(key, &format!("{base}/{directory}/2026/{name}.json")).await;
+            let index = hub.get(key, &format!("{base}/{directory}/index.txt")).await;
+            assert_eq!(file.status == StatusCode::OK, rank < visible, "{base} {directory}: {file:?}");
+            assert_eq!(index.text() == format!("2026/{name}.json\n"), rank < visible, "{base} {directory}: {index:?}");
+            assert!(!file.text().contains("red-canary"));
+        }
+    }
+    assert_eq!(hub.get("", "/csaf/white/index.txt").await.status, StatusCode::FORBIDDEN);
+    assert_eq!(hub.get("", "/.well-known/csaf/white/2026/g.json").await.status, StatusCode::NOT_FOUND);
+    let at_ee = held_by(&hub.peer("EE").await);
+    assert!(at_ee.contains("CVE-2026-990042") && !at_ee.contains("red-canary"), "{at_ee}");
+    assert_eq!(hub.files_containing("red-canary"), Vec::<std::path::PathBuf>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_public_by_default_and_the_key_survives_a_restart() {
+    let hub = provider(false).await;
+    let key = hub.account(AccountKind::Constituent, &[]);
+    publish(&hub, &advisory("W", "WHITE")).await;
+    for path in ["security.txt", "csaf/provider-metadata.json", "csaf/white/2026/w.json"] {
+        assert_eq!(hub.get("", &format!("/.well-known/{path}")).await.status, StatusCode::FORBIDDEN, "{path}");
+        assert_eq!(hub.get(&key, &format!("/.well-known/{path}")).await.status, StatusCode::OK, "{path}");
+    }
+    let certificates = Certificate::read_all(&hub.get(&key, "/csaf/openpgp.asc").await.body).unwrap();
+    let hub = mounted(hub.restart().await, false);
+    let (document, signature) =
+        (hub.get(&key, "/csaf/white/2026/w.json").await, hub.get(&key, "/csaf/white/2026/w.json.asc").await);
+    assert_eq!(verify(&document.body, &signature.body, &certificates, 0), Ok(()));
+    assert_eq!(hub.get(&key, "/csaf/white/changes.csv").await.text(), "\"2026/w.json\",\"2026-09-14T08:00:00Z\"\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn search_finds_by_cve_and_product_but_never_by_a_hidden_part() {
+    let hub = provider(false).await;
+    let key = hub.account(AccountKind::Constituent, &[]);
+    let mut two = advisory("TWO", "GREEN");
+    let mut hidden = two["vulnerabilities"][0].clone();
+    (hidden["cve"], hidden["title"]) = (json!("CVE-2026-990043"), json!("TLP:RED"));
+    hidden["notes"][0]["text"] = json!("Not yet known.");
+    two["vulnerabilities"].as_array_mut().unwrap().push(hidden);
+    two["document"]["title"] = json!("On CVE-2026-990043");
+    publish(&hub, &two).await;
+    for (query, expected) in [
+        ("cve=cve-2026-990042", &["TWO"][..]),
+        ("product=pump+controller&cve=CVE-2026-990042", &["TWO"]),
+        ("product=valve&cve=CVE-2026-990042", &[]),
+        ("cve=CVE-2026-990043", &[]),
+    ] {
+        assert_eq!(ids(&hub.get(&key, &format!("/csaf/advisories?{query}")).await.json()), expected, "{query}");
+    }
+    let shown = hub.get(&key, "/csaf/green/2026/two.json").await.text();
+    assert!(shown.contains("Withheld") && !shown.contains("990043"), "{shown}");
+    assert_eq!(hub.get(&key, "/csaf/advisories?cve=42").await.status, StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawn_or_restricted_advisory_looks_as_if_it_had_never_been_there() {
+    let hub = provider(true).await;
+    let answers = async || {
+        let mut answers = Vec::new();
+        for file in [
+            "csaf-feed-tlp-white.json",
+            "index.txt",
+            "changes.csv",
+            "2026/w.json",
+            "2026/w.json.sha512",
+            "2026/w.json.asc",
+        ] {
+            let reply = hub.get("", &format!("/.well-known/csaf/white/{file}")).await;
+            answers.push((reply.status, reply.text()));
+        }
+        answers
+    };
+    let absent = answers().await;
+    publish(&hub, &advisory("W", "WHITE")).await;
+    assert!(answers().await.iter().zip(&absent).all(|(now, before)| now.0 == StatusCode::OK && now != before));
+    publish(&hub, &revised(advisory("W", "GREEN"))).await;
+    assert_eq!(answers().await, absent);
+    let other = publish(&hub, &advisory("w", "WHITE")).await;
+    assert_ne!(answers().await, absent);
+    withdraw(&hub, other);
+    assert_eq!(answers().await, absent);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_publishers_with_one_id_get_two_files() {
+    let hub = provider(true).await;
+    let mut other = advisory("SAME", "WHITE");
+    other["document"]["publisher"]["namespace"] = json!("https://other.example");
+    publish(&hub, &advisory("SAME", "WHITE")).await;
+    publish(&hub, &other).await;
+    let mut namespaces = Vec::new();
+    for path in hub.get("", "/.well-known/csaf/white/index.txt").await.text().lines() {
+        let document = hub.get("", &format!("/.well-known/csaf/white/{path}")).await.json();
+        namespaces.push(document["document"]["publisher"]["namespace"].to_string());
+    }
+    assert!(matches!(&namespaces[..], [one, other] if one != other), "{namespaces:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_embargoed_advisory_is_released_and_served_when_its_date_comes() {
+    let hub = provider(true).await;
+    let own = hub.account(AccountKind::Organisation, &[]);
+    let embargoed = |id: &str, seconds: u64| {
+        let end = jiff::Timestamp::from_second((hub.context.hub.now().0 + seconds).try_into().unwrap()).unwrap();
+        let mut advisory = advisory(id, if id == "NAMED" { "AMBER" } else { "WHITE" });
+        advisory["document"]["notes"].as_array_mut().unwrap().pop();
+        advisory["document"]["distribution"]["text"] = json!(format!("cresset:not-before=\"{end}\""));
+        advisory
+    };
+    let due = [publish(&hub, &embargoed("SOON", 600)).await, publish(&hub, &embargoed("NAMED", 600)).await];
+    withdraw(&hub, publish(&hub, &embargoed("WITHDRAWN", 300)).await);
+    publish(&hub, &embargoed("POSTPONED", 600)).await;
+    publish(&hub, &revised(embargoed("POSTPONED", 86_400))).await;
+    let index =
+        async |hub: &TestGateway, key: &str, base: &str| hub.get(key, &format!("{base}/white/index.txt")).await.text();
+    assert_eq!(index(&hub, &own, "/csaf").await, "2026/postponed.json\n2026/soon.json\n");
+    assert_eq!(index(&hub, "", "/.well-known/csaf").await, "");
+    assert_eq!(held_by(&hub.peer("EE").await), "");
+
+    let hub = mounted(hub.restart().await, true);
+    hub.hub.pass(601);
+    assert_eq!(index(&hub, "", "/.well-known/csaf").await, "2026/soon.json\n");
+    let publisher = &hub.context.publisher;
+    let released = async {
+        let is_kept = |uuid| publisher.was_kept_local(publisher.known_versions(uuid).unwrap().last().unwrap()).unwrap();
+        while due.iter().any(is_kept) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), released).await.unwrap();
+    let at_lu = held_by(&hub.peer("LU").await);
+    assert!(at_lu.contains("SOON") && at_lu.contains("NAMED") && !at_lu.contains("POSTPONED"), "{at_lu}");
+    assert!(!at_lu.contains("WITHDRAWN"));
+}

@@ -1,0 +1,145 @@
+//! Releases objects when their embargo ends, for formats that [wait for it](cresset_interop::Format::waits_for_embargo).
+//!
+//! Such an object is stored at this hub alone, and that stored version is what goes out. So a newer version or a withdrawal stops it,
+//! and there is no second copy to erase.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_interop::{Parsed, fields};
+use cresset_policy::{Overrides, ReleaseAudit};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+use jiff::Timestamp;
+
+use super::{Outcome, Planned, PublishError, Publisher, execute, plan_as_marked};
+use crate::catalog::Query;
+use crate::log::is_kept;
+use crate::order::PublishOrder;
+
+/// Pause between two looks at the clock and the catalog.
+const PERIOD: Duration = Duration::from_secs(2);
+/// An object's time of storage is taken this long, at most, before it is in the catalog.
+const STORING_SECONDS_MAX: u64 = 60;
+
+/// The local objects that wait for the end of their embargo. After a restart they are found again in the catalog.
+#[derive(Default)]
+pub struct Embargoes {
+    ends: BTreeMap<ObjectUuid, UnixSeconds>,
+    scanned: u64,
+}
+
+/// For a plan that releases nothing: stores the object if it waits for its embargo, and says so.
+pub(super) fn keep(service: &Publisher, planned: &mut Planned) {
+    let object = &planned.parsed.object;
+    let end = object.marking.not_before.filter(|end| *end > service.log.now());
+    let Some(end) = end.filter(|_| service.format(Some(&object.media_type)).waits_for_embargo()) else { return };
+    planned.keep_at_home = true;
+    if let Some(obstacle) = &mut planned.obstacle {
+        let end = i64::try_from(end.0).ok().and_then(|end| Timestamp::from_second(end).ok()).unwrap_or(Timestamp::MAX);
+        obstacle.reason =
+            format!("it is under embargo until {end}; this hub keeps it, and releases it then as policy allows");
+        obstacle.command = None;
+    }
+}
+
+/// Releases each object when it is due.
+pub async fn run(service: Arc<Publisher>) {
+    let mut embargoes = Embargoes::default();
+    loop {
+        if let Err(error) = tokio::task::block_in_place(|| embargoes.pass(&service)) {
+            tracing::error!(%error, "objects under embargo cannot be read");
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+impl Embargoes {
+    /// Notes what was stored since the last pass, and releases what is due.
+    pub fn pass(&mut self, service: &Publisher) -> Result<(), StoreError> {
+        let now = service.log.now();
+        let stored = self.scanned.min(now.0).saturating_sub(STORING_SECONDS_MAX)..=u64::MAX;
+        let media_types = service.catalog.formats.media_types();
+        for media_type in media_types.filter(|media_type| service.format(Some(media_type)).waits_for_embargo()) {
+            let format = Some(media_type.to_owned());
+            let query = Query { format, origins: vec![service.me], stored: stored.clone(), ..Query::default() };
+            for record in service.catalog.scan(&query) {
+                let record = record?;
+                self.ends.extend(awaited(service, &record)?.map(|waiting| (record.object.uuid, waiting.end)));
+            }
+        }
+        self.scanned = now.0;
+        let due: Vec<_> = self.ends.iter().filter(|(_, end)| **end <= now).map(|(uuid, _)| *uuid).collect();
+        for uuid in due.iter().take_while(|_| service.check_ready().is_ok()) {
+            match release(service, uuid) {
+                Ok(true) => {}
+                Ok(false) => continue,
+                Err(error) if error.is_passing() => continue,
+                Err(error) => {
+                    tracing::error!(object = %uuid.hyphenated(), %error, "not released at the end of its embargo")
+                }
+            }
+            self.ends.remove(uuid);
+        }
+        Ok(())
+    }
+}
+
+/// A version that went to no hub, and was under embargo when it was published.
+struct Waiting {
+    end: UnixSeconds,
+    table: ReleaseAudit,
+    overrides: Option<Overrides>,
+}
+
+fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<Waiting>, StoreError> {
+    let summary = service.catalog.summary(record)?;
+    let Some(end) = summary.and_then(|summary| summary.classes.get(summary.container)?.not_before) else {
+        return Ok(None);
+    };
+    let Some(logged) = service.store.audit_part(&record.object.log, record.object.index)? else { return Ok(None) };
+    let table = ReleaseAudit::from_bytes(&logged.audit).ok();
+    let table = table.filter(|table| table.situation.now < end && table.groups_of_recipients().is_empty());
+    Ok(table.map(|table| Waiting { end, table, overrides: Overrides::of_record(&logged.audit) }))
+}
+
+/// Releases the current version as it was addressed. Returns whether that is settled, or must be tried again.
+fn release(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError> {
+    let record = service.catalog.current(uuid)?.live().filter(|record| record.origin == service.me);
+    let Some(waiting) = record.map_or(Ok(None), |record| awaited(service, &record))? else { return Ok(true) };
+    let Some((_, Some(view))) = service.local_version(uuid)? else { return Ok(true) };
+    let Some(object) = stored_object(service, &view, &waiting.table) else { return Ok(true) };
+    let order = PublishOrder::of(&waiting.table, waiting.overrides);
+    let mut plans = plan_as_marked(service, Parsed { object, warnings: Vec::new() }, &order)?;
+    plans.retain(|planned| !planned.plan.releases_nothing());
+    plans.iter_mut().for_each(|planned| planned.seed = view.seed().cloned());
+    match execute(service, plans, &order).into_iter().next() {
+        Some(Outcome::Published(published)) => Ok(is_kept(&published.answer)),
+        Some(Outcome::Refused(_, error)) => Err(error),
+        Some(Outcome::Unreleased(_)) | None => {
+            tracing::warn!(object = %uuid.hyphenated(), "its embargo has ended, but policy releases it to no hub");
+            Ok(true)
+        }
+    }
+}
+
+/// The object that a local version was made of, as it was marked then. `None` unless the view is complete.
+pub(crate) fn stored_object(service: &Publisher, view: &VerifiedView, table: &ReleaseAudit) -> Option<CtiObject> {
+    let share = view.share();
+    let schema = service.catalog.formats.schema(&share.media_type);
+    Some(CtiObject {
+        uuid: share.uuid,
+        version: share.version,
+        media_type: share.media_type.clone(),
+        kind: table.situation.object.kind,
+        source: fields::of_object(schema, view.units(), FieldRoles::CREATOR_ID),
+        marking: view.units().first()?.marking.clone(),
+        units: view.units().clone(),
+        native_digest: *view.native_digest()?,
+    })
+}

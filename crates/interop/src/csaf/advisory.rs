@@ -1,0 +1,91 @@
+//! What identifies an advisory, and what a provider lists of it.
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::CsafVersion;
+use super::validate::timestamp;
+use crate::format::ParseError;
+use crate::json::Value;
+
+/// The head of an advisory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Advisory {
+    /// The version of the standard.
+    pub standard: CsafVersion,
+    /// `publisher.namespace`.
+    pub namespace: String,
+    /// `tracking.id`.
+    pub id: String,
+    /// Its title.
+    pub title: String,
+    /// `tracking.initial_release_date`.
+    pub published: Timestamp,
+    /// The year in that date as it is written, which names its directory at a provider.
+    pub year: String,
+    /// `tracking.current_release_date`.
+    pub updated: Timestamp,
+    /// Its version as an object.
+    pub version: ObjectVersion,
+}
+
+impl Advisory {
+    /// Reads the head of a document.
+    ///
+    /// # Errors
+    /// A document without a publisher, an ID or release dates.
+    pub fn read(document: &Value<'_>) -> Result<Self, ParseError> {
+        let reason = "it lacks a publisher's namespace, a tracking ID or a release date";
+        document.get("document").and_then(Self::of_head).ok_or(ParseError::NotThisFormat { format: "CSAF", reason })
+    }
+
+    fn of_head(head: &Value<'_>) -> Option<Self> {
+        let text = |parent: &Value<'_>, key: &str| Some(parent.get(key)?.text()?.into_owned());
+        let tracking = head.get("tracking")?;
+        let published = text(tracking, "initial_release_date")?;
+        let updated = timestamp(&text(tracking, "current_release_date")?)?;
+        let revisions = tracking.get("revision_history")?.members();
+        let revisions: Vec<_> = revisions.filter_map(|revision| timestamp(&text(&revision, "date")?)).collect();
+        let latest = revisions.iter().copied().fold(updated, Timestamp::max);
+        // Revisions may share a date. Each takes two numbers, so that one is free for the notice that it is superseded.
+        let version = u64::try_from(latest.as_second()).unwrap_or(0) + 2 * (revisions.len() as u64).saturating_sub(1);
+        Some(Self {
+            standard: if text(head, "csaf_version")? == "2.1" { CsafVersion::V2_1 } else { CsafVersion::V2_0 },
+            namespace: text(head.get("publisher")?, "namespace")?,
+            id: text(tracking, "id")?,
+            title: text(head, "title")?,
+            published: timestamp(&published)?,
+            year: published.get(..4)?.to_owned(),
+            updated,
+            version: ObjectVersion(version),
+        })
+    }
+
+    /// Its identity as an object. The standard makes namespace and ID together unique, so every hub derives the same.
+    pub fn uuid(&self) -> ObjectUuid {
+        derived(&format!("csaf:advisory\n{}\n{}", self.namespace, self.id))
+    }
+}
+
+/// The name of the file for a tracking ID, without `.json` (CSAF 2.0, section 5.1).
+pub fn file_name(id: &str) -> String {
+    let mut name = String::new();
+    for c in id.to_lowercase().chars() {
+        if matches!(c, '+' | '-' | 'a'..='z' | '0'..='9') {
+            name.push(c);
+        } else if !name.ends_with('_') {
+            name.push('_');
+        }
+    }
+    name
+}
+
+/// The UUID of the unit that holds a tracking ID with this [`file_name`], by which the index finds the file.
+pub fn file_uuid(name: &str) -> ObjectUuid {
+    derived(&format!("csaf:file\n{name}"))
+}
+
+fn derived(name: &str) -> ObjectUuid {
+    ObjectUuid(Uuid::new_v5(&Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
+}

@@ -1,0 +1,17 @@
+//! CSAF 2.0 and 2.1 advisories, VEX included: validated, cut into units, and rebuilt as valid documents from any view.
+
+mod advisory;
+mod format;
+mod labels;
+mod repair;
+mod schema;
+#[cfg(test)]
+mod tests;
+mod units;
+mod validate;
+
+pub use advisory::{Advisory, file_name, file_uuid};
+pub use format::{CSAF_MEDIA_TYPE, CsafFormat, DOCUMENT_BYTES_MAX};
+pub use labels::{CsafLabels, CsafVersion, read_labels, write_labels};
+pub(crate) use labels::{is_csaf, read_document};
+pub use validate::{SCHEMA, Violation, validate};

@@ -1,0 +1,131 @@
+//! Cuts an advisory into units, and marks each.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+
+use super::advisory::{Advisory, file_name, file_uuid};
+use super::{CSAF_MEDIA_TYPE, labels};
+use crate::format::{ParseError, Parsed, Warning};
+use crate::json::Step::{Index, Key};
+use crate::json::{self, Part, Step, Value};
+use crate::labels::{Reading, Stated};
+
+/// Parts whose labels are reported one by one.
+const WARNED_PARTS_MAX: usize = 50;
+
+/// The type of the items of a list that can be withheld one by one.
+fn item_type(list: &str) -> Option<&'static str> {
+    Some(match list {
+        "acknowledgments" => "acknowledgment",
+        "first_known_exploitation_dates" => "exploitation",
+        "flags" => "flag",
+        "ids" => "id",
+        "involvements" => "involvement",
+        "metrics" | "scores" => "score",
+        "notes" => "note",
+        "references" => "reference",
+        "remediations" => "remediation",
+        "threats" => "threat",
+        _ => return None,
+    })
+}
+
+/// Members whose labels do not count for what contains them.
+fn is_apart(key: &str) -> bool {
+    item_type(key).is_some() || matches!(key, "vulnerabilities" | "distribution" | "revision_history")
+}
+
+pub(super) fn parse(document: &Value<'_>) -> Result<Parsed, ParseError> {
+    let advisory = Advisory::read(document)?;
+    let mut warnings = Vec::new();
+    let stated = document.get("document").map(|head| labels::stated(head, &mut warnings)).unwrap_or_default();
+    // Everything else refers to the head and the product tree, so a label in them counts for the whole advisory.
+    let stated = with_labels_in(document, &stated, "advisory", &mut warnings);
+    let marking = stated.marking()?;
+
+    // By place, because the rule may be asked twice.
+    let mut of_parts: BTreeMap<String, Vec<Warning>> = BTreeMap::new();
+    let mut labelled = |path: &[Step<'_>], value: &Value<'_>| -> Result<Marking, ParseError> {
+        let (place, mut found) = (format!("part ({})", pointer(path)), Vec::new());
+        let own = with_labels_in(value, &stated, &place, &mut found).marking()?;
+        if !found.is_empty() && of_parts.len() < WARNED_PARTS_MAX {
+            of_parts.insert(place, found);
+        }
+        // Units share the memory of equal markings.
+        Ok(marking.merge(&own))
+    };
+    let container = Part::new(UnitKind::Container, "advisory", marking.clone()).with_uuid(advisory.uuid());
+    let units = json::cut(document, container, |path, value| {
+        let plain = |kind, type_name: &str| Part::new(kind, type_name, marking.clone());
+        Ok(match path {
+            [Key("document"), Key("tracking"), Key("id")] => {
+                Some(plain(UnitKind::Attribute, "advisory-id").with_uuid(file_uuid(&file_name(&advisory.id))))
+            }
+            [Key("document"), Key("tracking"), Key("revision_history"), Index(_), Key("summary")] => {
+                Some(Part::new(UnitKind::Other, "revision", labelled(path, value)?))
+            }
+            [Key("document"), Key(list), Index(_)] | [Key("vulnerabilities"), Index(_), Key(list), Index(_)] => {
+                let part = |name| Ok::<_, ParseError>(Part::new(UnitKind::Other, name, labelled(path, value)?));
+                item_type(list).map(part).transpose()?
+            }
+            [Key("vulnerabilities"), Index(_)] => Some(Part::new(UnitKind::Object, "finding", labelled(path, value)?)),
+            [Key("vulnerabilities"), Index(_), Key("cve")] => Some(plain(UnitKind::Attribute, "vulnerability")),
+            [Key("vulnerabilities"), Index(_), Key("product_status"), Key(_)] => Some(plain(UnitKind::Other, "status")),
+            [Key("product_tree"), inside @ ..] => in_product_tree(inside, value).map(|(kind, name)| plain(kind, name)),
+            [Key("document" | "vulnerabilities")] => None,
+            // With `$schema` in the container, detectors could only withhold its `document` as a whole.
+            [Key(_)] => Some(plain(UnitKind::Other, "member")),
+            _ => None,
+        })
+    })?;
+    warnings.extend(of_parts.into_values().flatten());
+    let object = CtiObject {
+        uuid: advisory.uuid(),
+        version: advisory.version,
+        media_type: CSAF_MEDIA_TYPE.to_owned(),
+        kind: ObjectKind::Intelligence,
+        source: Some(advisory.namespace),
+        marking,
+        units,
+        native_digest: NATIVE.digest(&[document.raw.as_bytes()]),
+    };
+    Ok(Parsed { object, warnings })
+}
+
+/// Names, CPEs and package URLs are attributes, so that search finds them.
+fn in_product_tree(path: &[Step<'_>], value: &Value<'_>) -> Option<(UnitKind, &'static str)> {
+    Some(match path {
+        [] => (UnitKind::Other, "product-tree"),
+        [.., Key("branches"), Index(_)] => match value.get("category").and_then(Value::text).as_deref() {
+            Some("vendor") => (UnitKind::Attribute, "vendor"),
+            Some("product_family" | "product_name") => (UnitKind::Attribute, "product"),
+            Some("host_name") => (UnitKind::Object, "host"),
+            _ => (UnitKind::Object, "branch"),
+        },
+        [.., Key("product" | "full_product_name")] | [Key("full_product_names"), Index(_)] => {
+            (UnitKind::Attribute, "product")
+        }
+        [.., Key("cpe")] => (UnitKind::Attribute, "cpe"),
+        [.., Key("purl")] | [.., Key("purls"), Index(_)] => (UnitKind::Attribute, "purl"),
+        [Key("product_groups"), Index(_)] => (UnitKind::Object, "product-group"),
+        [Key("relationships" | "product_paths"), Index(_)] => (UnitKind::Object, "relationship"),
+        _ => return None,
+    })
+}
+
+fn with_labels_in(value: &Value<'_>, around: &Stated, place: &str, warnings: &mut Vec<Warning>) -> Stated {
+    let mut reading = Reading::new(place, warnings);
+    labels::read_texts(value, is_apart, around.tlp.max(around.floor).unwrap_or(Tlp::Clear), &mut reading);
+    around.and(&reading.finish())
+}
+
+fn pointer(path: &[Step<'_>]) -> String {
+    let step = |step: &Step<'_>| match step {
+        Key(key) => format!("/{key}"),
+        Index(index) => format!("/{index}"),
+    };
+    path.iter().map(step).collect()
+}

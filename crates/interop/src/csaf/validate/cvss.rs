@@ -1,0 +1,150 @@
+//! Tests 6.1.8 to 6.1.10: CVSS objects are well-formed, computed correctly, and agree with their vectors.
+
+use cvss::v3::Metric;
+use cvss::{v2, v3, v4};
+
+use super::Report;
+use super::node::Node;
+
+/// A property, its metric in the vector, and its values. A value is abbreviated by its first letter unless `=` says otherwise.
+type Property = (&'static str, &'static str, &'static str);
+
+const IMPACT: &str = "NONE LOW HIGH";
+const REQUIREMENT: &str = "LOW MEDIUM HIGH NOT_DEFINED";
+const V2_IMPACT: &str = "NONE PARTIAL COMPLETE";
+const V2: &[Property] = &[
+    ("accessVector", "AV", "NETWORK ADJACENT_NETWORK LOCAL"),
+    ("accessComplexity", "AC", "HIGH MEDIUM LOW"),
+    ("authentication", "Au", "MULTIPLE SINGLE NONE"),
+    ("confidentialityImpact", "C", V2_IMPACT),
+    ("integrityImpact", "I", V2_IMPACT),
+    ("availabilityImpact", "A", V2_IMPACT),
+    ("exploitability", "E", "UNPROVEN PROOF_OF_CONCEPT=POC FUNCTIONAL HIGH NOT_DEFINED"),
+    ("remediationLevel", "RL", "OFFICIAL_FIX=OF TEMPORARY_FIX=TF WORKAROUND UNAVAILABLE NOT_DEFINED"),
+    ("reportConfidence", "RC", "UNCONFIRMED=UC UNCORROBORATED=UR CONFIRMED NOT_DEFINED"),
+    ("collateralDamagePotential", "CDP", "NONE LOW LOW_MEDIUM=LM MEDIUM_HIGH=MH HIGH NOT_DEFINED"),
+    ("targetDistribution", "TD", "NONE LOW MEDIUM HIGH NOT_DEFINED"),
+];
+const REQUIREMENTS: &[Property] = &[
+    ("confidentialityRequirement", "CR", REQUIREMENT),
+    ("integrityRequirement", "IR", REQUIREMENT),
+    ("availabilityRequirement", "AR", REQUIREMENT),
+];
+/// From version 3 on, each base metric also has a modified form.
+const V3_BASE: &[Property] = &[
+    ("attackVector", "AV", "NETWORK ADJACENT_NETWORK LOCAL PHYSICAL"),
+    ("attackComplexity", "AC", "HIGH LOW"),
+    ("privilegesRequired", "PR", IMPACT),
+    ("userInteraction", "UI", "NONE REQUIRED"),
+    ("scope", "S", "UNCHANGED CHANGED"),
+    ("confidentialityImpact", "C", IMPACT),
+    ("integrityImpact", "I", IMPACT),
+    ("availabilityImpact", "A", IMPACT),
+];
+const V3: &[Property] = &[
+    ("exploitCodeMaturity", "E", "UNPROVEN PROOF_OF_CONCEPT FUNCTIONAL HIGH NOT_DEFINED"),
+    ("remediationLevel", "RL", "OFFICIAL_FIX TEMPORARY_FIX WORKAROUND UNAVAILABLE NOT_DEFINED"),
+    ("reportConfidence", "RC", "UNKNOWN REASONABLE CONFIRMED NOT_DEFINED"),
+];
+const V4_BASE: &[Property] = &[
+    ("attackVector", "AV", "NETWORK ADJACENT LOCAL PHYSICAL"),
+    ("attackComplexity", "AC", "HIGH LOW"),
+    ("attackRequirements", "AT", "NONE PRESENT"),
+    ("privilegesRequired", "PR", IMPACT),
+    ("userInteraction", "UI", "NONE PASSIVE ACTIVE"),
+    ("vulnConfidentialityImpact", "VC", IMPACT),
+    ("vulnIntegrityImpact", "VI", IMPACT),
+    ("vulnAvailabilityImpact", "VA", IMPACT),
+];
+const V4: &[Property] = &[
+    ("subConfidentialityImpact", "SC", IMPACT),
+    ("subIntegrityImpact", "SI", IMPACT),
+    ("subAvailabilityImpact", "SA", IMPACT),
+    ("modifiedSubConfidentialityImpact", "MSC", "NEGLIGIBLE LOW HIGH NOT_DEFINED"),
+    ("modifiedSubIntegrityImpact", "MSI", "NEGLIGIBLE LOW HIGH SAFETY NOT_DEFINED"),
+    ("modifiedSubAvailabilityImpact", "MSA", "NEGLIGIBLE LOW HIGH SAFETY NOT_DEFINED"),
+    ("exploitMaturity", "E", "UNREPORTED PROOF_OF_CONCEPT ATTACKED NOT_DEFINED"),
+    ("Safety", "S", "NEGLIGIBLE PRESENT NOT_DEFINED"),
+    ("Automatable", "AU", "NO YES NOT_DEFINED"),
+    ("Recovery", "R", "AUTOMATIC USER IRRECOVERABLE NOT_DEFINED"),
+    ("valueDensity", "V", "DIFFUSE CONCENTRATED NOT_DEFINED"),
+    ("vulnerabilityResponseEffort", "RE", "LOW MODERATE HIGH NOT_DEFINED"),
+    ("providerUrgency", "U", "CLEAR=Clear GREEN=Green AMBER=Amber RED=Red NOT_DEFINED"),
+];
+
+/// `key` is `cvss_v2`, `cvss_v3` or `cvss_v4`.
+pub(super) fn check(key: &str, object: &Node<'_>, report: &mut Report) {
+    let (vector, version) = (object.text_at("vectorString"), object.text_at("version"));
+    let has_prefix = vector.starts_with(&format!("CVSS:{version}/"));
+    let (scores, base, others) = match (key, &*version) {
+        ("cvss_v2", "2.0") => (scores_v2(&vector), &[][..], V2),
+        ("cvss_v3", "3.0" | "3.1") => (scores_v3(&vector).filter(|_| has_prefix), V3_BASE, V3),
+        ("cvss_v4", "4.0") => (vector.parse::<v4::Vector>().ok().map(|it| vec![it.score().value()]), V4_BASE, V4),
+        _ => return report.add("6.1.8", object, "lacks a `version` that fits its key"),
+    };
+    let Some(scores) = scores else { return report.add("6.1.8", object, "lacks a valid `vectorString`") };
+    report.require(object.has("baseScore"), "6.1.8", object, "lacks `baseScore`");
+    report.require(key == "cvss_v2" || object.has("baseSeverity"), "6.1.8", object, "lacks `baseSeverity`");
+    if key == "cvss_v4" {
+        for (name, member) in object.members().filter(|(name, _)| !name.starts_with("base")) {
+            let is_score = name.ends_with("Score") || name.ends_with("Severity");
+            report.require(!is_score, "6.1.8", &member, "CVSS 4.0 has only `baseScore` and `baseSeverity`");
+        }
+    }
+    for (kind, score) in ["base", "temporal", "environmental"].into_iter().zip(scores) {
+        if let Some(stated) = object.get(&format!("{kind}Score"))
+            && !stated.number().is_some_and(|stated| (stated - score).abs() < 0.001)
+        {
+            report.add("6.1.9", &stated, format!("the vector gives {score:.1}"));
+        }
+        let severity = v3::Score::new(score).severity().as_str().to_uppercase();
+        if let Some(stated) =
+            object.get(&format!("{kind}Severity")).filter(|it| key != "cvss_v2" && it.text() != severity)
+        {
+            report.add("6.1.9", &stated, format!("the vector gives {severity}"));
+        }
+    }
+    for (property, metric, values) in base.iter().chain(others).chain(REQUIREMENTS) {
+        check_property(object, &vector, (property, metric, values), report);
+    }
+    for (property, metric, values) in base {
+        let (first, rest) = property.split_at(1);
+        let modified = format!("modified{}{rest}", first.to_uppercase());
+        check_property(object, &vector, (&modified, &format!("M{metric}"), &format!("{values} NOT_DEFINED")), report);
+    }
+}
+
+fn check_property(
+    object: &Node<'_>,
+    vector: &str,
+    (property, metric, values): (&str, &str, &str),
+    report: &mut Report,
+) {
+    let Some(stated) = object.get(property) else { return };
+    let mut values = values.split(' ').map(|value| value.split_once('=').unwrap_or((value, value.split_at(1).0)));
+    let Some((name, code)) = values.find(|(name, _)| *name == stated.text()) else {
+        return report.add("6.1.8", &stated, "is not a value of this metric");
+    };
+    let in_vector = vector.split('/').find_map(|part| part.strip_prefix(metric)?.strip_prefix(':'));
+    let agrees = match (name, in_vector) {
+        ("NOT_DEFINED", Some(found)) => matches!(found, "X" | "ND"),
+        (_, Some(found)) => found == code,
+        // CSAF 2.0 is read as its reference validator reads it: a metric that the vector omits contradicts nothing.
+        (_, None) => name == "NOT_DEFINED" || !report.is_2_1(),
+    };
+    report.require(agrees, "6.1.10", &stated, "contradicts the vector");
+}
+
+/// Base, temporal and environmental score.
+fn scores_v2(vector: &str) -> Option<Vec<f64>> {
+    let vector: v2::Vector = vector.parse().ok()?;
+    Some([vector.score(), vector.temporal_score(), vector.environmental_score()].map(v2::Score::value).into())
+}
+
+fn scores_v3(vector: &str) -> Option<Vec<f64>> {
+    let vector: v3::Vector = vector.parse().ok()?;
+    let factors = [vector.e.map(|it| it.score()), vector.rl.map(|it| it.score()), vector.rc.map(|it| it.score())];
+    let temporal = factors.into_iter().flatten().fold(vector.score().value(), |score, factor| score * factor);
+    let temporal = v3::Score::new(temporal).roundup_for_version(vector.minor_version);
+    Some([vector.score(), temporal, vector.environmental_score()].map(v3::Score::value).into())
+}

@@ -1,0 +1,72 @@
+//! Mandatory tests of the document's own properties.
+
+use language_tags::LanguageTag;
+
+use super::node::Node;
+use super::{Report, syntax};
+
+/// Categories of the profiles, without `csaf_`. CSAF 2.0 has the first four.
+const PROFILES: [&str; 7] = [
+    "informational_advisory",
+    "security_advisory",
+    "security_incident_response",
+    "vex",
+    "deprecated_security_advisory",
+    "superseded",
+    "withdrawn",
+];
+
+pub(super) fn check(root: &Node<'_>, report: &mut Report) {
+    let Some(document) = root.get("document") else { return };
+    for language in [document.get("lang"), document.get("source_lang")].iter().flatten() {
+        let exists = LanguageTag::parse(&language.text()).is_ok_and(|tag| tag.is_valid());
+        report.require(exists, "6.1.12", language, "this language tag is not registered");
+    }
+    match document.get("source_lang") {
+        Some(source) => {
+            let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
+            report.require(!is_same, "6.1.28", &source, "equals the language of the document");
+        }
+        None => {
+            let is_translator = document.is("publisher/category", "translator");
+            report.require(!is_translator, "6.1.15", &document, "a translator must state `source_lang`");
+        }
+    }
+    document.get("category").iter().for_each(|category| check_category(category, report));
+    if report.is_2_1() {
+        document.get("distribution/sharing_group").iter().for_each(|group| check_group(&document, group, report));
+        for licence in document.all("license_expression") {
+            let is_valid = syntax::is_licence_expression(&licence.text());
+            report.require(is_valid, "6.1.54", &licence, "invalid SPDX licence expression");
+        }
+    }
+}
+
+fn check_category(category: &Node<'_>, report: &mut Report) {
+    let text = category.text();
+    let profiles = || PROFILES.iter().take(if report.is_2_1() { PROFILES.len() } else { 4 });
+    if text.strip_prefix("csaf_").is_some_and(|name| name == "base" || profiles().any(|it| *it == name)) {
+        return;
+    }
+    let letters = |text: &str| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+    let name = letters(&text);
+    let is_reserved = text.to_lowercase().starts_with("csaf_")
+        || profiles().any(|profile| letters(profile) == name.strip_prefix("csaf").unwrap_or(&name));
+    report.require(!is_reserved, "6.1.26", category, "this name is reserved for a profile");
+}
+
+fn check_group(document: &Node<'_>, group: &Node<'_>, report: &mut Report) {
+    let consists_of = |digit: char| group.text_at("id").chars().all(|c| c == digit || c == '-');
+    let (is_public, is_nobody) = (consists_of('f'), consists_of('0'));
+    let is_clear = document.is("distribution/tlp/label", "CLEAR");
+    report.require(is_clear || !is_public, "6.1.38", group, "the Max UUID needs the label CLEAR");
+    let fits_clear = is_public || is_nobody && document.is("tracking/status", "draft");
+    report.require(!is_clear || fits_clear, "6.1.39", group, "the label CLEAR needs the Max UUID");
+    for (applies, name) in [(is_public, "Public"), (is_nobody, "No sharing allowed")] {
+        match (applies, group.is("name", name)) {
+            (false, true) => report.add("6.1.40", group, format!("the name `{name}` is reserved")),
+            (true, false) => report.add("6.1.41", group, format!("this group must have the name `{name}`")),
+            _ => {}
+        }
+    }
+}

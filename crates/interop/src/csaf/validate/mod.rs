@@ -1,0 +1,86 @@
+//! Validation of CSAF 2.0 and 2.1: the structure that the JSON schemas demand, then the mandatory tests of section 6.1.
+//!
+//! Tests that need a registry which does not ship with the hub are partial or absent: see `protocol-spec/04-object.md`.
+
+mod cvss;
+mod cwe;
+mod document;
+mod node;
+mod products;
+mod profiles;
+mod shape;
+mod structure;
+mod syntax;
+mod tracking;
+mod vulnerabilities;
+
+use std::fmt;
+
+use super::CsafVersion;
+use crate::json::Value;
+use node::Node;
+pub(super) use syntax::timestamp;
+
+/// Violations that are collected of one document.
+const VIOLATIONS_MAX: usize = 100_000;
+
+/// What [`Violation::test`] is for a departure from the JSON schema.
+pub const SCHEMA: &str = "schema";
+
+/// One way in which a document departs from the standard. It quotes nothing of the document but the keys in its pointer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The number of the mandatory test, such as `6.1.27.9`, or [`SCHEMA`].
+    pub test: &'static str,
+    /// The JSON pointer of the value at fault; for a missing member, that of its object.
+    pub pointer: String,
+    /// What is wrong.
+    pub message: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if self.test == SCHEMA { "" } else { "test " };
+        let place = if self.pointer.is_empty() { "the top level" } else { &self.pointer };
+        write!(f, "{kind}{} at {place}: {}", self.test, self.message)
+    }
+}
+
+/// Collects the violations of one document.
+struct Report {
+    version: CsafVersion,
+    violations: Vec<Violation>,
+}
+
+impl Report {
+    fn add(&mut self, test: &'static str, at: &Node<'_>, message: impl Into<String>) {
+        if self.violations.len() < VIOLATIONS_MAX {
+            self.violations.push(Violation { test, pointer: at.pointer.clone(), message: message.into() });
+        }
+    }
+
+    fn require(&mut self, holds: bool, test: &'static str, at: &Node<'_>, message: &str) {
+        if !holds {
+            self.add(test, at, message);
+        }
+    }
+
+    fn is_2_1(&self) -> bool {
+        self.version == CsafVersion::V2_1
+    }
+}
+
+/// The violations of a document from [`json::parse`](crate::json::parse), those of the schema first. None if it is valid.
+pub fn validate(document: &Value<'_>) -> Vec<Violation> {
+    let root = Node::root(document);
+    let version = if root.is("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
+    let mut report = Report { version, violations: Vec::new() };
+    structure::ROOT.check(&root, &mut report);
+    let tree = products::Tree::check(&root, &mut report);
+    document::check(&root, &mut report);
+    let released = tracking::check(&root, &mut report);
+    vulnerabilities::check(&root, &tree, released, &mut report);
+    profiles::check(&root, &tree, &mut report);
+    report.require(!tree.is_exhausted(), "limit", &root, "its product groups expand to too many products");
+    report.violations
+}

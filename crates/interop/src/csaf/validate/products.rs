@@ -1,0 +1,227 @@
+//! Mandatory tests of the product tree, and of the references to it.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::{HashMap, HashSet};
+
+use super::node::Node;
+use super::{Report, syntax};
+
+/// Product IDs that the groups of one document may expand to: many statements about a large group cost their product.
+const EXPANSIONS_MAX: usize = 1 << 24;
+/// Nested branches that CSAF 2.1 allows.
+const BRANCH_DEPTH_MAX: usize = 30;
+
+/// Where statements name products and groups.
+const STATEMENTS: [&str; 8] = [
+    "document/notes/*",
+    "vulnerabilities/*/first_known_exploitation_dates/*",
+    "vulnerabilities/*/flags/*",
+    "vulnerabilities/*/ids/*",
+    "vulnerabilities/*/involvements/*",
+    "vulnerabilities/*/notes/*",
+    "vulnerabilities/*/remediations/*",
+    "vulnerabilities/*/threats/*",
+];
+/// Other references to products, outside relationships.
+const REFERENCES: [&str; 4] = [
+    "product_tree/product_groups/*/product_ids/*",
+    "vulnerabilities/*/metrics/*/products/*",
+    "vulnerabilities/*/product_status/*/*",
+    "vulnerabilities/*/scores/*/products/*",
+];
+/// References inside a relationship of CSAF 2.0 or a product path of 2.1.
+const COMPONENTS: [&str; 4] = [
+    "product_reference",
+    "relates_to_product_reference",
+    "beginning_product_reference",
+    "subpaths/*/next_product_reference",
+];
+
+pub(super) type Ids<'a> = HashSet<Cow<'a, str>>;
+
+/// The product groups of a document.
+pub(super) struct Tree<'a> {
+    groups: HashMap<Cow<'a, str>, Vec<Cow<'a, str>>>,
+    expansions: Cell<usize>,
+}
+
+impl<'a> Tree<'a> {
+    pub(super) fn check(root: &Node<'a>, report: &mut Report) -> Self {
+        let mut products = Vec::new();
+        for branch in root.all("product_tree/branches/*") {
+            check_branch(&branch, &mut Vec::new(), &mut products, report);
+        }
+        let composed = [root.all("product_tree/relationships/*"), root.all("product_tree/product_paths/*")].concat();
+        products.extend(root.all("product_tree/full_product_names/*"));
+        products.extend(composed.iter().filter_map(|it| it.get("full_product_name")));
+        let mut defined = Ids::new();
+        for product in &products {
+            for id in product.all("product_id") {
+                report.require(defined.insert(id.text()), "6.1.2", &id, "this product ID is already defined");
+            }
+            product.get("product_identification_helper").iter().for_each(|helper| check_helper(helper, report));
+        }
+        check_cycles(&composed, report);
+
+        let mut groups = HashMap::new();
+        for group in root.all("product_tree/product_groups/*") {
+            let Some(id) = group.get("group_id") else { continue };
+            let members = group.all("product_ids/*").iter().map(Node::text).collect();
+            report.require(
+                groups.insert(id.text(), members).is_none(),
+                "6.1.5",
+                &id,
+                "this group ID is already defined",
+            );
+        }
+        let statements: Vec<_> = STATEMENTS.iter().flat_map(|path| root.all(path)).collect();
+        let references = (REFERENCES.iter().flat_map(|path| root.all(path)))
+            .chain(statements.iter().flat_map(|statement| statement.all("product_ids/*")))
+            .chain(composed.iter().flat_map(components));
+        for id in references {
+            report.require(
+                defined.contains(&id.text()),
+                "6.1.1",
+                &id,
+                "the product tree does not define this product ID",
+            );
+        }
+        for id in statements.iter().flat_map(|statement| statement.all("group_ids/*")) {
+            report.require(
+                groups.contains_key(&id.text()),
+                "6.1.4",
+                &id,
+                "the product tree does not define this group ID",
+            );
+        }
+        Self { groups, expansions: Cell::new(0) }
+    }
+
+    /// The products that a statement names, directly or through groups.
+    pub(super) fn products_of(&self, statement: &Node<'a>) -> Ids<'a> {
+        let mut products: Ids<'a> = statement.all("product_ids/*").iter().map(Node::text).collect();
+        for members in statement.all("group_ids/*").iter().filter_map(|id| self.groups.get(&id.text())) {
+            self.expansions.set(self.expansions.get().saturating_add(members.len()));
+            if !self.is_exhausted() {
+                products.extend(members.iter().cloned());
+            }
+        }
+        products
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.expansions.get() > EXPANSIONS_MAX
+    }
+}
+
+fn components<'a>(composed: &Node<'a>) -> Vec<Node<'a>> {
+    COMPONENTS.iter().flat_map(|path| composed.all(path)).collect()
+}
+
+/// `above` holds the categories of the branches that lead here.
+fn check_branch<'a>(
+    branch: &Node<'a>,
+    above: &mut Vec<Cow<'a, str>>,
+    products: &mut Vec<Node<'a>>,
+    report: &mut Report,
+) {
+    const RANGE_WORDS: [&str; 7] = ["after", "all", "before", "earlier", "later", "prior", "versions"];
+    let category = branch.text_at("category");
+    if let Some(name) = branch.get("name") {
+        let text = name.text().to_lowercase();
+        if category == "product_version" {
+            let is_range = text.contains(['<', '>']) || text.split_whitespace().any(|word| RANGE_WORDS.contains(&word));
+            report.require(!is_range, "6.1.31", &name, "a range needs the category product_version_range");
+        } else if category == "product_version_range" && report.is_2_1() {
+            check_range(&name, report);
+        }
+    }
+    if report.is_2_1() {
+        let is_above = |wanted: &str| above.iter().any(|known| known == wanted);
+        report.require(above.len() != BRANCH_DEPTH_MAX, "6.1.34", branch, "more than 30 branches are nested");
+        let is_stacked = category != "product_family" && is_above(&category);
+        report.require(!is_stacked, "6.1.57", branch, "a branch above it has the same category");
+        let is_mixed = category == "product_version" && is_above("product_version_range")
+            || category == "product_version_range" && is_above("product_version");
+        report.require(!is_mixed, "6.1.58", branch, "one path has both a version and a version range");
+    }
+    products.extend(branch.get("product"));
+    above.push(category);
+    for inner in branch.all("branches/*") {
+        check_branch(&inner, above, products, report);
+    }
+    above.pop();
+}
+
+/// The syntax of `vers:TYPE/CONSTRAINTS`, or of the constraints alone. Their order depends on the type, and is not checked.
+fn check_range(name: &Node<'_>, report: &mut Report) {
+    let text = name.text();
+    let constraints = match text.strip_prefix("vers:").map(|rest| rest.split_once('/')) {
+        Some(Some((_, "*") | ("", "all"))) => return,
+        Some(Some(("all" | "none", _))) => "",
+        Some(typed) => typed.unwrap_or_default().1,
+        None => &text,
+    };
+    let is_constraint = |constraint: &str| {
+        let version = [">=", "<=", "!=", ">", "<", "="].iter().find_map(|sign| constraint.strip_prefix(sign));
+        let version = version.unwrap_or(constraint);
+        !version.is_empty() && !version.contains(|c: char| c.is_whitespace() || "<>=*/".contains(c))
+    };
+    let is_valid = constraints.split('|').all(is_constraint);
+    report.require(is_valid, "6.1.50", name, "must be a range such as `vers:npm/>=2.0|<2.3` or `>=2.0|<2.3`");
+    let is_single = is_valid && !constraints.contains(['|', '<', '>', '!']);
+    report.require(!is_single, "6.1.59", name, "a single version needs the category product_version");
+}
+
+fn check_helper(helper: &Node<'_>, report: &mut Report) {
+    let purls = [helper.all("purl"), helper.all("purls/*")].concat();
+    let without_qualifiers = |purl: &Node<'_>| {
+        let text = purl.text();
+        let (rest, subpath) = text.split_once('#').unwrap_or((&text, ""));
+        format!("{}#{subpath}", rest.split('?').next().unwrap_or_default())
+    };
+    let first = purls.first().map(without_qualifiers);
+    for purl in &purls {
+        report.require(syntax::is_complete_purl(&purl.text()), "6.1.13", purl, "invalid package URL");
+        let is_same = Some(without_qualifiers(purl)) == first;
+        report.require(is_same, "6.1.42", purl, "the package URLs of a product may differ in their qualifiers only");
+    }
+    for file in helper.all("hashes/*") {
+        let mut seen = HashSet::new();
+        for algorithm in file.all("file_hashes/*/algorithm") {
+            report.require(seen.insert(algorithm.text()), "6.1.25", &algorithm, "the file already has such a hash");
+        }
+    }
+    if report.is_2_1() {
+        for (test, path) in [("6.1.43", "model_numbers/*"), ("6.1.44", "serial_numbers/*"), ("6.1.61", "skus/*")] {
+            for number in helper.all(path) {
+                let stars = number.text().replace("\\\\", "").replace("\\*", "").matches('*').count();
+                report.require(stars <= 1, test, &number, "has several unescaped `*`");
+            }
+        }
+    }
+}
+
+/// Resolves composed products whose components are resolved, until only those remain that depend on a cycle.
+fn check_cycles(composed: &[Node<'_>], report: &mut Report) {
+    let ids: Vec<_> = composed.iter().map(|it| it.text_at("full_product_name/product_id")).collect();
+    let numbers: HashMap<&str, usize> = ids.iter().map(AsRef::as_ref).zip(0..).collect();
+    let (mut users, mut unresolved) = (HashMap::<usize, Vec<usize>>::new(), Vec::new());
+    for (number, product) in composed.iter().enumerate() {
+        let needs: Vec<_> = components(product).iter().filter_map(|id| numbers.get(&*id.text()).copied()).collect();
+        needs.iter().for_each(|need| users.entry(*need).or_default().push(number));
+        unresolved.push(needs.len());
+    }
+    let mut ready: Vec<usize> = (0..composed.len()).filter(|number| unresolved.get(*number) == Some(&0)).collect();
+    while let Some(number) = ready.pop() {
+        for user in users.remove(&number).unwrap_or_default() {
+            let Some(count) = unresolved.get_mut(user) else { continue };
+            *count -= 1;
+            ready.extend((*count == 0).then_some(user));
+        }
+    }
+    for (product, count) in composed.iter().zip(unresolved) {
+        report.require(count == 0, "6.1.3", product, "the definition of this product is circular");
+    }
+}

@@ -1,0 +1,108 @@
+//! Test 6.1.27: what each profile demands.
+
+use super::Report;
+use super::node::Node;
+use super::products::{Ids, Tree};
+
+pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, report: &mut Report) {
+    let Some(document) = root.get("document") else { return };
+    let category = document.text_at("category");
+    match (&*category, report.is_2_1()) {
+        ("csaf_informational_advisory" | "csaf_security_incident_response", _) => {
+            let is_text = |it: &Node<'_>| matches!(&*it.text(), "description" | "details" | "general" | "summary");
+            let has_text = document.all("notes/*/category").iter().any(is_text);
+            report.require(has_text, "6.1.27.1", &document, "lacks a description, details, general or summary note");
+            let has_source = document.all("references/*").iter().any(|it| !it.is("category", "self"));
+            report.require(has_source, "6.1.27.2", &document, "lacks an external reference");
+            if category == "csaf_informational_advisory" {
+                forbid(root, "vulnerabilities", "6.1.27.3", report);
+            }
+        }
+        ("csaf_security_advisory" | "csaf_vex", _) | ("csaf_deprecated_security_advisory", true) => {
+            demand(root, "product_tree", "6.1.27.4", report);
+            demand(root, "vulnerabilities", "6.1.27.11", report);
+            for vulnerability in root.all("vulnerabilities/*") {
+                demand(&vulnerability, "notes", "6.1.27.5", report);
+                if category == "csaf_vex" {
+                    check_vex(&vulnerability, tree, report);
+                } else {
+                    demand(&vulnerability, "product_status", "6.1.27.6", report);
+                }
+                if category == "csaf_security_advisory" && report.is_2_1() {
+                    demand(&vulnerability, "product_status/known_affected", "6.1.27.12", report);
+                }
+            }
+        }
+        ("csaf_withdrawn" | "csaf_superseded", true) => check_ended(root, &document, report),
+        _ => {}
+    }
+}
+
+fn demand(node: &Node<'_>, path: &str, test: &'static str, report: &mut Report) {
+    if !node.has(path) {
+        report.add(test, node, format!("this profile needs `{path}`"));
+    }
+}
+
+fn forbid(node: &Node<'_>, path: &str, test: &'static str, report: &mut Report) {
+    node.get(path).iter().for_each(|found| report.add(test, found, "this profile does not allow it"));
+}
+
+fn check_vex<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut Report) {
+    const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
+    let has_status = vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|it| all.has(it)));
+    report.require(has_status, "6.1.27.7", vulnerability, "lacks a product status of VEX");
+    let mut covers = |statements: Vec<Node<'a>>, products: &str, test, message| {
+        let covered: Ids<'a> = statements.iter().flat_map(|statement| tree.products_of(statement)).collect();
+        for product in vulnerability.all(products) {
+            report.require(covered.contains(&product.text()), test, &product, message);
+        }
+    };
+    let mut impacts = vulnerability.all("threats/*");
+    impacts.retain(|threat| threat.is("category", "impact"));
+    impacts.extend(vulnerability.all("flags/*"));
+    covers(
+        impacts,
+        "product_status/known_not_affected/*",
+        "6.1.27.9",
+        "no flag or impact statement names this product",
+    );
+    let actions = vulnerability.all("remediations/*");
+    covers(actions, "product_status/known_affected/*", "6.1.27.10", "no remediation names this product");
+    if !vulnerability.has("cve") {
+        let ids = vulnerability.all("ids/*");
+        if ids.is_empty() {
+            report.add("6.1.27.8", vulnerability, "this profile needs `cve` or `ids`");
+        } else if ids.iter().all(|id| id.has("product_ids") || id.has("group_ids")) {
+            covers(ids, "product_status/*/*", "6.1.27.8", "no vulnerability ID applies to this product");
+        }
+    }
+}
+
+/// A withdrawn or superseded advisory.
+fn check_ended(root: &Node<'_>, document: &Node<'_>, report: &mut Report) {
+    forbid(root, "vulnerabilities", "6.1.27.3", report);
+    forbid(root, "product_tree", "6.1.27.15", report);
+    let notes = document.all("notes/*");
+    let is_description = |note: &Node<'_>| note.is("category", "description");
+    report.require(notes.iter().any(is_description), "6.1.27.14", document, "lacks a description note");
+    let has_history = document.all("tracking/revision_history/*").len() >= 2;
+    report.require(has_history, "6.1.27.16", document, "needs two or more revisions");
+    if !matches!(document.text_at("lang").to_lowercase().split('-').next(), Some("" | "en")) {
+        return;
+    }
+    let is_withdrawn = document.is("category", "csaf_withdrawn");
+    let (test, title) = if is_withdrawn {
+        ("6.1.27.17", "Reasoning for Withdrawal")
+    } else {
+        ("6.1.27.18", "Reasoning for Supersession")
+    };
+    let reasons: Vec<_> = notes.iter().filter(|note| note.is("title", title)).collect();
+    if !matches!(reasons.as_slice(), [one] if is_description(one)) {
+        report.add(test, document, format!("needs exactly one description note with the title `{title}`"));
+    }
+    let mut successors = document.all("references/*");
+    successors.retain(|reference| reference.text_at("summary").starts_with("Superseding Document"));
+    let has_successor = !successors.is_empty() && successors.iter().all(|it| it.is("category", "external"));
+    report.require(is_withdrawn || has_successor, "6.1.27.19", document, "lacks an external `Superseding Document`");
+}

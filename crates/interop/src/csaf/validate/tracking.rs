@@ -1,0 +1,65 @@
+//! Mandatory tests of versions and the revision history.
+
+use std::collections::HashSet;
+
+use jiff::Timestamp;
+use semver::{BuildMetadata, Prerelease, Version};
+
+use super::node::Node;
+use super::{Report, syntax};
+
+/// An integer counts as a major version. Build metadata never counts.
+fn version(node: &Node<'_>) -> Option<Version> {
+    let text = node.text();
+    let version = text.parse().map(|major| Version::new(major, 0, 0)).or_else(|_| Version::parse(&text)).ok()?;
+    Some(Version { build: BuildMetadata::EMPTY, ..version })
+}
+
+/// Returns the time of the newest revision, unless the document is a draft.
+pub(super) fn check(root: &Node<'_>, report: &mut Report) -> Option<Timestamp> {
+    let tracking = root.get("document/tracking")?;
+    let (stated, is_draft) = (tracking.get("version")?, tracking.is("status", "draft"));
+    let mut current = version(&stated)?;
+    let is_unreleased = current.major == 0 || !current.pre.is_empty();
+    report.require(
+        is_draft || !is_unreleased,
+        "6.1.17",
+        &tracking.get("status")?,
+        "this version needs the status draft",
+    );
+    report.require(
+        is_draft || current.pre.is_empty(),
+        "6.1.20",
+        &stated,
+        "only a draft may have a pre-release version",
+    );
+
+    let (mut history, mut seen) = (Vec::new(), HashSet::new());
+    for revision in tracking.all("revision_history/*") {
+        let node = revision.get("number")?;
+        let number = version(&node)?;
+        report.require(is_draft || number.major > 0, "6.1.18", &node, "only a draft may list version 0");
+        report.require(number.pre.is_empty(), "6.1.19", &node, "a revision must not be a pre-release");
+        report.require(seen.insert(node.text()), "6.1.22", &node, "this version is listed twice");
+        let is_alike = node.text().contains('.') == stated.text().contains('.');
+        report.require(is_alike, "6.1.30", &node, "integer and semantic versions are mixed");
+        history.push((syntax::timestamp(&revision.text_at("date"))?, number, node));
+    }
+    history.sort_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
+    let mut highest: Option<&Version> = None;
+    for (_, number, node) in &history {
+        let is_ascending = highest.is_none_or(|highest| highest <= number);
+        report.require(is_ascending, "6.1.14", node, "a revision with an earlier date has a higher number");
+        let next = highest.map_or(1, |highest| highest.major.saturating_add(1));
+        if number.major > next {
+            report.add("6.1.21", node, format!("version {next} is missing before this revision"));
+        }
+        highest = highest.max(Some(number));
+    }
+    let (released, mut newest, _) = history.pop()?;
+    if is_draft {
+        (current.pre, newest.pre) = (Prerelease::EMPTY, Prerelease::EMPTY);
+    }
+    report.require(current == newest, "6.1.16", &stated, "differs from the number of the newest revision");
+    (!is_draft).then_some(released)
+}

@@ -1,0 +1,174 @@
+//! Mandatory tests of vulnerabilities.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use jiff::Timestamp;
+
+use super::node::Node;
+use super::products::{Ids, Tree};
+use super::syntax::timestamp;
+use super::{Report, cvss, cwe};
+
+/// The groups of product statuses that exclude each other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Status {
+    Affected,
+    NotAffected,
+    Fixed,
+    UnderInvestigation,
+    Unknown,
+}
+
+impl Status {
+    fn of(key: &str) -> Option<Self> {
+        Some(match key {
+            "first_affected" | "known_affected" | "last_affected" => Self::Affected,
+            "known_not_affected" => Self::NotAffected,
+            "first_fixed" | "fixed" => Self::Fixed,
+            "under_investigation" => Self::UnderInvestigation,
+            "unknown" => Self::Unknown,
+            _ => return None,
+        })
+    }
+
+    fn excludes(self, remediation: &str) -> bool {
+        match self {
+            Self::Affected => remediation == "optional_patch",
+            Self::NotAffected => matches!(remediation, "workaround" | "mitigation" | "vendor_fix" | "none_available"),
+            Self::Fixed => remediation != "optional_patch",
+            Self::UnderInvestigation | Self::Unknown => false,
+        }
+    }
+}
+
+type Statuses<'a> = HashMap<Cow<'a, str>, Status>;
+
+/// `released` is the time of the newest revision, unless the document is a draft.
+pub(super) fn check<'a>(root: &Node<'a>, tree: &Tree<'a>, released: Option<Timestamp>, report: &mut Report) {
+    let mut cves = HashSet::new();
+    let vulnerabilities = root.all("vulnerabilities/*");
+    let (is_clear, tracking_id) =
+        (root.is("document/distribution/tlp/label", "CLEAR"), root.text_at("document/tracking/id"));
+    for vulnerability in &vulnerabilities {
+        for cve in vulnerability.all("cve") {
+            report.require(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
+        }
+        vulnerability.all("cwe").iter().chain(&vulnerability.all("cwes/*")).for_each(|it| cwe::check(it, report));
+        let statuses = check_statuses(vulnerability, report);
+        check_statements(vulnerability, tree, report);
+        check_metrics(vulnerability, report);
+        if report.is_2_1() {
+            check_remediations(vulnerability, tree, &statuses, report);
+            check_times(vulnerability, released, is_clear, report);
+            let mut ids: Ids<'a> = vulnerability.all("ids/*/text").iter().map(Node::text).collect();
+            ids.insert(vulnerability.text_at("cve"));
+            for target in vulnerability.all("metrics/*/content/ssvc_v2/target_ids/*") {
+                let is_own = if target.text() == tracking_id {
+                    vulnerabilities.len() == 1
+                } else {
+                    ids.contains(&target.text())
+                };
+                report.require(is_own, "6.1.47", &target, "is not an ID of this vulnerability");
+            }
+        }
+    }
+}
+
+fn check_statuses<'a>(vulnerability: &Node<'a>, report: &mut Report) -> Statuses<'a> {
+    let mut statuses = Statuses::new();
+    for (key, list) in vulnerability.get("product_status").iter().flat_map(Node::members) {
+        let Some(status) = Status::of(key) else { continue };
+        for product in list.items() {
+            let is_consistent = *statuses.entry(product.text()).or_insert(status) == status;
+            report.require(is_consistent, "6.1.6", &product, "this product also has a contradicting status");
+        }
+    }
+    statuses
+}
+
+fn check_statements<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, report: &mut Report) {
+    for (test, path) in [("6.1.29", "remediations/*"), ("6.1.32", "flags/*")] {
+        for statement in vulnerability.all(path) {
+            let names_any = statement.has("product_ids") || statement.has("group_ids");
+            report.require(names_any, test, &statement, "needs `product_ids` or `group_ids`");
+        }
+    }
+    let mut flagged = Ids::new();
+    for flag in vulnerability.all("flags/*") {
+        let products = tree.products_of(&flag);
+        report.require(products.is_disjoint(&flagged), "6.1.33", &flag, "an earlier flag names one of its products");
+        flagged.extend(products);
+    }
+    let mut seen = HashSet::new();
+    for involvement in vulnerability.all("involvements/*") {
+        let Some(date) = timestamp(&involvement.text_at("date")) else { continue };
+        let is_new = seen.insert((involvement.text_at("party"), date));
+        report.require(is_new, "6.1.24", &involvement, "this party is listed twice for one date");
+    }
+}
+
+fn check_metrics(vulnerability: &Node<'_>, report: &mut Report) {
+    let (mut scored, mut rated) = (HashSet::new(), HashMap::new());
+    for metric in [vulnerability.all("scores/*"), vulnerability.all("metrics/*")].concat() {
+        let (content, source) = (metric.get("content").unwrap_or_else(|| metric.clone()), metric.text_at("source"));
+        let products = metric.all("products/*");
+        for (key, member) in content.members() {
+            let is_cvss = matches!(key, "cvss_v2" | "cvss_v3" | "cvss_v4");
+            if is_cvss {
+                cvss::check(key, &member, report);
+            } else if key != "qualitative_severity_rating" {
+                continue;
+            }
+            for product in &products {
+                let is_new = !is_cvss || scored.insert((product.text(), source.clone(), member.text_at("version")));
+                report.require(is_new, "6.1.7", product, "this product already has a score of that CVSS version");
+                let is_alike = *rated.entry((product.text(), source.clone())).or_insert(is_cvss) == is_cvss;
+                report.require(is_alike, "6.1.56", product, "this product has both CVSS and a qualitative rating");
+            }
+        }
+    }
+}
+
+fn check_remediations<'a>(vulnerability: &Node<'a>, tree: &Tree<'a>, statuses: &Statuses<'a>, report: &mut Report) {
+    const EXCLUSIVE: [&str; 2] = ["none_available", "optional_patch"];
+    const FIXES: [&str; 3] = ["fix_planned", "no_fix_planned", "vendor_fix"];
+    let mut categories: HashMap<Cow<'a, str>, BTreeSet<&str>> = HashMap::new();
+    for remediation in vulnerability.all("remediations/*") {
+        let mut known = EXCLUSIVE.into_iter().chain(FIXES).chain(["mitigation", "workaround"]);
+        let Some(category) = known.find(|known| remediation.is("category", known)) else { continue };
+        let contradicts = |other: &&str| {
+            let both = [category, *other];
+            category != *other
+                && (both.iter().any(|it| EXCLUSIVE.contains(it)) || both.iter().all(|it| FIXES.contains(it)))
+        };
+        let (mut fits_others, mut fits_status) = (true, true);
+        for product in tree.products_of(&remediation) {
+            fits_status &= !statuses.get(&product).is_some_and(|status| status.excludes(category));
+            let earlier = categories.entry(product).or_default();
+            fits_others &= !earlier.iter().any(contradicts);
+            earlier.insert(category);
+        }
+        report.require(fits_others, "6.1.35", &remediation, "contradicts an earlier remediation of a product");
+        report.require(fits_status, "6.1.36", &remediation, "contradicts the status of a product");
+    }
+}
+
+fn check_times(vulnerability: &Node<'_>, released: Option<Timestamp>, is_clear: bool, report: &mut Report) {
+    let tests = [
+        ("6.1.45", "disclosure_date", released.filter(|_| is_clear)),
+        ("6.1.49", "metrics/*/content/ssvc_v2/timestamp", released),
+        ("6.1.51", "metrics/*/content/epss/timestamp", released),
+        ("6.1.52", "first_known_exploitation_dates/*/date", released),
+        ("6.1.52", "first_known_exploitation_dates/*/exploitation_date", released),
+    ];
+    for (test, path, latest) in tests {
+        for time in vulnerability.all(path).iter().filter(|_| latest.is_some()) {
+            report.require(timestamp(&time.text()) <= latest, test, time, "is later than the newest revision");
+        }
+    }
+    for known in vulnerability.all("first_known_exploitation_dates/*") {
+        let is_ordered = timestamp(&known.text_at("exploitation_date")) <= timestamp(&known.text_at("date"));
+        report.require(is_ordered, "6.1.53", &known, "`exploitation_date` is later than `date`");
+    }
+}

@@ -1,0 +1,121 @@
+"""CSAF tools of others use two hubs: Secvisogram's validator, the downloader csaf-cli, and GnuPG.
+
+usage: csaf_clients.py TOOLS    the folder that .ci/csaf-tools prints
+"""
+
+import json
+import os
+import re
+import ssl
+import subprocess
+import sys
+import urllib.request
+from pathlib import Path
+
+from taxii_support import Hub, eventually, hubs, program
+
+HERE = Path(__file__).resolve().parent
+CORPUS = Path(os.environ.get("CRESSET_TEST_DATA", HERE.parents[2] / "shared")) / "corpus/csaf"
+SAMPLE = HERE.parent / "samples/advisory.json"
+TOOLS = Path(sys.argv[1])
+
+
+def run(*command: str | Path, **environment: str) -> str:
+    done = subprocess.run(command, env=os.environ | environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, f"{command[:2]}: {done.stdout} {done.stderr}"
+    return done.stdout + done.stderr
+
+
+def their_verdicts(files: list[Path]) -> dict[Path, set[str]]:
+    verdicts = json.loads(run("node", HERE / "csaf_verdicts.mjs", TOOLS, *files))
+    return {Path(file): set(failed) for file, failed in verdicts.items()}
+
+
+def our_verdict(hub: Hub, file: Path) -> set[str]:
+    command = [program("cresset"), "--config", hub.config, "publish", "--dry-run", "--label", "clear", file]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    output = " ".join((done.stdout + done.stderr).split())
+    if "invalid CSAF" in output:
+        return set(re.findall(r"(schema|6\.1[.0-9]+) at ", output))
+    assert done.returncode == 0, f"{file}: {output}"
+    return set()
+
+
+def validator_agrees(hub: Hub) -> None:
+    suite = CORPUS / "suite20-mandatory"
+    tests = [test for test in json.loads((suite / "testcases.json").read_text())["tests"] if test["group"] == "mandatory"]
+    cases = {suite / case["name"]: test["id"] for test in tests for case in test["failures"] + test.get("valid", [])}
+    theirs, ours = their_verdicts(list(cases)), {file: our_verdict(hub, file) for file in cases}
+    for file, test in cases.items():
+        same = bool(theirs[file]) == bool(ours[file]) and (test in theirs[file]) == (test in ours[file])
+        assert same, f"{file.name}: the validator fails {theirs[file]}, the hub {ours[file]}"
+    refused = sum(bool(failed) for failed in ours.values())
+    print(f"validator: agrees on all {len(cases)} files: {refused} refused, {len(cases) - refused} accepted")
+
+
+def get(hub: Hub, path: str, key: str = "") -> str:
+    request = urllib.request.Request(hub.url + path, headers={"Authorization": key} if key else {})
+    opener = urllib.request.build_opener(
+        urllib.request.ProxyHandler({}),
+        urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=hub.certificate)),
+    )
+    with opener.open(request) as response:
+        return str(response.read().decode())
+
+
+def is_public(hub: Hub, count: int) -> bool:
+    try:
+        return len(get(hub, "/.well-known/csaf/white/index.txt").split()) == count
+    except OSError:
+        return False
+
+
+def downloader_verifies(hub: Hub, folder: Path, count: int) -> list[Path]:
+    metadata = re.findall(r"^CSAF: (.*)$", get(hub, "/.well-known/security.txt"), re.MULTILINE)[0]
+    folder.mkdir()
+    run(TOOLS / "bin/csaf", "sync", "--no-xattrs", "-d", folder, metadata, SSL_CERT_FILE=hub.certificate, NO_PROXY="*")
+    by_name: dict[str, list[Path]] = {}
+    for file in folder.glob("**/2???/*.json"):
+        by_name.setdefault(file.name, []).append(file)
+    # One copy from the feed and one from the directory.
+    assert len(by_name) == count and all(len(copies) == 2 for copies in by_name.values()), by_name
+    files = [copies[0] for copies in by_name.values()]
+    key = folder / "key.asc"
+    key.write_text(get(hub, "/.well-known/csaf/openpgp.asc"))
+    run("gpg", "--homedir", folder, "--dearmor", key)
+    for file in files:
+        run("gpgv", "--keyring", f"{key}.gpg", f"{file}.asc", file)
+    print(f"csaf-cli: fetched and verified {count} advisories; gpgv accepts each signature")
+    return files
+
+
+def main() -> None:
+    examples = sorted((CORPUS / "examples20/csaf_2.0/examples/csaf").glob("**/*.json"))
+    with hubs() as (austria, luxembourg, folder):
+        validator_agrees(austria)
+        austria.run("publish", "--label", "clear", SAMPLE, *examples)
+        luxembourg.reload_with("\n[csaf_provider]\npublic = true\n")
+        eventually("the public provider", lambda: is_public(luxembourg, len(examples)))
+        files = downloader_verifies(luxembourg, folder / "mirror", len(examples))
+
+        served = {it["document"]["tracking"]["id"]: it for it in (json.loads(file.read_text()) for file in files)}
+        for file in examples:
+            original = json.loads(file.read_text())
+            original["document"].setdefault("distribution", {}).setdefault("tlp", {"label": "WHITE"})
+            assert served[original["document"]["tracking"]["id"]] == original, f"{file.name} has changed"
+        key = luxembourg.account("analyst@cert.example", "--kind person --cleared")
+        redacted = folder / "redacted.json"
+        redacted.write_text(get(luxembourg, "/csaf/green/2026/excert-2026-0042.json", key))
+        assert "red-canary" not in redacted.read_text()
+        assert not any(their_verdicts([redacted, *files]).values())
+        print(f"{len(examples)} examples crossed two hubs unchanged; the validator accepts all that is served")
+
+        source = f'name = "lu"\nurl = "{luxembourg.url}"\nca = "{luxembourg.certificate}"\nnetworks = ["127.0.0.0/8"]\n'
+        austria.reload_with(f"\n[[csaf]]\n{source}")
+        log, expected = austria.config.with_name("hub.log"), rf"fetched advisories.*skipped\W+{len(examples)}\W+failed\W+0"
+        eventually("the fetcher", lambda: re.search(expected, log.read_text()))
+        print("fetcher: verified the other hub's files, and left the operator's advisories alone")
+
+
+if __name__ == "__main__":
+    main()
