@@ -4,6 +4,7 @@ mod questions;
 mod replay;
 mod streams;
 mod terms;
+mod timestamps;
 
 use std::path::PathBuf;
 
@@ -23,6 +24,7 @@ use self::questions::{Journey, Members, Policies, Releases};
 use self::replay::Replay;
 use self::streams::{print, read};
 use self::terms::{Terms, parse_consortium};
+use self::timestamps::Timestamps;
 use crate::locate::locate;
 
 /// "Something does not verify" in the table of exit codes that all programs share.
@@ -30,7 +32,7 @@ const DOES_NOT_VERIFY: u8 = 9;
 
 pub(crate) const HELP: Help = Help {
     groups: &[
-        ("Audit a hub", &["replay", "keys"]),
+        ("Audit a hub", &["replay", "timestamps", "keys"]),
         ("Ask a question", &["releases", "journey", "members", "policies"]),
         ("Check an accusation", &["evidence"]),
     ],
@@ -42,6 +44,7 @@ pub(crate) const HELP: Help = Help {
         "cresset-audit journey 5f0c2a9e-7d41-4b8a-9c35-1e6f0b7a2d48 at.tar ee.tar lu.tar --consortium $ID",
         "cresset-audit members at.tar --consortium $ID",
         "cresset-audit policies at.tar --consortium $ID --hub AT --rules",
+        "cresset-audit timestamps at.tar --authority tsa-root.pem",
         "cresset-audit keys bundle-at --consortium $ID > witnesses.policy",
         "cresset-audit evidence verify fork.evidence --consortium $ID --roster roster.cbor",
     ],
@@ -78,6 +81,10 @@ enum Command {
     Members(Members),
     /// List the policies that each hub had in force.
     Policies(Policies),
+    /// Verify a bundle's RFC 3161 time stamps, and list the gaps.
+    ///
+    /// Exit codes: 0 if every leaf was stamped in time, 12 for gaps, 40 for a time stamp that is damaged or is over other leaves.
+    Timestamps(Timestamps),
     /// Print the hubs' log keys, as lines for a witness policy file.
     Keys(Keys),
     /// Verify proof that a hub signed two different histories of its log.
@@ -149,6 +156,7 @@ impl Cli {
             Command::Journey(args) => args.run(self.json),
             Command::Members(args) => args.run(self.json),
             Command::Policies(args) => args.run(self.json),
+            Command::Timestamps(args) => args.run(self.json),
             Command::Keys(args) => {
                 let text = policy_lines(&*locate(&args.bundle)?, &args.consortium).map_err(anyhow::Error::msg)?;
                 print(&if self.json { format!("{:#}\n", serde_json::json!({ "policy": text })) } else { text })?;

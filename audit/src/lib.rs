@@ -47,6 +47,7 @@ pub mod source;
 pub mod suspensions;
 mod terms;
 mod tiles;
+pub mod timestamps;
 pub mod verdict;
 mod views;
 mod vkey;

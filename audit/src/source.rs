@@ -59,7 +59,8 @@ impl Directory {
 /// False for what file managers, archivers and people leave in a directory: `.DS_Store`, `Thumbs.db`, `__MACOSX`, notes.
 pub(crate) fn may_be_in_bundle(name: &str, depth: usize) -> bool {
     if depth == 0 {
-        return [MANIFEST_PATH, SIGNATURE_PATH, "logs", "officers", "policy", "roster"].contains(&name);
+        return [MANIFEST_PATH, SIGNATURE_PATH, "logs", "officers", "policy", "roster", cresset_timestamp::DIRECTORY]
+            .contains(&name);
     }
     !name.starts_with('.')
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.' || b == b'-')

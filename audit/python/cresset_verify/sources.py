@@ -9,6 +9,7 @@ from typing import Protocol
 from .verdict import Missing
 
 MANIFEST = "manifest.cbor"
+HEADER_BYTES_MAX = 2**16
 
 
 class Unreadable(Missing):
@@ -53,6 +54,8 @@ class Archive:
                 members = [(m.name.removeprefix("./"), m) for m in archive if m.isreg() and not m.issparse()]
         except (OSError, ValueError, tarfile.TarError) as error:
             raise Unreadable(f"{file} is damaged, or is not an uncompressed tar archive: {error}") from error
+        if any(member.offset_data - member.offset > HEADER_BYTES_MAX for _, member in members):
+            raise Unreadable(f"{file} has an entry whose headers exceed {HEADER_BYTES_MAX} bytes")
         roots = [name.removesuffix(MANIFEST) for name, _ in members if name.rpartition("/")[2] == MANIFEST]
         self.members = {name.removeprefix(roots[0]): m for name, m in members if roots and name.startswith(roots[0])}
         if len(roots) != 1 or len(dict(members)) != len(members):

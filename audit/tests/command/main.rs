@@ -7,6 +7,7 @@ mod page;
 mod questions;
 #[path = "../support/mod.rs"]
 mod support;
+mod timestamps;
 
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};

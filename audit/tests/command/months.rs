@@ -77,15 +77,23 @@ impl Months {
     /// Runs a command line with the consortium id. `ALL` stands for the four archives.
     pub(crate) fn run(&self, line: &str) -> Run {
         let line = line.replace("ALL", "at.tar lu.tar ee.tar fi.tar");
+        let line = format!("{line} --consortium {}", self.traffic.story.consortium.id);
         let mut command = Command::cargo_bin("cresset-audit").unwrap();
-        command.current_dir(self.directory.path()).args(line.split(' '));
-        let output = command.args(["--consortium", &self.traffic.story.consortium.id.to_string()]).output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        Run { code: output.status.code().unwrap(), stdout: text(output.stdout), stderr: text(output.stderr) }
+        let run = Run::of(command.current_dir(self.directory.path()).args(line.split(' ')));
+        if let Some(arguments) = line.strip_prefix("replay ") {
+            crate::support::second::compare_command(self.directory.path(), arguments, run.code);
+        }
+        run
     }
 }
 
 impl Run {
+    pub(crate) fn of(command: &mut Command) -> Self {
+        let output = command.output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        Self { code: output.status.code().unwrap(), stdout: text(output.stdout), stderr: text(output.stderr) }
+    }
+
     /// Asserts the exit code, and that the output has each of these texts.
     #[track_caller]
     pub(crate) fn expect(self, code: i32, texts: &[&str]) -> Self {

@@ -1,6 +1,7 @@
 //! Gives every replay of the tests to the Python verifier too, which must come to the same result.
 
 use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
@@ -15,16 +16,32 @@ const NEEDS_CEDAR: &str = "comes out as";
 
 /// One Python process for all replays of this test process. It ends with its standard input.
 static WORKER: LazyLock<Option<Mutex<(ChildStdin, BufReader<ChildStdout>)>>> = LazyLock::new(|| {
+    let mut command = python("tests.worker")?;
+    #[expect(clippy::zombie_processes, reason = "it lives as long as the test process")]
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    Some(Mutex::new((child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()))))
+});
+
+fn python(module: &str) -> Option<Command> {
     let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON") else {
         cresset_test_support::skip("verifier", "the Python verifier (CRESSET_VERIFIER_PYTHON)");
         return None;
     };
     let mut command = Command::new(python);
-    command.args(["-m", "tests.worker"]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/python"));
-    #[expect(clippy::zombie_processes, reason = "it lives as long as the test process")]
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    Some(Mutex::new((child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()))))
-});
+    command.args(["-m", module]).env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/python"));
+    Some(command)
+}
+
+/// Asserts that the Python verifier ends as `cresset-audit replay` did, unless that had an option which it lacks.
+#[track_caller]
+pub fn compare_command(directory: &Path, arguments: &str, exit_code: i32) {
+    let is_comparable =
+        arguments.split(' ').all(|word| !["--html", "--report", "--require", "--policy"].contains(&word));
+    let Some(mut command) = python("cresset_verify").filter(|_| is_comparable) else { return };
+    let output = command.current_dir(directory).args(arguments.split(' ')).output().unwrap();
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(exit_code), "the verifiers disagree on `{arguments}`:\n{said}");
+}
 
 /// Replays with both verifiers, and asserts that they agree on the verdict and on how far each log is confirmed.
 #[track_caller]

@@ -44,7 +44,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_authority_that_is_away_shows_in_the_metrics_and_is_asked_again() {
+async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_exported() {
     let directory = tempfile::tempdir().unwrap();
     let Some(openssl) = OpensslAuthority::create(&directory.path().join("tsa"), RSA) else { return };
     let behaviour = Arc::new(Mutex::new(Behaviour::Away));
@@ -72,5 +72,14 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_is_asked_again() {
     until("a token", || !metrics().contains("\ncresset_last_time_stamp_timestamp_seconds 0\n")).await;
     task.abort();
     assert!(metrics().contains("\ncresset_time_stamps_failing 0\n"));
-    assert!(!stored().is_empty());
+
+    let bundle = directory.path().join("bundle");
+    let request =
+        crate::control::export::ExportRequest { directory: bundle.display().to_string(), ..Default::default() };
+    control.export.export(request).await.unwrap();
+    let path = stored().remove(0);
+    let (_, size) = cresset_timestamp::parse_path(&path).unwrap();
+    let note = std::fs::read_to_string(bundle.join(format!("logs/{}/checkpoints/{:015}", log.id, size.0))).unwrap();
+    let text: String = note.split_inclusive('\n').take(3).collect();
+    assert!(openssl.verifies(&std::fs::read(bundle.join(path)).unwrap(), text.as_bytes()));
 }

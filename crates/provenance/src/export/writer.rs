@@ -32,6 +32,11 @@ impl UnfinishedBundle {
         file_digest(&self.encoded)
     }
 
+    /// The logs in the bundle.
+    pub fn logs(&self) -> &[cresset_protocol::log::bundle::BundledLog] {
+        &self.manifest.logs
+    }
+
     /// Adds a file that the manifest does not list, such as the signature.
     ///
     /// # Errors

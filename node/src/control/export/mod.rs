@@ -112,6 +112,7 @@ impl Export {
             filter: &mut |index, leaf, opening| Ok(hubs.is_empty() || counterparts.concerns(index, leaf, opening)?),
         };
         let mut bundle = store.write_bundle(destination, &scope, selection)?;
+        crate::timestamps::export(store, &mut bundle)?;
 
         let ids = hubs.iter().map(|hub| hub.id).collect();
         let statement = ExportStatement { manifest: bundle.digest(), log: log.id, period, hubs: ids };

@@ -1,0 +1,59 @@
+//! `cresset-audit timestamps`.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Args;
+use cresset_audit::timestamps::{self, Authorities, TimestampsError};
+use cresset_audit::verdict::Verdict;
+use jiff::SignedDuration;
+
+use super::streams::{print, read};
+use crate::locate::{Misuse, locate};
+
+/// A file of certificates; a system's whole list has about 250 kB.
+const AUTHORITIES_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Args)]
+pub(super) struct Timestamps {
+    /// Bundle archive or directory.
+    bundle: PathBuf,
+    /// Certificates of the time-stamp authority or its CA (PEM or DER), from a source that you trust.
+    #[arg(long, value_name = "FILE")]
+    authority: PathBuf,
+    /// Longest time from a leaf to its time stamp that is not a gap.
+    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = seconds)]
+    within: u64,
+}
+
+fn seconds(text: &str) -> Result<u64, String> {
+    let seconds = text.parse::<SignedDuration>().ok().and_then(|duration| u64::try_from(duration.as_secs()).ok());
+    seconds.ok_or_else(|| "invalid duration; use a form like 90s, 5m or 24h".to_owned())
+}
+
+impl Timestamps {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        let authorities = Authorities::parse(&read(&self.authority, AUTHORITIES_BYTES_MAX)?).ok_or_else(|| {
+            let cause = format!("`{}` holds no valid certificate", self.authority.display());
+            Misuse::usage(&cause, "get the time-stamp authority's certificate, or its CA's, in PEM or DER")
+        })?;
+        let result = match timestamps::verify(&*locate(&self.bundle)?, &authorities, self.within) {
+            Err(TimestampsError::Bundle(fault)) => return Err(Misuse::unreadable(&self.bundle, &fault).into()),
+            other => other?,
+        };
+        let code = result.defect().map_or(0, Verdict::exit_code);
+        if json {
+            let result = serde_json::json!({
+                "format": "cresset-audit-timestamps/1",
+                "verdict": result.defect().map_or("STAMPED", Verdict::name),
+                "exit_code": code,
+                "within": result.within,
+                "logs": result.logs,
+            });
+            print(&format!("{result:#}\n"))?;
+        } else {
+            print(&format!("{result}\n"))?;
+        }
+        Ok(code)
+    }
+}

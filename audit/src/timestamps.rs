@@ -1,0 +1,251 @@
+//! RFC 3161 time stamps in a bundle: which leaves an authority has seen in time, and the gaps (`protocol-spec/14-timestamps.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use cresset_protocol::ids::{LogId, TreeSize};
+use cresset_protocol::limits::{BUNDLE_FILES_MAX, CLOCK_SKEW_SECONDS_MAX};
+use cresset_protocol::log::bundle::{BundledLog, LogPaths, decode_leaves, leaf_bundles};
+use cresset_protocol::log::checkpoint::Checkpoint;
+use cresset_protocol::log::merkle::Frontier;
+pub use cresset_timestamp::Authorities;
+use cresset_timestamp::{RESPONSE_BYTES_MAX, TimestampError, Token};
+use serde::Serialize;
+use thiserror::Error;
+
+use crate::bundle::{Bundle, BundleFault};
+use crate::source::{Source, SourceError};
+use crate::verdict::Verdict;
+use crate::words::when;
+
+/// Gaps and rejected tokens of one log that the text names; JSON has all.
+const LINES_MAX: usize = 20;
+
+/// The time stamps of a bundle.
+#[derive(Clone, Debug, Serialize)]
+pub struct Timestamps {
+    /// Seconds within which a leaf had to be stamped.
+    pub within: u64,
+    /// The exporting hub's log, and every other log that has tokens.
+    pub logs: Vec<StampedLog>,
+}
+
+/// The time stamps of one log.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct StampedLog {
+    /// Its origin.
+    pub origin: String,
+    /// Its leaves in the bundle.
+    pub size: u64,
+    /// Tokens that verify, ascending by size.
+    pub stamps: Vec<Stamp>,
+    /// Tokens that do not.
+    pub rejected: Vec<Rejected>,
+    /// Leaves whose time no token supports.
+    pub gaps: Vec<Gap>,
+}
+
+/// The first `size` leaves existed at `time`.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Stamp {
+    /// Size of the checkpoint.
+    pub size: u64,
+    /// The authority's time.
+    pub time: u64,
+}
+
+/// A token that counts for nothing.
+#[derive(Clone, Debug, Serialize)]
+pub struct Rejected {
+    /// Its file.
+    pub path: String,
+    /// Why.
+    pub reason: String,
+    /// False if it may be genuine: it is of another authority, or over leaves that the bundle lacks.
+    pub invalid: bool,
+}
+
+/// Consecutive leaves with the same defect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Gap {
+    /// What is wrong.
+    pub kind: GapKind,
+    /// Index of the first leaf.
+    pub first: u64,
+    /// Index of the last.
+    pub last: u64,
+    /// The time that the first leaf claims.
+    pub dated: u64,
+    /// The earliest time stamp over them.
+    pub stamped: Option<u64>,
+}
+
+/// Why a leaf's time is not supported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GapKind {
+    /// No token covers it, although one is due.
+    Unstamped,
+    /// Its first token came late: the authority was away, or the leaf was dated back.
+    Late,
+    /// It claims a later time than a token over it.
+    Postdated,
+}
+
+/// Verifies the tokens of a bundle against its leaves. That the leaves are the hub's is for [`crate::replay`] to show.
+///
+/// # Errors
+/// If the bundle cannot be read, or is not what its manifest says.
+pub fn verify(source: &dyn Source, authorities: &Authorities, within: u64) -> Result<Timestamps, TimestampsError> {
+    let bundle = Bundle::open(source)?;
+    let mut sizes: BTreeMap<LogId, BTreeSet<TreeSize>> = BTreeMap::new();
+    for (log, size) in source.paths(2 * BUNDLE_FILES_MAX)?.iter().filter_map(|path| cresset_timestamp::parse_path(path))
+    {
+        sizes.entry(log).or_default().insert(size);
+    }
+    let mut logs = Vec::new();
+    for listed in bundle.manifest().logs.iter().filter(|listed| listed.own || sizes.contains_key(&listed.log)) {
+        let mut due = sizes.get(&listed.log).cloned().unwrap_or_default();
+        let mut log = StampedLog { origin: listed.origin.to_string(), size: listed.size.0, ..StampedLog::default() };
+        let (mut frontier, mut times) = (Frontier::new(), Vec::new());
+        for (number, width) in leaf_bundles(listed.size) {
+            let path = LogPaths(listed.log).leaves(number, width);
+            for leaf in decode_leaves(&bundle.require(&path)?).map_err(|_| TimestampsError::Leaves(path))? {
+                frontier.append(leaf.hash());
+                times.push(leaf.time.0);
+                if let Some(size) = due.take(&TreeSize(times.len() as u64)) {
+                    let checkpoint = Checkpoint { origin: listed.origin.clone(), size, root: frontier.root() };
+                    log.add_token(source, listed, &checkpoint, authorities);
+                }
+            }
+        }
+        log.rejected.extend(due.into_iter().map(|size| Rejected {
+            path: cresset_timestamp::path(&listed.log, size),
+            reason: "it is over leaves that the bundle lacks".to_owned(),
+            invalid: false,
+        }));
+        log.gaps = gaps(&times, &log.stamps, bundle.manifest().created.0, within);
+        logs.push(log);
+    }
+    Ok(Timestamps { within, logs })
+}
+
+impl StampedLog {
+    fn add_token(&mut self, source: &dyn Source, log: &BundledLog, checkpoint: &Checkpoint, trusted: &Authorities) {
+        let path = cresset_timestamp::path(&log.log, checkpoint.size);
+        let response = match source.read(&path, RESPONSE_BYTES_MAX) {
+            Ok(response) => response,
+            Err(error) => return self.rejected.push(Rejected { path, reason: error.to_string(), invalid: true }),
+        };
+        let verified = Token::from_response(&response)
+            .and_then(|token| token.covers(checkpoint).and_then(|()| token.is_from(trusted)).map(|()| token.time));
+        match verified {
+            Ok(time) => self.stamps.push(Stamp { size: checkpoint.size.0, time: time.0 }),
+            Err(error) => {
+                let invalid = !matches!(error, TimestampError::Untrusted(_));
+                self.rejected.push(Rejected { path, reason: error.to_string(), invalid });
+            }
+        }
+    }
+}
+
+/// `times` are those of the leaves. The bundle's own time is only a claim, so the newest leaf counts if it is later.
+fn gaps(times: &[u64], stamps: &[Stamp], exported: u64, within: u64) -> Vec<Gap> {
+    let end = times.iter().copied().fold(exported, u64::max);
+    let (mut gaps, mut later_stamps, mut stamped) = (Vec::<Gap>::new(), stamps.iter().rev().peekable(), None::<u64>);
+    for (index, &dated) in (0..times.len() as u64).rev().zip(times.iter().rev()) {
+        while let Some(stamp) = later_stamps.next_if(|stamp| stamp.size > index) {
+            stamped = Some(stamped.map_or(stamp.time, |time| time.min(stamp.time)));
+        }
+        let kind = match stamped {
+            None if stamps.is_empty() || end - dated > within => GapKind::Unstamped,
+            Some(time) if time.saturating_sub(dated) > within => GapKind::Late,
+            Some(time) if dated.saturating_sub(time) > CLOCK_SKEW_SECONDS_MAX => GapKind::Postdated,
+            _ => continue,
+        };
+        match gaps.last_mut().filter(|gap| (gap.kind, gap.stamped, gap.first) == (kind, stamped, index + 1)) {
+            Some(gap) => (gap.first, gap.dated) = (index, dated),
+            None => gaps.push(Gap { kind, first: index, last: index, dated, stamped }),
+        }
+    }
+    gaps.reverse();
+    gaps
+}
+
+impl Timestamps {
+    /// `None` if every leaf was stamped in time; INVALID for a forged or damaged token; otherwise INCOMPLETE.
+    pub fn defect(&self) -> Option<Verdict> {
+        if self.logs.iter().flat_map(|log| &log.rejected).any(|token| token.invalid) {
+            return Some(Verdict::Invalid);
+        }
+        let lacks_leaves = |log: &StampedLog| log.rejected.iter().any(|token| is_beyond(token, log.size));
+        let has_gaps = self.logs.is_empty() || self.logs.iter().any(|log| !log.gaps.is_empty() || lacks_leaves(log));
+        has_gaps.then_some(Verdict::Incomplete)
+    }
+}
+
+fn is_beyond(token: &Rejected, size: u64) -> bool {
+    cresset_timestamp::parse_path(&token.path).is_some_and(|(_, stamped)| stamped.0 > size)
+}
+
+impl fmt::Display for Timestamps {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.defect() {
+            None => writeln!(out, "STAMPED: every leaf that is due has a time stamp within {} s", self.within)?,
+            Some(Verdict::Invalid) => writeln!(out, "INVALID: a time stamp is damaged, or is over other leaves")?,
+            Some(_) => writeln!(out, "INCOMPLETE: not every leaf has a time stamp within {} s", self.within)?,
+        }
+        for log in &self.logs {
+            write!(out, "\nLog {}: {} leaves, {} valid time stamps", log.origin, log.size, log.stamps.len())?;
+            match log.stamps.last() {
+                Some(last) => writeln!(out, ", the last over {} leaves at {}", last.size, when(last.time))?,
+                None => writeln!(out)?,
+            }
+            for gap in log.gaps.iter().take(LINES_MAX) {
+                let stamped = match (gap.kind, gap.stamped) {
+                    (GapKind::Late, Some(time)) => format!("first stamped at {}", when(time)),
+                    (_, Some(time)) => format!("but already stamped at {}", when(time)),
+                    (_, None) => "never stamped".to_owned(),
+                };
+                writeln!(out, "  GAP leaves {} to {}: dated from {}, {stamped}", gap.first, gap.last, when(gap.dated))?;
+            }
+            for token in log.rejected.iter().take(LINES_MAX) {
+                writeln!(out, "  REJECTED {}: {}", token.path, token.reason)?;
+            }
+            if log.gaps.len().max(log.rejected.len()) > LINES_MAX {
+                writeln!(out, "  and more: see --json")?;
+            }
+        }
+        write!(out, "\nThis dates the bundle's leaves. `cresset-audit replay` shows that they are the hub's.")
+    }
+}
+
+/// Why the time stamps of a bundle cannot be judged.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum TimestampsError {
+    /// The bundle is unreadable or altered.
+    #[error(transparent)]
+    Bundle(#[from] BundleFault),
+    /// Its files cannot be listed.
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    /// A file of leaves is malformed.
+    #[error("`{0}` does not hold valid leaves")]
+    Leaves(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leaf_is_judged_by_the_earliest_stamp_over_it() {
+        let stamps = [(2, 1_100), (5, 5_050), (6, 9_000), (7, 6_000)].map(|(size, time)| Stamp { size, time });
+        let times = [1_000, 1_050, 2_000, 3_000, 5_000, 5_950, 7_000, 8_000, 9_950];
+        let found: Vec<_> = gaps(&times, &stamps, 0, 100).iter().map(|gap| (gap.kind, gap.first, gap.last)).collect();
+        assert_eq!(found, [(GapKind::Late, 2, 3), (GapKind::Postdated, 6, 6), (GapKind::Unstamped, 7, 7)]);
+        assert_eq!(gaps(&times[..2], &stamps[..1], 99_999, 100), []);
+        assert_eq!(gaps(&times[..1], &[], 1_000, 100).len(), 1, "a log without any token is a gap at once");
+    }
+}
