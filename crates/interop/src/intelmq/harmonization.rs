@@ -157,6 +157,11 @@ impl Source {
         event.get(TYPE).and_then(Value::text).and_then(|name| Self::of(&name)).unwrap_or(Self::Unknown)
     }
 
+    /// Whether an event is about the machine at `source.ip`, whatever names it has.
+    pub(super) const fn is_machine(self) -> bool {
+        matches!(self, Self::Attacker | Self::Victim)
+    }
+
     pub(super) const fn role(self) -> IdentifierRole {
         match self {
             Self::Attacker | Self::Infrastructure | Self::Informational => IdentifierRole::Attacker,

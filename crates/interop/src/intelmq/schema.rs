@@ -14,6 +14,7 @@ pub const INTELMQ_MEDIA_TYPE: &str = "application/vnd.cresset.intelmq+json";
 /// Types of the unit with the fields of an event that stay in the country: with the address of a target, and without.
 pub(super) const TARGET: &str = "target-machine";
 pub(super) const NATIONAL: &str = "national-fields";
+const HASH_TYPES: [&str; 3] = ["md5", "sha1", "sha256"];
 
 /// The roles of IntelMQ's fields.
 pub(super) struct IntelMqSchema;
@@ -41,7 +42,10 @@ impl Schema for IntelMqSchema {
     fn is_for_detection(&self, unit: &Unit) -> bool {
         let classification = unit.attributes.iter().find(|field| event_key(field) == Some(TYPE)).and_then(text);
         let source = classification.and_then(|name| Source::of(&name));
+        // Only an event's own unit has a UUID. Its further names and addresses are context.
+        let is_context = unit.uuid.is_none() && !HASH_TYPES.contains(&unit.type_name.as_str());
         self.unit_role(unit) == UnitRole::Indicator
+            && !is_context
             && unit.marking.identifier_role.unwrap_or_default() == IdentifierRole::Attacker
             && !matches!(source, Some(Source::Victim | Source::Informational))
     }
@@ -68,7 +72,7 @@ fn event_key(field: &Attribute) -> Option<&str> {
 /// The type of a field that holds the hash of a file.
 pub(super) fn hash_type(key: &str) -> Option<&'static str> {
     let name = key.strip_prefix("malware.hash.")?;
-    ["md5", "sha1", "sha256"].into_iter().find(|known| *known == name)
+    HASH_TYPES.into_iter().find(|known| *known == name)
 }
 
 fn is_subject(unit: &Unit, key: &str) -> bool {

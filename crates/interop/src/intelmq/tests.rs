@@ -88,8 +88,15 @@ fn victims_and_red_events_are_units_that_stay() {
     let text = rebuilt(&shared).to_string();
     assert!(!text.contains("198.51.100") && !text.contains("red-canary") && !text.contains("infected"), "{text}");
     let found = indicators(IntelMqFormat.schema(), &shared).map(|it| (it.type_name, it.to_detect, it.marking.pap));
-    let expected = [("domain", Pap::Green), ("ip-src", Pap::Green), ("url", Pap::Amber), ("sha256", Pap::Amber)];
-    assert_eq!(Vec::from_iter(found), expected.map(|(name, pap)| (name.to_owned(), true, pap)));
+    let (green, amber) = (Pap::Green, Pap::Amber);
+    let expected = [
+        ("domain", true, green),
+        ("ip-dst", false, green),
+        ("ip-src", true, green),
+        ("url", true, amber),
+        ("sha256", true, amber),
+    ];
+    assert_eq!(Vec::from_iter(found), expected.map(|(name, to_detect, pap)| (name.to_owned(), to_detect, pap)));
 }
 
 #[test]

@@ -138,11 +138,12 @@ fn units_of_event(
     let (mut path, mut key_bytes) = (vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)], 0);
     for (key, value) in fields_of(event) {
         path.push(PathStep::Key(key.as_ref().into()));
-        let hash = hash_type(key).filter(|hash| *hash != subject && source != Source::Victim && !is_empty(value));
-        if let Some(hash) = hash {
-            let mut hash = unit(UnitKind::Attribute, hash, marking);
-            add_leaves(&mut hash, &mut path, value, &mut key_bytes)?;
-            others.push(hash);
+        // Listed and not only mentioned, so that a victim's event which names the same server does not hold it back.
+        let further = type_of(key, source).filter(|it| *it != subject && source != Source::Victim && !is_empty(value));
+        if let Some(type_name) = further {
+            let mut further = unit(UnitKind::Attribute, type_name, marking);
+            add_leaves(&mut further, &mut path, value, &mut key_bytes)?;
+            others.push(further);
         } else if key == TAGS && value.members().next().is_some() {
             others.extend(tag_units(&mut path, value, marking)?);
         } else if !stays_whole && is_national(key, source) {
@@ -171,22 +172,29 @@ fn is_national(key: &str, source: Source) -> bool {
         || FieldType::of(key).is_none()
 }
 
-/// The MISP type of what an event is about. A URL's host and address are context: others may share them.
+/// The MISP type of a field that names the source or a file.
+fn type_of(key: &str, source: Source) -> Option<&'static str> {
+    match key {
+        "source.ip" if source.is_machine() => Some("ip-src"),
+        "source.ip" => Some("ip-dst"),
+        "source.fqdn" => Some("domain"),
+        "source.url" => Some("url"),
+        _ => hash_type(key),
+    }
+}
+
+/// The type of what an event is about. A URL's host and address are context: others may share them.
 fn subject_type(event: &Value<'_>, source: Source) -> &'static str {
-    let has = |key: &str| event.get(key).is_some_and(|value| !is_empty(value));
-    let is_machine = matches!(source, Source::Attacker | Source::Victim);
-    let address = if is_machine { "ip-src" } else { "ip-dst" };
-    let candidates = [
-        (is_machine && has("source.ip"), address),
-        (has("source.url"), "url"),
-        (has("source.fqdn"), "domain"),
-        (has("source.ip") || has("source.network"), address),
-        (has("source.account"), "account"),
-        (has("malware.hash.sha256"), "sha256"),
-        (has("malware.hash.sha1"), "sha1"),
-        (has("malware.hash.md5"), "md5"),
-    ];
-    candidates.into_iter().find(|(is_there, _)| *is_there).map_or("event", |(_, name)| name)
+    const HASHES: [&str; 3] = ["malware.hash.sha256", "malware.hash.sha1", "malware.hash.md5"];
+    let keys = source.is_machine().then_some("source.ip").into_iter();
+    let mut keys =
+        keys.chain(["source.url", "source.fqdn", "source.ip", "source.network", "source.account"]).chain(HASHES);
+    match keys.find(|key| event.get(key).is_some_and(|value| !is_empty(value))) {
+        Some("source.account") => Some("account"),
+        Some("source.network") => type_of("source.ip", source),
+        key => key.and_then(|key| type_of(key, source)),
+    }
+    .unwrap_or("event")
 }
 
 fn unit(kind: UnitKind, type_name: &str, marking: &Marking) -> Unit {
