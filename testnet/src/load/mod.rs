@@ -4,6 +4,7 @@
 
 mod events;
 mod hostile;
+mod intelmq;
 mod large;
 mod latency;
 mod limits;
@@ -62,6 +63,9 @@ pub(crate) struct Options {
     /// Attributes of one large event.
     #[arg(long, default_value_t = 20_000)]
     large: usize,
+    /// IntelMQ events that are sent in batches.
+    #[arg(long, default_value_t = 200_000)]
+    intelmq: usize,
 }
 
 /// A part that can run alone.
@@ -77,6 +81,8 @@ enum Part {
     Large,
     /// MISP clients add, pull and search events, and send invalid ones.
     Misp,
+    /// IntelMQ events are sent, published and collected.
+    Intelmq,
     /// Searches at two sizes; memory and start time.
     Reads,
     /// Withdrawals one by one, until ten hubs have stopped serving.
@@ -97,6 +103,7 @@ pub(crate) struct Figures {
     national: Option<national::National>,
     transfer: Option<transfer::Transfer>,
     large: Option<large::Large>,
+    intelmq: Option<intelmq::IntelMq>,
     reads: Vec<reads::Reads>,
     withdrawal: Option<withdrawal::Withdrawal>,
     limits: limits::Limits,
@@ -115,6 +122,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         national: None,
         transfer: None,
         large: None,
+        intelmq: None,
         reads: vec![],
         withdrawal: None,
         limits,
@@ -188,6 +196,12 @@ fn writes(
         let client = Client::with(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
         let title = format!("Submit events of {} attributes", options.large);
         figures.large = Some(story.step(&title, || runtime.block_on(large::measure(&client, options.large)))?);
+    }
+    if options.wants(Part::Intelmq) {
+        let recipients: Vec<usize> = network.running().into_iter().filter(|hub| *hub != PUBLISHER).collect();
+        recipients.into_iter().try_for_each(|hub| network.stop(hub))?;
+        let measure = || runtime.block_on(intelmq::measure(&network.hub(PUBLISHER), options.intelmq));
+        figures.intelmq = Some(story.step(&format!("Send and collect {} IntelMQ events", options.intelmq), measure)?);
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The table of a run: each figure beside its peer or limit.
 
 use super::Figures;
+use super::intelmq::IntelMq;
 use super::large::Large;
 use super::latency::Latency;
 use super::limits::Limits;
@@ -19,6 +20,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     }
     rows.extend(figures.transfer.iter().flat_map(transfer));
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
+    rows.extend(figures.intelmq.iter().flat_map(intelmq));
     rows.extend(figures.large.iter().map(large));
     rows.extend(figures.latency.iter().flat_map(latency));
     rows.extend(figures.national.iter().flat_map(national));
@@ -88,6 +90,19 @@ fn throughput(measured: &Throughput, limits: &Limits) -> [Row; 2] {
             limits.verifications_per_s,
             "hybrid verifications",
         ),
+    ]
+}
+
+fn intelmq(measured: &IntelMq) -> [Row; 4] {
+    let row = |what: &str, rate| match measured.peer_per_s {
+        Some(peer) => beside(what, rate, "/s", peer, "one IntelMQ bot, no queue"),
+        None => alone(what, rate, "/s", "IntelMQ is not installed"),
+    };
+    [
+        row(&format!("IntelMQ: {} events acknowledged", measured.events), measured.acknowledged_per_s),
+        row(&format!("  published, as {} objects", measured.objects), measured.published_per_s),
+        row("  collected", measured.collected_per_s),
+        row("  acknowledged one by one", measured.single_per_s),
     ]
 }
 

@@ -101,6 +101,9 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     if let Some(python) = python(INTELMQ) {
         let client = Client { python, hub: luxembourg, directory };
         story.step("IntelMQ collects events", || intelmq::collect(&story, &client, &events))?;
+        story.step("IntelMQ sends events, and collects them at Austria's hub", || {
+            intelmq::exchange(&story, &client, &network.hub(AUSTRIA))
+        })?;
     }
     if let Some(python) = python(STIX) {
         let client = Client { python, hub: luxembourg, directory };

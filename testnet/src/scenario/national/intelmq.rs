@@ -1,14 +1,31 @@
-//! IntelMQ's own collector takes events out of a hub as it does out of a MISP.
+//! IntelMQ's own collector takes events out of a hub as it does out of a MISP, and its bots exchange events through two hubs.
 
 use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Client, Events, add_account, add_account_of};
+use super::{Client, Events, add_account, add_account_of, national_side};
 use crate::fixture;
+use crate::hub::Hub;
 use crate::story::Story;
 
 const COLLECTS: (&str, &str) = ("intelmq_collects.py", include_str!("../../../clients/intelmq_collects.py"));
+const EXCHANGES: (&str, &str) = ("intelmq_exchanges.py", include_str!("../../../clients/intelmq_exchanges.py"));
+
+/// Sends at the client's hub and collects at the other, which has published the event of all layers.
+pub(super) fn exchange(story: &Story, client: &Client<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+    let sender = add_account(&client.hub, "output@hub.example", "--kind organisation --publishes")?;
+    let collector = add_account(elsewhere, "collector@other.example", "--kind organisation --read-only")?;
+    let (url, ca) = national_side(elsewhere);
+    let other = json!({ "url": url, "ca": ca, "key": collector.key, "country": elsewhere.site.country });
+    let plan = json!({ "key": sender.key, "other": other, "value": fixture::layer_value("green") });
+    let done: Collected = client.run(EXCHANGES, plan)?;
+    story.say(&format!(
+        "{} of 5 events arrived, each once: two attackers, and a victim of that country.",
+        done.collected
+    ));
+    Ok(())
+}
 
 pub(super) fn collect(story: &Story, client: &Client<'_>, events: &Events) -> Result<()> {
     let collector = add_account(&client.hub, "intelmq@hub.example", "--kind organisation")?;

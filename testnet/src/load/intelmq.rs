@@ -1,0 +1,113 @@
+//! IntelMQ events under load: acknowledged in batches and one by one, published, and collected again.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::hub::Hub;
+use crate::misp::client::Client;
+use crate::process::run;
+
+const EVENTS: &str = "intelmq/events";
+const EVENTS_PER_REQUEST: usize = 1_000;
+const REQUESTS_AT_A_TIME: usize = 2;
+/// Events that are sent one by one, as IntelMQ's REST API output does.
+const SINGLE_EVENTS: usize = 500;
+const DEADLINE: Duration = Duration::from_secs(600);
+/// Python with IntelMQ.
+const PYTHON: &str = "CRESSET_INTELMQ";
+/// The least that each IntelMQ bot does with an event. Prints events a second.
+const ONE_BOT: &str = "
+import sys, time
+from intelmq.lib.message import MessageFactory
+from intelmq.lib.utils import load_configuration
+from importlib.resources import files
+fields = load_configuration(str(files('intelmq') / 'etc/harmonization.conf'))
+began = time.monotonic()
+for _ in range(2000):
+    MessageFactory.unserialize(sys.argv[1], harmonization=fields, default_type='Event').serialize()
+print(2000 / (time.monotonic() - began))
+";
+
+/// Events a second.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct IntelMq {
+    pub(crate) events: usize,
+    /// On disk and acknowledged.
+    pub(crate) acknowledged_per_s: f64,
+    /// From the first request until the last batch is signed.
+    pub(crate) published_per_s: f64,
+    /// The objects that they became.
+    pub(crate) objects: u64,
+    pub(crate) collected_per_s: f64,
+    pub(crate) single_per_s: f64,
+    /// IntelMQ reads and writes the same event, without its queues; `None` if it is not installed.
+    pub(crate) peer_per_s: Option<f64>,
+}
+
+/// `events` is rounded up to whole batches of 10,000, so that none waits for more.
+pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMq> {
+    let client = Client::with(hub, "intelmq.example", "--kind organisation --publishes")?;
+    let (events, before) = (events.next_multiple_of(10_000), hub.status()?.objects);
+    let lines = |first: usize| (first..first + EVENTS_PER_REQUEST).map(|n| event(n).to_string() + "\n").collect();
+    let bodies: Vec<String> = (0..events).step_by(EVENTS_PER_REQUEST).map(lines).collect();
+    let began = Instant::now();
+    let requests = stream::iter(bodies).map(|body| client.post(EVENTS, body)).buffer_unordered(REQUESTS_AT_A_TIME);
+    for receipt in requests.try_collect::<Vec<_>>().await? {
+        let receipt: Value = serde_json::from_slice(&receipt)?;
+        ensure!(receipt["accepted"] == EVENTS_PER_REQUEST, "not all events were accepted: {receipt}");
+    }
+    let acknowledged_per_s = per_second(events, began);
+    // Any of the requests that were under way together may be in the last batch.
+    for request in 0..REQUESTS_AT_A_TIME {
+        let last = event(events - 1 - request * EVENTS_PER_REQUEST);
+        let search = ["search", last["source.ip"].as_str().context("no address")?];
+        while !String::from_utf8(hub.run(&search, &[0, 5])?.stdout)?.contains(FEED) {
+            ensure!(began.elapsed() < DEADLINE, "the events are not published");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+    let published_per_s = per_second(events, began);
+
+    let (began, mut collected) = (Instant::now(), 0);
+    while collected < events {
+        ensure!(began.elapsed() < DEADLINE, "{collected} of {events} events were collected");
+        let page = client.get(&format!("{EVENTS}?consumer=bench")).await?;
+        collected += String::from_utf8(page)?.matches(FEED).count();
+    }
+    ensure!(collected == events, "{collected} of {events} events were collected");
+    let (collected_per_s, objects) = (per_second(events, began), hub.status()?.objects - before);
+
+    let began = Instant::now();
+    for n in 0..SINGLE_EVENTS {
+        client.post(EVENTS, event(n).to_string()).await?;
+    }
+    let single_per_s = per_second(SINGLE_EVENTS, began);
+    let peer_per_s = std::env::var_os(PYTHON).filter(|python| !python.is_empty()).map(|python| -> Result<f64> {
+        let output = run(Command::new(python).args(["-c", ONE_BOT, &event(0).to_string()]), &[0])?;
+        Ok(String::from_utf8(output.stdout)?.trim().parse()?)
+    });
+    let peer_per_s = peer_per_s.transpose()?;
+    Ok(IntelMq { events, acknowledged_per_s, published_per_s, objects, collected_per_s, single_per_s, peer_per_s })
+}
+
+fn per_second(events: usize, began: Instant) -> f64 {
+    events as f64 / began.elapsed().as_secs_f64()
+}
+
+const FEED: &str = "Benchmark sensors";
+
+/// An attack as a honeypot feed reports it.
+fn event(n: usize) -> Value {
+    json!({
+        "feed.name": FEED, "feed.accuracy": 100.0, "tlp": "GREEN",
+        "classification.taxonomy": "intrusion-attempts", "classification.type": "brute-force",
+        "source.ip": std::net::Ipv4Addr::from(0x2d00_0000 + n as u32).to_string(), "source.port": 1_024 + n % 60_000,
+        "source.asn": 64_496, "source.geolocation.cc": "US", "destination.ip": "198.51.100.22", "destination.port": 22,
+        "protocol.application": "ssh", "time.source": "2026-11-02T08:16:00+00:00", "time.observation": "2026-11-02T08:20:00+00:00",
+    })
+}
