@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::Storage;
+use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::startup::{self, Services, Setup};
 use cresset_interop::Formats;
 use cresset_misp::contributions::{Contributions, DraftLookup};
@@ -23,6 +24,8 @@ pub(crate) struct Node {
     pub(crate) control: Control,
     /// What accounts draft and submit.
     pub(crate) contributions: Arc<Contributions>,
+    /// What they submit in other formats than MISP's.
+    pub(crate) submissions: Arc<SubmissionQueue>,
     /// The services of the hub.
     pub(crate) services: Services,
 }
@@ -43,13 +46,14 @@ impl Node {
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);
-        let control = Control::new(&services, &contributions);
-        Ok(Self { control, contributions, services })
+        let submissions = Arc::new(SubmissionQueue::new(&services));
+        let control = Control::new(&services, &contributions, &submissions);
+        Ok(Self { control, contributions, submissions, services })
     }
 
     /// Stops every task and waits until the database is closed.
     pub(crate) async fn stop(self) {
-        drop((self.control, self.contributions));
+        drop((self.control, self.contributions, self.submissions));
         self.services.stop().await;
     }
 }

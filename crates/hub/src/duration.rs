@@ -1,4 +1,4 @@
-//! Durations as people write them: `90s`, `5m`, `24h`.
+//! Durations as people write them: `90s`, `5m`, `24h`, `7d`.
 
 use jiff::SignedDuration;
 use serde::{Deserialize, Deserializer};
@@ -7,6 +7,9 @@ use serde::{Deserialize, Deserializer};
 pub fn seconds(text: &str) -> Result<u64, String> {
     if text == "0" {
         return Ok(0);
+    }
+    if let Some(days) = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
+        return Ok(u64::from(days) * 86_400);
     }
     let duration: Option<SignedDuration> = text.parse().ok();
     let seconds = duration.and_then(|duration| u64::try_from(duration.as_secs()).ok());
@@ -24,8 +27,8 @@ mod tests {
 
     #[test]
     fn durations_are_read_as_they_are_written() {
-        let read = ["0", "0s", "90s", "5m", "24h", "1h 30m"].map(|text| seconds(text).unwrap());
-        assert_eq!(read, [0, 0, 90, 300, 86_400, 5_400]);
+        let read = ["0", "0s", "90s", "5m", "24h", "1h 30m", "7d"].map(|text| seconds(text).unwrap());
+        assert_eq!(read, [0, 0, 90, 300, 86_400, 5_400, 604_800]);
         assert!(["", "5", "-5m", "soon"].iter().all(|text| seconds(text).is_err()));
     }
 }

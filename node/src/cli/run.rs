@@ -222,6 +222,7 @@ fn open_gateways(
     let gateways = Gateways::open(
         &node.services,
         node.contributions.clone(),
+        node.submissions.clone(),
         accounts,
         &directory,
         &config.national,

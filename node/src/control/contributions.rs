@@ -7,14 +7,16 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_gateway::accounts::Accounts;
+use cresset_gateway::submissions::{Submission, SubmissionQueue};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::publish::Publisher;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{PublishAnswer, UnitLabel};
+use cresset_hub::publish::{Publisher, read_one};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
 };
-use cresset_protocol::object::schema::MispSchema;
+use cresset_provenance::queues::QueueNumber;
 use serde::{Deserialize, Serialize};
 
 use super::http::{Answer, REQUEST_BYTES_MAX, read_json};
@@ -48,7 +50,10 @@ pub(crate) struct ContributedUnit {
 pub(crate) struct Submissions {
     pub(super) log: Arc<LocalLog>,
     pub(super) publisher: Arc<Publisher>,
+    /// MISP events.
     pub(super) contributions: Arc<Contributions>,
+    /// All other formats. No number is in both.
+    pub(super) submissions: Arc<SubmissionQueue>,
     pub(super) orders: Orders,
 }
 
@@ -93,16 +98,26 @@ async fn refuse(
 impl Submissions {
     /// Everything that waits for an operator.
     pub(crate) fn contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
-        Ok(self.contributions.waiting(accounts)?)
+        let mut list = self.contributions.waiting(accounts)?;
+        for (number, submission) in self.submissions.waiting()? {
+            list.contributions.push(self.summary(accounts, number, submission)?);
+        }
+        list.contributions.sort_by_key(|one| (one.since, one.id));
+        Ok(list)
     }
 
     /// One of them with its document.
     pub(crate) fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, ServiceError> {
-        let (summary, native) = self.contributions.inspect(accounts, id)?;
-        let object = self.publisher.parse_one(&native)?;
+        let number = QueueNumber(id);
+        let (summary, native) = match self.submissions.get(number)? {
+            Some(submission) => (self.summary(accounts, number, submission)?, self.submissions.document(number)?),
+            None => self.contributions.inspect(accounts, id)?,
+        };
+        let format = self.publisher.format(summary.media_type.as_deref());
+        let object = read_one(&self.publisher, format, &native)?;
         let units = object.units.iter().enumerate();
         let units =
-            units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(&MispSchema, &unit) });
+            units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(format.schema(), &unit) });
         let native = String::from_utf8(native).map_err(|error| ServiceError::integrity(error.to_string()))?;
         Ok(ContributionAnswer { summary, units: units.collect(), native })
     }
@@ -114,14 +129,20 @@ impl Submissions {
         request: PublishContribution,
     ) -> Result<PublishAnswer, ServiceError> {
         let id = request.id;
-        let (report, accepted) = self.contributions.publish(caller.uid, request).await?;
+        let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
+            let PublishContribution { group, to, dry_run, .. } = request;
+            let query = PublishQuery { group, to, dry_run, ..PublishQuery::default() };
+            self.submissions.publish(caller.uid, QueueNumber(id), query).await?
+        } else {
+            self.contributions.publish(caller.uid, request).await?
+        };
         if let Some((uid, event)) = caller.uid.zip(accepted) {
             self.note_order(uid, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
         }
         Ok(report)
     }
 
-    /// Refuses one; its author reads the reason.
+    /// Refuses one. The author of a MISP event reads the reason; any other document is destroyed.
     pub(crate) fn refuse_contribution(
         &self,
         accounts: &Accounts,
@@ -129,9 +150,37 @@ impl Submissions {
         request: RefuseContribution,
     ) -> Result<ContributionSummary, ServiceError> {
         let (uid, reason) = (caller.person()?, reason_of(request.reason)?);
-        let refused = self.contributions.refuse(accounts, request.id, reason.clone())?;
+        let number = QueueNumber(request.id);
+        let refused = match self.submissions.get(number)? {
+            Some(submission) => {
+                self.submissions.refuse(number)?;
+                self.summary(accounts, number, submission)?
+            }
+            None => self.contributions.refuse(accounts, request.id, reason.clone())?,
+        };
         self.note_order(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
         Ok(refused)
+    }
+
+    fn summary(
+        &self,
+        accounts: &Accounts,
+        number: QueueNumber,
+        one: Submission,
+    ) -> Result<ContributionSummary, ServiceError> {
+        let accounts = accounts.snapshot();
+        let known = accounts.get(&one.account);
+        Ok(ContributionSummary {
+            id: number.0,
+            event: one.object.hyphenated(),
+            version: one.version.0,
+            account: known.map_or_else(|| one.account.to_string(), |known| known.name.clone()),
+            organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
+            since: one.since.0,
+            taken: self.submissions.is_taken(&one)?,
+            title: one.title,
+            media_type: Some(one.media_type),
+        })
     }
 
     fn note_order(&self, uid: u32, order: String, reason: String) {

@@ -38,6 +38,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use cresset_gateway::accounts::AccountAdmin;
+use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
 use cresset_hub::startup::Services;
 use cresset_misp::contributions::Contributions;
@@ -99,7 +100,7 @@ pub(crate) struct Control {
 
 impl Control {
     /// Gives each topic its services.
-    pub(crate) fn new(services: &Services, contributions: &Arc<Contributions>) -> Self {
+    pub(crate) fn new(services: &Services, contributions: &Arc<Contributions>, queue: &Arc<SubmissionQueue>) -> Self {
         let uploads = Uploads::new();
         let orders = Orders {
             me: services.log.me,
@@ -182,6 +183,7 @@ impl Control {
             sync: services.sync.clone(),
             lifecycle: services.lifecycle.clone(),
             contributions: contributions.clone(),
+            submissions: queue.clone(),
             replication: services.replication.clone(),
             sign_us: services.sign_us.clone(),
             timestamps: Arc::default(),
@@ -211,6 +213,7 @@ impl Control {
             log: services.log.clone(),
             publisher: services.publisher.clone(),
             contributions: contributions.clone(),
+            submissions: queue.clone(),
             orders: orders.clone(),
         };
         let impact = ImpactReports {

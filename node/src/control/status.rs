@@ -10,6 +10,7 @@ use std::sync::atomic::AtomicU64;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::Ingest;
 use cresset_hub::lifecycle::Lifecycle;
@@ -176,6 +177,7 @@ pub(crate) struct Status {
     pub(super) sync: Arc<Replicator>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) contributions: Arc<Contributions>,
+    pub(super) submissions: Arc<SubmissionQueue>,
     pub(super) replication: watch::Receiver<ReplicationStatus>,
     pub(super) sign_us: Arc<AtomicU64>,
     pub(crate) timestamps: Arc<crate::timestamps::TimestampStatus>,
@@ -266,7 +268,7 @@ impl Status {
             review: waiting.received + waiting.own,
             review_overdue: waiting.overdue,
             holds: self.store.desk_len(Desk::Hold, COUNTED_MAX)? as u64,
-            contributions: self.contributions.submitted()?.len() as u64,
+            contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
             not_taken: self.reviews.not_taken(),
             pq: custody_name(self.lifecycle.keys.pq_custody()).to_owned(),
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),

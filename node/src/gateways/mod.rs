@@ -8,11 +8,14 @@ use std::sync::Arc;
 
 use axum::Router;
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
+use cresset_feeds::FeedsGateway;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::oidc::TokenVerifier;
+use cresset_gateway::submissions::SubmissionQueue;
 use cresset_gateway::{Gateway, GatewayContext};
 use cresset_hub::startup::Services;
+use cresset_intelmq::IntelMqGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_misp::contributions::Contributions;
 use cresset_misp::{MispGateway, OpenError};
@@ -23,6 +26,7 @@ pub(crate) struct Gateways {
     pub(crate) context: GatewayContext,
     pub(crate) misp: Arc<MispGateway>,
     csaf: Arc<CsafGateway>,
+    intelmq: Arc<IntelMqGateway>,
 }
 
 impl Gateways {
@@ -30,16 +34,19 @@ impl Gateways {
     pub(crate) fn open(
         services: &Services,
         contributions: Arc<Contributions>,
+        submissions: Arc<SubmissionQueue>,
         accounts: Arc<Accounts>,
         directory: &Path,
         config: &GatewayConfig,
         connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, OpenError> {
-        let context = GatewayContext::new(services, accounts, config.default_pap.clone());
+        let context =
+            GatewayContext { submissions, ..GatewayContext::new(services, accounts, config.default_pap.clone()) };
         let taxonomies = config.taxonomies.as_deref();
         let misp = Arc::new(MispGateway::open(&context, contributions, directory, taxonomies, connectors)?);
         let csaf = Arc::new(CsafGateway::new(&context, ProviderConfig::default(), Vec::new()));
-        Ok(Self { context, misp, csaf })
+        let intelmq = Arc::new(IntelMqGateway::new(&context));
+        Ok(Self { context, misp, csaf, intelmq })
     }
 
     /// With the operator's CSAF settings in place of the defaults.
@@ -48,7 +55,7 @@ impl Gateways {
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {
-        vec![self.misp.clone(), self.csaf.clone()]
+        vec![self.misp.clone(), self.csaf.clone(), self.intelmq.clone(), Arc::new(FeedsGateway::new(&self.context))]
     }
 
     /// Everything that the HTTPS listener serves.
@@ -58,6 +65,11 @@ impl Gateways {
 
     /// The OpenAPI description of that, without a running node.
     pub(crate) fn describe() -> OpenApi {
-        cresset_gateway::describe([MispGateway::describe(), CsafGateway::describe()])
+        cresset_gateway::describe([
+            MispGateway::describe(),
+            CsafGateway::describe(),
+            IntelMqGateway::describe(),
+            FeedsGateway::describe(),
+        ])
     }
 }

@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 20] = [
+const DIRECTION: [(&str, &[&str]); 22] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -22,6 +22,8 @@ const DIRECTION: [(&str, &[&str]); 20] = [
     ("crates/network", &["protocol", "crypto", "token", "policy"]),
     ("crates/hub", &["protocol", "crypto", "token", "policy", "interop", "provenance", "network"]),
     ("crates/gateway", &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub"]),
+    ("crates/feeds", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/intelmq", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     (
         "node",
@@ -39,6 +41,8 @@ const DIRECTION: [(&str, &[&str]); 20] = [
             "gateway",
             "misp",
             "csaf",
+            "feeds",
+            "intelmq",
         ],
     ),
     ("crates/csaf", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_interop::Formats;
 use cresset_policy::detectors::NationalSources;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::schema::Schema;
@@ -62,6 +63,11 @@ impl Access {
     /// Waits for one of the [`READERS_MAX`] permits; hold it while reading.
     pub async fn permit(&self) -> Result<OwnedSemaphorePermit, tokio::sync::AcquireError> {
         self.permits.clone().acquire_owned().await
+    }
+
+    /// The formats that this hub knows.
+    pub fn formats(&self) -> &Formats {
+        &self.catalog.formats
     }
 
     /// Whether the store can be read at all.

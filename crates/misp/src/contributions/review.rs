@@ -39,6 +39,9 @@ pub struct ContributionSummary {
     /// Whether somebody else has published an event with its UUID, which its author may not see.
     #[serde(default)]
     pub taken: bool,
+    /// Its format, unless it is a MISP event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub media_type: Option<String>,
 }
 
 /// `POST /v1/contributions/publish`.
@@ -206,6 +209,7 @@ impl Contributions {
             organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
             since: since.0,
             taken: self.is_of_others(event, organisation)?,
+            media_type: None,
         })
     }
 }

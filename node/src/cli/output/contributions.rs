@@ -21,7 +21,8 @@ pub(crate) fn list(answer: &ContributionList) -> String {
 
 /// One of them: what is in it, and what can be done.
 pub(crate) fn one(answer: &ContributionAnswer) -> String {
-    let ContributionSummary { id, event, version, title, account, organisation, since, taken } = &answer.summary;
+    let ContributionSummary { id, event, version, title, account, organisation, since, taken, media_type } =
+        &answer.summary;
     let mut facts = Table::new(0);
     facts.row(["event", &format!("{event} version {version}")]);
     facts.row(["title", title]);
@@ -34,11 +35,12 @@ pub(crate) fn one(answer: &ContributionAnswer) -> String {
     for one in &answer.units {
         units.row([&format!("#{}", one.unit.position), &one.unit.tlp, &one.unit.label, &one.value]);
     }
+    let refusal = if media_type.is_some() { "deletes it" } else { "tells its author why not" };
     format!(
         "{}\n{}\nWhat you can do\n\
          * `cresset contribution publish {id} --dry-run` says who would get what\n\
          * `cresset contribution publish {id}` publishes it\n\
-         * `cresset contribution refuse {id} --reason ...` tells its author why not\n",
+         * `cresset contribution refuse {id} --reason ...` {refusal}\n",
         facts.render(),
         units.render()
     )
@@ -46,5 +48,11 @@ pub(crate) fn one(answer: &ContributionAnswer) -> String {
 
 /// One that was refused.
 pub(crate) fn refused(line: &ContributionSummary) -> String {
-    format!("{}: refused. {} reads the reason.\n", clean(&line.event), clean(&line.account))
+    let (event, account) = (clean(&line.event), clean(&line.account));
+    match line.media_type {
+        None => format!("{event}: refused. {account} reads the reason.\n"),
+        Some(_) => {
+            format!("{event}: refused and deleted. Tell {account} why: only MISP clients can read the reason.\n")
+        }
+    }
 }

@@ -224,6 +224,7 @@ fn open_connector(alone: &TestNode, directory: &std::path::Path, config: Connect
     let gateways = Gateways::open(
         &alone.node.services,
         alone.node.contributions.clone(),
+        alone.node.submissions.clone(),
         accounts,
         directory,
         &GatewayConfig::default(),

@@ -107,6 +107,7 @@ impl Bench {
         Gateways::open(
             &self.alone.node.services,
             self.alone.node.contributions.clone(),
+            self.alone.node.submissions.clone(),
             self.accounts.clone(),
             self.folder.path(),
             config,

@@ -224,6 +224,8 @@ async fn assert_exports_are_clean(bench: &Bench, key: &str, published: &[(String
     for target in ["/events/index", "/feed/manifest.json", "/feed/hashes.csv", "/tags/index", "/galaxies/index"] {
         requests.push(("GET", target.to_owned(), Value::Null));
     }
+    let complete = ["/intelmq/events", "/feeds/blocklist/text", "/feeds/blocklist/rpz", "/feeds/blocklist/suricata"];
+    requests.extend(complete.map(|target| ("GET", target.to_owned(), Value::Null)));
     for (uuid, _) in published {
         requests
             .extend([format!("/events/view/{uuid}"), format!("/feed/{uuid}.json")].map(|it| ("GET", it, Value::Null)));
@@ -236,7 +238,7 @@ async fn assert_exports_are_clean(bench: &Bench, key: &str, published: &[(String
     for (method, target, body) in requests {
         let (parts, text) = bench.ask(key, method, &target, &body).await;
         assert!(!parts.status.is_server_error() && !has_canary(&text), "seed {}: {target} {body}: {text}", seed());
-        if target == "/attributes/restSearch" {
+        if target == "/attributes/restSearch" || complete.contains(&target.as_str()) {
             assert!(published.iter().all(|(_, control)| text.contains(control)), "{body}: {text}");
         }
     }

@@ -94,6 +94,8 @@ async fn check(bench: &Bench, principal: &Principal) -> (usize, Vec<String>) {
 async fn tell(bench: &Bench, principal: &Principal, call: &Call, id: &str) -> Told {
     let (mut parts, text) = bench.ask(&principal.key, &call.method, &call.target, &call.body).await;
     CHANGING.iter().for_each(|name| drop(parts.headers.remove(*name)));
+    // The serial number of a zone is the time.
+    let text: String = text.split_inclusive('\n').filter(|line| !line.starts_with("@ SOA ")).collect();
     let mut text = text.replace(id, "ID");
     // A tag's number is a hash of the name that the caller sent, and not always of the same length.
     let tag_number = format!("\"id\":\"{}\"", cresset_interop::misp::server::number_of_name(id));

@@ -1,0 +1,155 @@
+//! `GET /intelmq/events`.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::{Body, Bytes};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::body::{CHUNK_BYTES, Streaming};
+use cresset_gateway::limits::pad_search;
+use cresset_gateway::storage::Storage;
+use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
+use cresset_hub::access::{Access, Reader};
+use cresset_hub::duration;
+use cresset_policy::Surface;
+use serde::Deserialize;
+use tokio::time::Instant;
+use utoipa::IntoParams;
+
+use crate::consumers::{Consumer, Progress};
+use crate::page::{Page, Pager, Position};
+
+const LIMIT_DEFAULT: usize = 10_000;
+const LIMIT_MAX: usize = 100_000;
+
+/// Serves events.
+pub(crate) struct Collector {
+    access: Arc<Access>,
+    storage: Storage,
+    pager: Pager,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct Options {
+    /// `X-Next-Cursor` of an earlier response, or `start`. With `consumer`, it moves that consumer there.
+    cursor: Option<String>,
+    /// A name under which the hub keeps the cursor for this account. It advances once a response is sent to its end.
+    consumer: Option<String>,
+    /// With `consumer`: begin with the previous response again, so that losing one loses nothing. Each event then comes twice.
+    #[serde(default)]
+    #[param(required = false)]
+    overlap: bool,
+    /// Leave out what the hub stored longer ago than this, for example `24h` or `7d`.
+    last: Option<String>,
+    /// New events in a response: 10,000 by default, 100,000 at most.
+    limit: Option<usize>,
+}
+
+/// IntelMQ events, one per line, oldest first.
+///
+/// Detection indicators of other formats come as events of type `blacklist` or `malware`. A new version of an object is sent whole.
+#[utoipa::path(
+    get,
+    path = "/intelmq/events",
+    tag = "IntelMQ",
+    params(Options),
+    responses((status = 200, description = "The events; empty if there are none.", content_type = "application/x-ndjson", body = String, headers(
+        ("X-Next-Cursor" = String, description = "Where to continue, now or later."),
+        ("X-More" = bool, description = "Whether there is more already."),
+        ("X-Skipped-Elements-Count" = u64, description = "Indicators that are not for detection, or that IntelMQ has no field for.")
+    )))
+)]
+pub(crate) async fn get(
+    State(collector): State<Arc<Collector>>,
+    caller: Caller,
+    options: Result<Query<Options>, QueryRejection>,
+) -> Result<Response, HttpError> {
+    let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
+    let consumer =
+        options.consumer.as_deref().map(|name| Consumer::new(&collector.storage, caller.id, name)).transpose()?;
+    let (started, access) = (Instant::now(), collector.access.clone());
+    let read = move |reader: &Reader<'_>| {
+        let (page, progress) = collector.read(reader, &options, consumer.as_ref())?;
+        Ok((page, consumer.zip(Some(progress))))
+    };
+    let (page, consumer) = read_as(&access, caller, Surface::Intelmq, read).await?;
+    pad_search(started).await;
+    let headers = [
+        ("content-type", "application/x-ndjson".to_owned()),
+        ("cache-control", "no-store".to_owned()),
+        ("x-next-cursor", page.next.to_string()),
+        ("x-more", page.more.to_string()),
+        ("x-skipped-elements-count", page.skipped.to_string()),
+    ];
+    Ok(match consumer {
+        Some(consumer) => (headers, Extension(Streaming), advancing(page.text.into(), consumer)).into_response(),
+        None => (headers, page.text).into_response(),
+    })
+}
+
+impl Collector {
+    pub(crate) fn new(context: &GatewayContext) -> Self {
+        let pager = Pager { hub: context.hub.clone(), formats: context.access.formats().clone() };
+        Self { access: context.access.clone(), storage: context.storage.clone(), pager }
+    }
+
+    fn read(
+        &self,
+        reader: &Reader<'_>,
+        options: &Options,
+        consumer: Option<&Consumer>,
+    ) -> Result<(Page, Progress), HttpError> {
+        let limit = options.limit.unwrap_or(LIMIT_DEFAULT);
+        if !(1..=LIMIT_MAX).contains(&limit) {
+            return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
+        }
+        if options.overlap && consumer.is_none() {
+            return Err(HttpError::bad_request("`overlap` needs a `consumer`."));
+        }
+        let span = options.last.as_deref().map(duration::seconds).transpose().map_err(HttpError::bad_request)?;
+        let since = span.map_or(0, |span| self.pager.hub.now().0.saturating_sub(span));
+        let page_at = |cursor: &str, limit| match cursor.parse() {
+            Ok(position) => self.pager.page(reader, &position, limit, since),
+            Err(()) => Ok(None),
+        };
+        let before = consumer.map(Consumer::progress).transpose()?.flatten().filter(|_| options.cursor.is_none());
+        let start = Position::default().to_string();
+        let mut cursor = options.cursor.as_ref().or(before.as_ref().map(|before| &before.next)).unwrap_or(&start);
+        let mut page = page_at(cursor, limit)?;
+        if page.is_none() && before.is_some() {
+            // Nobody is there to read an error, and duplicates are better than a gap.
+            tracing::warn!("the cursor of an IntelMQ consumer is no longer valid: it starts again");
+            cursor = &start;
+            page = page_at(cursor, limit)?;
+        }
+        let invalid =
+            || HttpError::bad_request("The cursor is invalid, or from before a restore: start again without it.");
+        let mut page = page.ok_or_else(invalid)?;
+        let progress = Progress { previous: (cursor.clone(), page.events), next: page.next.to_string() };
+        if let Some((cursor, events)) = before.as_ref().map(|before| &before.previous).filter(|_| options.overlap) {
+            let again = if *events > 0 { page_at(cursor, *events)? } else { None };
+            page.text.insert_str(0, &again.unwrap_or_default().text);
+        }
+        Ok((page, progress))
+    }
+}
+
+/// A body that saves the consumer's progress after its last chunk, which a client that has gone never asks for.
+fn advancing(mut text: Bytes, consumer: (Consumer, Progress)) -> Body {
+    let mut unsaved = Some(consumer);
+    Body::from_stream(futures::stream::iter(std::iter::from_fn(move || {
+        if !text.is_empty() {
+            return Some(Ok::<_, Infallible>(text.split_to(text.len().min(CHUNK_BYTES))));
+        }
+        let (consumer, progress) = unsaved.take()?;
+        if let Err(error) = consumer.save(&progress) {
+            tracing::warn!(%error, "the cursor of an IntelMQ consumer cannot be saved: it gets the same events again");
+        }
+        None
+    })))
+}

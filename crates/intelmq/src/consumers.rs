@@ -1,0 +1,50 @@
+//! Positions that the hub remembers, because IntelMQ's HTTP collector asks for the same URL every time.
+
+use cresset_gateway::HttpError;
+use cresset_gateway::storage::{KeyValues, Storage};
+use cresset_hub::access::AccountId;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+
+const NAME_BYTES_MAX: usize = 64;
+const PER_ACCOUNT_MAX: usize = 32;
+
+/// How far a consumer has read.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// The cursor at which its last page began, and the events on that page.
+    pub(crate) previous: (String, usize),
+    /// The cursor after that page.
+    pub(crate) next: String,
+}
+
+/// A named position of one account.
+pub(crate) struct Consumer {
+    stored: KeyValues,
+    name: String,
+}
+
+impl Consumer {
+    pub(crate) fn new(storage: &Storage, account: AccountId, name: &str) -> Result<Self, HttpError> {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+        if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            return Err(HttpError::bad_request("`consumer` takes up to 64 letters, digits, `-`, `_` and `.`."));
+        }
+        Ok(Self { stored: storage.key_values(format!("intelmq/consumer/{account}/")), name: name.to_owned() })
+    }
+
+    /// `None` for a new one.
+    pub(crate) fn progress(&self) -> Result<Option<Progress>, HttpError> {
+        let stored = self.stored.get(&self.name)?;
+        if stored.is_none() && self.stored.names("")?.len() >= PER_ACCOUNT_MAX {
+            let message = format!("This account has {PER_ACCOUNT_MAX} consumers: use one of their names again.");
+            return Err(HttpError::bad_request(message));
+        }
+        Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    /// Not synced: a crash repeats events, and loses none.
+    pub(crate) fn save(&self, progress: &Progress) -> Result<(), StoreError> {
+        self.stored.set(&self.name, &serde_json::to_vec(progress).unwrap_or_default())
+    }
+}

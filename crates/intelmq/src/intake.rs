@@ -1,0 +1,238 @@
+//! `POST /intelmq/events`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use cresset_gateway::accounts::Account;
+use cresset_gateway::body::read_body;
+use cresset_gateway::{Caller, HttpError, HubInfo};
+use cresset_hub::error::ErrorKind;
+use cresset_interop::Format;
+use cresset_interop::intake::decode;
+use cresset_interop::intelmq::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, Batch, IntelMqFormat, read_events};
+use cresset_policy::ClientKind;
+use cresset_policy::detectors::refuse_classified;
+use cresset_protocol::ids::{Country, ObjectUuid};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::spool::{GROUPS_PER_ACCOUNT_MAX, Group, Spool};
+
+/// Largest request after decompression: about 50,000 events.
+const BODY_BYTES_MAX: usize = 32 << 20;
+/// Requests that are parsed and stored at a time.
+const CONCURRENT_MAX: usize = 4;
+/// Rejected events that a response names.
+const LISTED_MAX: usize = 1_000;
+
+/// Takes events into the spool.
+pub(crate) struct Intake {
+    hub: HubInfo,
+    spool: Arc<Spool>,
+    permits: Arc<Semaphore>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct Options {
+    /// Send each event about a victim whose `source.geolocation.cc` is another member's to that country's hub alone, as TLP:AMBER.
+    /// Stricter events stay. For accounts of the hub's own organisation that publish.
+    #[serde(default)]
+    #[param(required = false)]
+    route_victims: bool,
+}
+
+/// What became of the events of a request.
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[schema(as = IntelMqReceipt)]
+pub(crate) struct Receipt {
+    /// Events that are on disk and will be published, or reviewed if the account only contributes.
+    accepted: usize,
+    /// Those of them that go to the hub of their victim's country.
+    routed: usize,
+    /// Events that were collected from a hub, and so are shared already.
+    skipped: usize,
+    /// Invalid events.
+    rejected: usize,
+    /// The first 1,000 of them.
+    errors: Vec<Rejection>,
+}
+
+/// An invalid event.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = IntelMqRejection)]
+struct Rejection {
+    /// Its position in the request, from 1.
+    event: usize,
+    /// The line on which it begins.
+    line: usize,
+    /// What is wrong.
+    cause: String,
+}
+
+/// A valid event with its position.
+struct Posted {
+    event: usize,
+    line: usize,
+    json: String,
+}
+
+/// Submits IntelMQ events: one, an array, or one per line.
+///
+/// They are published within seconds, or minutes under a steady stream, in batches by feed. An invalid event fails alone.
+#[utoipa::path(
+    post,
+    path = "/intelmq/events",
+    tag = "IntelMQ",
+    params(Options),
+    request_body(description = "Events with flat or nested keys; 32 MiB at most.", content(
+        (serde_json::Value = "application/json"),
+        (String = "application/x-ndjson")
+    )),
+    responses(
+        (status = 202, description = "The valid events are on disk.", body = Receipt),
+        (status = 400, description = "No event is valid; the message names the first.")
+    )
+)]
+pub(crate) async fn post(
+    State(intake): State<Arc<Intake>>,
+    caller: Caller,
+    options: Result<Query<Options>, QueryRejection>,
+    body: Body,
+) -> Result<(StatusCode, Json<Receipt>), HttpError> {
+    if !caller.may_write() {
+        return Err(HttpError::forbidden("This account reads. The hub's operator can let it contribute or publish."));
+    }
+    let Query(Options { route_victims }) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
+    if route_victims && !(caller.publishes && matches!(caller.kind, ClientKind::Organisation | ClientKind::Person)) {
+        return Err(HttpError::forbidden(
+            "Only accounts of the hub's own organisation that publish may route victims.",
+        ));
+    }
+    let body = read_body(body, BODY_BYTES_MAX).await?;
+    let permit = intake.permits.clone().acquire_owned().await;
+    let take = move || {
+        let _permit = permit;
+        intake.take(&caller, body, route_victims)
+    };
+    let receipt = tokio::task::spawn_blocking(take).await.map_err(|error| HttpError::internal(&error))??;
+    Ok((StatusCode::ACCEPTED, Json(receipt)))
+}
+
+impl Intake {
+    pub(crate) fn new(hub: HubInfo, spool: Arc<Spool>) -> Self {
+        Self { hub, spool, permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
+    }
+
+    fn take(&self, account: &Account, body: Vec<u8>, route_victims: bool) -> Result<Receipt, HttpError> {
+        let mut receipt = Receipt::default();
+        let groups = self.read(account, body, route_victims, &mut receipt)?;
+        if groups.len() > GROUPS_PER_ACCOUNT_MAX {
+            let message = format!("The events are of more than {GROUPS_PER_ACCOUNT_MAX} feeds: send them in parts.");
+            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+        }
+        let mut chunks = Vec::new();
+        for (group, events) in groups {
+            for run in runs(&events) {
+                let mut valid = Vec::with_capacity(run.len());
+                keep_publishable(&group, run, &mut valid, &mut receipt);
+                receipt.accepted += valid.len();
+                receipt.routed += group.notify.map_or(0, |_| valid.len());
+                chunks.extend((!valid.is_empty()).then(|| (group.clone(), valid.len(), valid.join(","))));
+            }
+        }
+        receipt.errors.sort_by_key(|error| error.event);
+        if !chunks.is_empty() {
+            self.spool.add(chunks, self.hub.now()).map_err(|error| match error.kind {
+                ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),
+                _ => error.into(),
+            })?;
+        } else if let Some(Rejection { event, line, cause }) = receipt.errors.first() {
+            return Err(HttpError::bad_request(format!("Event {event} in line {line} is invalid: {cause}.")));
+        } else if receipt.skipped == 0 {
+            return Err(HttpError::bad_request("The request has no event."));
+        }
+        Ok(receipt)
+    }
+
+    fn read(
+        &self,
+        account: &Account,
+        body: Vec<u8>,
+        route_victims: bool,
+        receipt: &mut Receipt,
+    ) -> Result<BTreeMap<Group, Vec<Posted>>, HttpError> {
+        let unreadable = |error| HttpError::bad_request(format!("The body cannot be read: {error}."));
+        let countries = if route_victims { self.other_countries() } else { BTreeSet::new() };
+        let (mut groups, mut number) = (BTreeMap::<Group, Vec<Posted>>::new(), 0);
+        let read = read_events(&decode(body, BODY_BYTES_MAX).map_err(unreadable)?, |line, event| {
+            number += 1;
+            match event {
+                Err(cause) => receipt.reject(number, line, cause),
+                Ok(event) if event.is_served => receipt.skipped += 1,
+                Ok(event) => {
+                    let notify = event.victim_country.filter(|country| countries.contains(country));
+                    let organisation = account.organisation.uuid;
+                    let group = Group { account: account.id, organisation, feed: event.feed, notify };
+                    groups.entry(group).or_default().push(Posted { event: number, line, json: event.json });
+                }
+            }
+        });
+        read.map(|()| groups).map_err(unreadable)
+    }
+
+    /// The countries with an active hub, besides this hub's.
+    fn other_countries(&self) -> BTreeSet<Country> {
+        let membership = self.hub.membership();
+        let own = membership.roster.hub(&self.hub.id()).map(|hub| hub.country);
+        let active = membership.roster.hubs().iter().filter(|hub| membership.may_receive(&hub.id));
+        active.map(|hub| hub.country).filter(|country| own.is_some_and(|own| own != *country)).collect()
+    }
+}
+
+impl Receipt {
+    fn reject(&mut self, event: usize, line: usize, cause: String) {
+        self.rejected += 1;
+        self.errors.extend((self.errors.len() < LISTED_MAX).then_some(Rejection { event, line, cause }));
+    }
+}
+
+/// Cuts events into runs that each fit in a batch.
+fn runs(mut events: &[Posted]) -> impl Iterator<Item = &[Posted]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fitting = events.iter().take(BATCH_EVENTS_MAX).take_while(|posted| {
+            let fits = bytes < BATCH_BYTES_MAX;
+            bytes += posted.json.len();
+            fits
+        });
+        let run;
+        (run, events) = events.split_at(fitting.count());
+        (!run.is_empty()).then_some(run)
+    })
+}
+
+/// Rejects the events for which the publisher would refuse their whole batch, such as classified ones, which must not reach the disk.
+fn keep_publishable<'p>(group: &Group, events: &'p [Posted], valid: &mut Vec<&'p str>, receipt: &mut Receipt) {
+    let texts: Vec<&str> = events.iter().map(|posted| posted.json.as_str()).collect();
+    let Group { feed, notify, .. } = group.clone();
+    let batch = Batch { uuid: ObjectUuid([0; 16]), timestamp: Some(1), feed, default_tlp: None, notify };
+    let object = IntelMqFormat.parse(batch.write(&texts.join(",")).as_bytes()).map_err(|error| error.to_string());
+    match (object.and_then(|object| refuse_classified(&object.units).map_err(|error| error.to_string())), events) {
+        (Ok(()), _) => valid.extend(texts),
+        (Err(cause), [only]) => receipt.reject(only.event, only.line, cause),
+        (Err(_), []) => {}
+        (Err(_), _) => {
+            let (first, second) = events.split_at(events.len() / 2);
+            keep_publishable(group, first, valid, receipt);
+            keep_publishable(group, second, valid, receipt);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The IntelMQ gateway: takes events from IntelMQ's REST API output, and serves events to its HTTP collector.
+//!
+//! An event is acknowledged once it is in the encrypted spool, and published later in a batch with others of its account and feed. The
+//! IntelMQ code that needs no I/O is in `cresset_interop::intelmq`.
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod collect;
+mod consumers;
+mod intake;
+mod page;
+mod release;
+mod schedule;
+mod spool;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_gateway::{Gateway, GatewayContext};
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::collect::Collector;
+use crate::intake::Intake;
+use crate::release::Releaser;
+use crate::spool::Spool;
+
+/// Between looks at a spool in which nothing is due.
+const IDLE_PAUSE: Duration = Duration::from_millis(500);
+
+/// `POST` and `GET /intelmq/events`, and the task that publishes what was posted.
+pub struct IntelMqGateway {
+    intake: Arc<Intake>,
+    collector: Arc<Collector>,
+    releaser: Releaser,
+}
+
+impl IntelMqGateway {
+    /// The spool is read when it is first used.
+    pub fn new(context: &GatewayContext) -> Self {
+        let spool = Arc::new(Spool::new(context.storage.queue("intelmq")));
+        Self {
+            intake: Arc::new(Intake::new(context.hub.clone(), spool.clone())),
+            collector: Arc::new(Collector::new(context)),
+            releaser: Releaser::new(context.clone(), spool),
+        }
+    }
+
+    /// The description of its routes, without a running hub.
+    pub fn describe() -> OpenApi {
+        intake_routes().into_openapi().merge_from(collector_routes().into_openapi())
+    }
+}
+
+fn intake_routes() -> OpenApiRouter<Arc<Intake>> {
+    OpenApiRouter::new().routes(routes!(intake::post))
+}
+
+fn collector_routes() -> OpenApiRouter<Arc<Collector>> {
+    OpenApiRouter::new().routes(routes!(collect::get))
+}
+
+impl Gateway for IntelMqGateway {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        intake_routes().with_state(self.intake.clone()).merge(collector_routes().with_state(self.collector.clone()))
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // A batch that is under way is finished first.
+            while !stop.is_cancelled() {
+                if !self.releaser.release_next().await {
+                    stop.run_until_cancelled(tokio::time::sleep(IDLE_PAUSE)).await;
+                }
+            }
+        })
+    }
+}

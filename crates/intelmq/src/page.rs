@@ -1,0 +1,126 @@
+//! A page of the events that an account may export, in the order in which the hub stored their objects.
+
+use std::fmt;
+use std::str::FromStr;
+
+use cresset_gateway::{HttpError, HubInfo};
+use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_interop::Formats;
+use cresset_interop::intelmq::export;
+
+/// A page ends with the event that takes it beyond this size.
+const PAGE_BYTES_MAX: usize = 24 << 20;
+/// Objects that are opened for one page.
+const PAGE_OBJECTS_MAX: usize = 5_000;
+
+/// A place in the stream. Its text is the cursor that clients see.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// The reader's cursor after the last object that is complete.
+    after: Option<String>,
+    /// The version that comes next, and how many of its events were sent.
+    within: Option<(String, usize)>,
+}
+
+/// The text of the first position.
+const START: &str = "start";
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.after.as_deref().unwrap_or(START))?;
+        self.within.as_ref().map_or(Ok(()), |(version, sent)| write!(f, "~{version}~{sent}"))
+    }
+}
+
+impl FromStr for Position {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let (after, within) = match text.split('~').collect::<Vec<_>>()[..] {
+            [after] => (after, None),
+            [after, version, sent] => (after, Some((version.to_owned(), sent.parse().map_err(drop)?))),
+            _ => return Err(()),
+        };
+        Ok(Self { after: (after != START).then(|| after.to_owned()), within })
+    }
+}
+
+/// Events in lines.
+#[derive(Debug, Default)]
+pub(crate) struct Page {
+    pub(crate) text: String,
+    pub(crate) events: usize,
+    /// Indicators that IntelMQ cannot express.
+    pub(crate) skipped: usize,
+    pub(crate) next: Position,
+    pub(crate) more: bool,
+}
+
+/// Makes pages.
+pub(crate) struct Pager {
+    pub(crate) hub: HubInfo,
+    pub(crate) formats: Formats,
+}
+
+impl Pager {
+    /// Up to `limit` events after a position, of objects that were stored at `since` or later. `None` if the position is invalid.
+    pub(crate) fn page(
+        &self,
+        reader: &Reader<'_>,
+        from: &Position,
+        limit: usize,
+        since: u64,
+    ) -> Result<Option<Page>, HttpError> {
+        let Some(objects) = reader.stored_after(from.after.as_deref())? else { return Ok(None) };
+        let (mut page, mut opened) = (Page { next: from.clone(), ..Page::default() }, 0);
+        for object in objects {
+            let (cursor, listed) = object?;
+            if listed.handle.stored.0 >= since {
+                opened += 1;
+                page.more = opened > PAGE_OBJECTS_MAX || page.is_full(limit);
+                if page.more || !self.add(reader, &listed.handle, limit, &mut page)? {
+                    page.more = true;
+                    break;
+                }
+            }
+            page.next = Position { after: Some(cursor), within: None };
+        }
+        Ok(Some(page))
+    }
+
+    /// Adds the events of an object that were not sent yet; `false` if some are left.
+    fn add(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+        limit: usize,
+        page: &mut Page,
+    ) -> Result<bool, HttpError> {
+        let Some(authorised) = reader.open(handle)? else { return Ok(true) };
+        let version = format!("{}.{}", handle.object.uuid.hyphenated(), handle.object.version.0);
+        let before = page.next.within.take().filter(|(begun, _)| *begun == version).map_or(0, |(_, sent)| sent);
+        let hub = self.hub.name_of(&handle.origin).filter(|_| !authorised.grant().is_anonymous());
+        let (mut total, mut sent) = (0, before);
+        let exported = export(&self.formats, authorised.view(), hub.as_deref(), |event| {
+            total += 1;
+            if total > before && !page.is_full(limit) {
+                page.text.extend([event.as_str(), "\n"]);
+                (page.events, sent) = (page.events + 1, total);
+            }
+        });
+        match exported {
+            Ok(skipped) if before == 0 => page.skipped += skipped,
+            Ok(_) => {}
+            // One object must not stop the stream.
+            Err(error) => tracing::warn!(object = version, %error, "an object cannot be served as IntelMQ events"),
+        }
+        page.next.within = (sent < total).then_some((version, sent));
+        Ok(sent >= total)
+    }
+}
+
+impl Page {
+    fn is_full(&self, limit: usize) -> bool {
+        self.events >= limit || self.text.len() >= PAGE_BYTES_MAX
+    }
+}

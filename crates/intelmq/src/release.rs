@@ -1,0 +1,145 @@
+//! Publishes the batches that are due, or hands them to an operator.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::{Account, Organisation};
+use cresset_gateway::submissions::NewSubmission;
+use cresset_hub::access::{AccountId, Action};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::submit::{Request, Terms};
+use cresset_interop::intelmq::{Batch, INTELMQ_MEDIA_TYPE};
+use cresset_policy::{Addressing, Surface};
+use cresset_protocol::ids::{Country, ObjectVersion};
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_provenance::queues::QueueNumber;
+use tokio::task::block_in_place;
+
+use crate::schedule::Schedule;
+use crate::spool::{Group, Seal, Spool};
+
+/// Pause before a batch that failed is tried again.
+const RETRY_S: u64 = 10;
+
+/// Empties the spool.
+pub(crate) struct Releaser {
+    context: GatewayContext,
+    spool: Arc<Spool>,
+    state: tokio::sync::Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    schedule: Schedule,
+    /// When a batch of an account last failed. Its further events wait behind that batch, and so make fuller ones.
+    failed: BTreeMap<AccountId, u64>,
+}
+
+impl Releaser {
+    pub(crate) fn new(context: GatewayContext, spool: Arc<Spool>) -> Self {
+        Self { context, spool, state: tokio::sync::Mutex::default() }
+    }
+
+    /// Deals with one batch; `false` if none is due.
+    pub(crate) async fn release_next(&self) -> bool {
+        let mut state = self.state.lock().await;
+        let (number, seal) = match block_in_place(|| self.next(&mut state)) {
+            Ok(Some(next)) => next,
+            Ok(None) => return false,
+            Err(error) => {
+                tracing::error!(%error, "the IntelMQ spool cannot be used");
+                tokio::time::sleep(std::time::Duration::from_secs(RETRY_S)).await;
+                return false;
+            }
+        };
+        let removed = self.deliver(&seal).await.and_then(|()| Ok(block_in_place(|| self.spool.remove(number, &seal))?));
+        if let Err(error) = removed {
+            let account = seal.group.account;
+            tracing::warn!(%account, %error, "IntelMQ events cannot be published yet and stay in the spool");
+            state.failed.insert(account, self.context.hub.now().0);
+        }
+        true
+    }
+
+    fn next(&self, state: &mut State) -> Result<Option<(QueueNumber, Seal)>, StoreError> {
+        let (now, State { schedule, failed }) = (self.context.hub.now(), state);
+        failed.retain(|_, at| now.0.abs_diff(*at) < RETRY_S);
+        let may_try = |group: &Group| !failed.contains_key(&group.account);
+        match self.spool.sealed()?.into_iter().find(|(_, seal)| may_try(&seal.group)) {
+            Some(unfinished) => Ok(Some(unfinished)),
+            None => self.spool.seal(now, |all| schedule.choose(all.into_iter().filter(|one| may_try(one.group)), now)),
+        }
+    }
+
+    pub(crate) async fn deliver(&self, seal: &Seal) -> Result<(), ServiceError> {
+        if block_in_place(|| self.is_delivered(seal))? {
+            return Ok(());
+        }
+        let events = block_in_place(|| self.spool.events(seal))?;
+        if events.is_empty() {
+            return Ok(());
+        }
+        let Group { feed, notify, .. } = seal.group.clone();
+        // The other hub has to pass a notification on to the victim.
+        let default_tlp = notify.map(|_| Tlp::Amber);
+        let batch = Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify };
+        let (document, account) = (Arc::new(batch.write(&events).into_bytes()), self.account(&seal.group));
+        drop(events);
+        if account.publishes && account.is_enabled() {
+            match self.publish(&account, &batch, document.clone()).await {
+                // Trying again would not help, and the events are acknowledged.
+                Err(error) if error.kind == ErrorKind::Invalid && self.context.publisher.check_ready().is_ok() => {
+                    tracing::warn!(%error, "IntelMQ events were refused and wait in `cresset contribution list`");
+                }
+                result => return result,
+            }
+        }
+        let (object, version) = (seal.uuid, ObjectVersion(seal.time.0));
+        let new = NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object, version, title: batch.title() };
+        block_in_place(|| self.context.submissions.submit(&account, new, Arc::unwrap_or_clone(document))).map(drop)
+    }
+
+    async fn publish(&self, account: &Account, batch: &Batch, native: Arc<Vec<u8>>) -> Result<(), ServiceError> {
+        let GatewayContext { publisher, access, .. } = &self.context;
+        publisher.check_ready().map_err(ServiceError::not_yet)?;
+        let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
+        let order =
+            PublishOrder { addressing, media_type: Some(INTELMQ_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
+        let request = Request { native, terms: Terms::Order(order), publisher: None, hold_s: None, keep_at_home: true };
+        publisher.release(request).await?;
+        let reader = access.reader(account.principal(), Surface::Intelmq, std::sync::Weak::new());
+        Ok(block_in_place(|| reader.record(Action::Published, &batch.uuid))?)
+    }
+
+    fn hubs_of(&self, country: Country) -> Result<Addressing, ServiceError> {
+        let (membership, me) = (self.context.hub.membership(), self.context.hub.id());
+        let hubs = membership.roster.hubs().iter().filter(|hub| hub.country == country).map(|hub| hub.id);
+        let to = hubs.filter(|hub| *hub != me && membership.may_receive(hub)).collect();
+        let addressing = Addressing { to, only: true, ..Addressing::default() };
+        match addressing.to.is_empty() {
+            true => Err(ServiceError::usage(format!("{country} has no active hub any more"))),
+            false => Ok(addressing),
+        }
+    }
+
+    /// Whether the hub stopped between publishing a batch and removing it.
+    fn is_delivered(&self, seal: &Seal) -> Result<bool, ServiceError> {
+        let publisher = &self.context.publisher;
+        let held = publisher.held().map_err(|error| ServiceError::internal(error.to_string()))?;
+        let is_held = held.iter().any(|(_, held)| held.objects.iter().any(|(uuid, _)| *uuid == seal.uuid));
+        Ok(seal.is_delivered || is_held || !publisher.known_versions(&seal.uuid)?.is_empty())
+    }
+
+    /// The account with its present rights; one without any if it was removed.
+    fn account(&self, group: &Group) -> Account {
+        let removed = || {
+            let organisation =
+                Organisation { uuid: group.organisation, name: String::new(), sector: None, public_body: false };
+            Account { id: group.account, ..Account::of_connector("", organisation) }
+        };
+        self.context.accounts.snapshot().get(&group.account).map_or_else(removed, |known| Account::clone(known))
+    }
+}

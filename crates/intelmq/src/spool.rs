@@ -1,0 +1,287 @@
+//! Events that are acknowledged and not yet published, encrypted in the hub's database.
+//!
+//! Each request adds chunks. Before a batch is published, a seal records its UUID and its chunks, so that after a crash the same batch is
+//! made again and no event is published twice.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use cresset_gateway::storage::DocumentQueue;
+use cresset_hub::access::AccountId;
+use cresset_hub::error::ServiceError;
+use cresset_interop::intelmq::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{Country, ObjectUuid, UnixSeconds};
+use cresset_provenance::StoreError;
+use cresset_provenance::queues::QueueNumber;
+use minicbor::{Decode, Encode};
+
+/// What may wait for one account: bytes, chunks, and distinct feeds and countries.
+const BYTES_PER_ACCOUNT_MAX: u64 = 512 << 20;
+const CHUNKS_PER_ACCOUNT_MAX: usize = 200_000;
+pub(crate) const GROUPS_PER_ACCOUNT_MAX: usize = 1_000;
+/// Bytes of all accounts.
+const BYTES_MAX: u64 = 2 << 30;
+const ENTRY_BYTES_MAX: usize = 1 << 20;
+
+/// What the events of a batch have in common.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub(crate) struct Group {
+    #[n(0)]
+    pub(crate) account: AccountId,
+    #[n(1)]
+    pub(crate) organisation: ObjectUuid,
+    #[n(2)]
+    pub(crate) feed: Option<String>,
+    /// The country to whose hubs alone they go.
+    #[n(3)]
+    pub(crate) notify: Option<Country>,
+}
+
+/// Events of one request and group. Its document has them with commas between.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+struct Chunk {
+    #[n(0)]
+    events: u64,
+    #[n(1)]
+    bytes: u64,
+    #[n(2)]
+    since: UnixSeconds,
+}
+
+/// Chunks that are one batch.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) struct Seal {
+    #[n(0)]
+    pub(crate) group: Group,
+    #[n(1)]
+    pub(crate) uuid: ObjectUuid,
+    #[n(2)]
+    pub(crate) time: UnixSeconds,
+    #[n(3)]
+    chunks: Vec<u64>,
+    /// Only the removal of its chunks is left.
+    #[n(4)]
+    pub(crate) is_delivered: bool,
+}
+
+#[derive(Encode, Decode)]
+enum Entry {
+    #[n(0)]
+    Chunk(#[n(0)] Group, #[n(1)] Chunk),
+    #[n(1)]
+    Seal(#[n(0)] Seal),
+}
+
+/// A group with chunks that are in no batch yet.
+pub(crate) struct Waiting<'a> {
+    pub(crate) group: &'a Group,
+    /// When its oldest event came.
+    pub(crate) since: UnixSeconds,
+    /// Whether it has enough for a whole batch.
+    pub(crate) is_full: bool,
+}
+
+#[derive(Default)]
+struct Open {
+    chunks: VecDeque<(QueueNumber, Chunk)>,
+    events: u64,
+    bytes: u64,
+}
+
+#[derive(Default)]
+struct Index {
+    open: BTreeMap<Group, Open>,
+    sealed: BTreeMap<QueueNumber, Seal>,
+}
+
+/// All calls block.
+pub(crate) struct Spool {
+    stored: DocumentQueue,
+    /// Loaded on first use.
+    index: parking_lot::Mutex<Option<Index>>,
+}
+
+impl Spool {
+    pub(crate) fn new(stored: DocumentQueue) -> Self {
+        Self { stored, index: parking_lot::Mutex::default() }
+    }
+
+    /// Stores chunks of one account, each with its number of events: all or none, and on disk when it returns.
+    pub(crate) fn add(&self, chunks: Vec<(Group, usize, String)>, now: UnixSeconds) -> Result<(), ServiceError> {
+        let (mut described, mut new) = (Vec::new(), Vec::new());
+        for (group, events, text) in chunks {
+            let chunk = Chunk { events: events as u64, bytes: text.len() as u64, since: now };
+            new.push((codec::encode(&Entry::Chunk(group.clone(), chunk)), text.into_bytes()));
+            described.push((group, chunk));
+        }
+        self.with_index(|index| index.check_room(&described))??;
+        // Outside the lock, so that requests share the wait for the disk.
+        let numbers = self.stored.push_all(new)?;
+        let added = numbers.into_iter().zip(described);
+        Ok(self.with_index(|index| added.for_each(|(number, (group, chunk))| index.add(group, number, chunk)))?)
+    }
+
+    /// The batches that are sealed and not yet removed, oldest first.
+    pub(crate) fn sealed(&self) -> Result<Vec<(QueueNumber, Seal)>, StoreError> {
+        self.with_index(|index| index.sealed.iter().map(|(number, seal)| (*number, seal.clone())).collect())
+    }
+
+    /// Seals the oldest chunks of the group that `choose` picks. Only one task may call it.
+    pub(crate) fn seal(
+        &self,
+        now: UnixSeconds,
+        choose: impl FnOnce(Vec<Waiting<'_>>) -> Option<Group>,
+    ) -> Result<Option<(QueueNumber, Seal)>, StoreError> {
+        let sealing = |index: &mut Index| {
+            let Some(group) = choose(index.waiting()) else { return Ok(None) };
+            let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
+            let chunks = open.next_batch();
+            let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+            let seal = Seal { group, uuid, time: now, chunks, is_delivered: false };
+            let number = self.stored.push_entry(&codec::encode(&Entry::Seal(seal.clone())))?;
+            for (_, chunk) in open.chunks.drain(..seal.chunks.len()) {
+                (open.events, open.bytes) = (open.events - chunk.events, open.bytes - chunk.bytes);
+            }
+            index.open.retain(|_, open| !open.chunks.is_empty());
+            index.sealed.insert(number, seal.clone());
+            Ok(Some((number, seal)))
+        };
+        self.with_index(sealing)?
+    }
+
+    /// The events of a batch with commas between them.
+    pub(crate) fn events(&self, seal: &Seal) -> Result<String, StoreError> {
+        let mut texts = Vec::with_capacity(seal.chunks.len());
+        for number in &seal.chunks {
+            texts.extend(self.stored.document(QueueNumber(*number))?.and_then(|text| String::from_utf8(text).ok()));
+        }
+        if texts.len() < seal.chunks.len() {
+            let (account, requests) = (seal.group.account.to_string(), seal.chunks.len() - texts.len());
+            tracing::error!(
+                account,
+                requests,
+                "spooled IntelMQ events cannot be decrypted: their keys are in no backup"
+            );
+        }
+        Ok(texts.join(","))
+    }
+
+    /// Destroys a batch that is published or in an operator's hands.
+    pub(crate) fn remove(&self, number: QueueNumber, seal: &Seal) -> Result<(), StoreError> {
+        // Keys are destroyed before rows. A crash between the two must not look like a batch that has lost its events.
+        let delivered = Seal { is_delivered: true, ..seal.clone() };
+        self.stored.update(number, &codec::encode(&Entry::Seal(delivered.clone())))?;
+        self.with_index(|index| index.sealed.insert(number, delivered))?;
+        let rows: Vec<QueueNumber> = seal.chunks.iter().copied().map(QueueNumber).chain([number]).collect();
+        self.stored.remove(&rows)?;
+        self.with_index(|index| drop(index.sealed.remove(&number)))
+    }
+
+    fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> T) -> Result<T, StoreError> {
+        Ok(match &mut *self.index.lock() {
+            Some(index) => work(index),
+            unloaded => work(unloaded.insert(self.load()?)),
+        })
+    }
+
+    /// A damaged entry does not hide the others.
+    fn load(&self) -> Result<Index, StoreError> {
+        let (mut index, mut chunks) = (Index::default(), BTreeMap::new());
+        for (number, bytes) in self.stored.entries()? {
+            match codec::decode(&bytes, ENTRY_BYTES_MAX) {
+                Ok(Entry::Chunk(group, chunk)) => drop(chunks.insert(number, (group, chunk))),
+                // A seal has a higher number than its chunks.
+                Ok(Entry::Seal(seal)) => {
+                    seal.chunks.iter().for_each(|chunk| drop(chunks.remove(&QueueNumber(*chunk))));
+                    index.sealed.insert(number, seal);
+                }
+                Err(error) => {
+                    tracing::error!(number = number.0, %error, "an entry of the IntelMQ spool cannot be read")
+                }
+            }
+        }
+        chunks.into_iter().for_each(|(number, (group, chunk))| index.add(group, number, chunk));
+        Ok(index)
+    }
+}
+
+impl Index {
+    fn add(&mut self, group: Group, number: QueueNumber, chunk: Chunk) {
+        let open = self.open.entry(group).or_default();
+        (open.events, open.bytes) = (open.events + chunk.events, open.bytes + chunk.bytes);
+        open.chunks.push_back((number, chunk));
+    }
+
+    fn waiting(&self) -> Vec<Waiting<'_>> {
+        let groups = self.open.iter().filter_map(|(group, open)| {
+            let is_full = open.events >= BATCH_EVENTS_MAX as u64 || open.bytes >= BATCH_BYTES_MAX as u64;
+            Some(Waiting { group, since: open.chunks.front()?.1.since, is_full })
+        });
+        groups.collect()
+    }
+
+    fn check_room(&self, new: &[(Group, Chunk)]) -> Result<(), ServiceError> {
+        let Some((Group { account, .. }, _)) = new.first() else { return Ok(()) };
+        let own = || self.open.iter().filter(|(group, _)| group.account == *account).map(|(_, open)| open);
+        let mut groups: Vec<&Group> = new.iter().map(|(group, _)| group).collect();
+        groups.dedup();
+        let groups = own().count() + groups.into_iter().filter(|group| !self.open.contains_key(group)).count();
+        let bytes: u64 = new.iter().map(|(_, chunk)| chunk.bytes).sum();
+        let has_room = groups <= GROUPS_PER_ACCOUNT_MAX
+            && own().map(|open| open.chunks.len()).sum::<usize>() < CHUNKS_PER_ACCOUNT_MAX
+            && own().map(|open| open.bytes).sum::<u64>() + bytes <= BYTES_PER_ACCOUNT_MAX
+            && self.open.values().map(|open| open.bytes).sum::<u64>() + bytes <= BYTES_MAX;
+        if has_room {
+            Ok(())
+        } else {
+            Err(ServiceError::not_yet("Too many events wait to be published: try again later."))
+        }
+    }
+}
+
+impl Open {
+    /// The oldest chunks that fit in one batch; at least one.
+    fn next_batch(&self) -> Vec<u64> {
+        let (mut events, mut bytes) = (0, 0);
+        let fitting = self.chunks.iter().take_while(|(_, chunk)| {
+            let fits =
+                events == 0 || (events + chunk.events <= BATCH_EVENTS_MAX as u64 && bytes < BATCH_BYTES_MAX as u64);
+            (events, bytes) = (events + chunk.events, bytes + chunk.bytes);
+            fits
+        });
+        fitting.map(|(number, _)| number.0).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chunk(account: &str, feed: usize, events: u64, bytes: u64) -> (Group, Chunk) {
+        let (account, organisation) = (AccountId::of_connector(account), ObjectUuid([1; 16]));
+        let group = Group { account, organisation, feed: Some(feed.to_string()), notify: None };
+        (group, Chunk { events, bytes, since: UnixSeconds(1) })
+    }
+
+    fn index(chunks: impl IntoIterator<Item = (Group, Chunk)>) -> Index {
+        let mut index = Index::default();
+        (0..).zip(chunks).for_each(|(number, (group, chunk))| index.add(group, QueueNumber(number), chunk));
+        index
+    }
+
+    #[test]
+    fn one_account_cannot_fill_the_spool() {
+        let many_feeds = index((0..GROUPS_PER_ACCOUNT_MAX).map(|feed| chunk("a", feed, 1, 1)));
+        assert!(many_feeds.check_room(&[chunk("a", 0, 1, 1)]).is_ok());
+        for full in [many_feeds, index([chunk("a", 0, 1, BYTES_PER_ACCOUNT_MAX)])] {
+            assert!(full.check_room(&[chunk("a", GROUPS_PER_ACCOUNT_MAX, 1, 1)]).is_err());
+            assert!(full.check_room(&[chunk("b", 0, 1, 1)]).is_ok());
+        }
+    }
+
+    #[test]
+    fn a_batch_takes_the_oldest_chunks_that_fit() {
+        let index = index([4_000, 6_000, 1].map(|events| chunk("a", 0, events, 1)));
+        assert_eq!(index.open.values().map(Open::next_batch).collect::<Vec<_>>(), [[0, 1]]);
+    }
+}

@@ -1,0 +1,243 @@
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{Request, StatusCode};
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{Reply, Right, TestGateway};
+use cresset_gateway::{GatewayContext, router};
+use cresset_hub::publish::request::PublishQuery;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use futures::StreamExt;
+use serde_json::{Value, json};
+use tower::ServiceExt;
+
+use super::*;
+
+const EVENTS: &str = "/intelmq/events";
+const SAMPLE: &str = include_str!("../../../testnet/samples/intelmq.ndjson");
+
+struct Hub {
+    test: TestGateway,
+    gateway: Arc<IntelMqGateway>,
+    /// Of an account of the own organisation that publishes.
+    key: String,
+}
+
+impl Hub {
+    async fn start() -> Self {
+        let test = TestGateway::start().await;
+        let key = test.account(AccountKind::Organisation, &[Right::Publishes]);
+        Self::mounted(test, key)
+    }
+
+    fn mounted(mut test: TestGateway, key: String) -> Self {
+        let gateway = Arc::new(IntelMqGateway::new(&test.context));
+        test.mount(gateway.clone());
+        Self { test, gateway, key }
+    }
+
+    async fn restart(self) -> Self {
+        drop(self.gateway);
+        Self::mounted(self.test.restart().await, self.key)
+    }
+
+    async fn post(&self, query: &str, body: impl ToString) -> Reply {
+        self.test.post(&self.key, &format!("{EVENTS}{query}"), "application/json", body.to_string()).await
+    }
+
+    /// Returns how many batches were due.
+    async fn release(&self) -> usize {
+        self.test.hub.pass(60);
+        let mut batches = 0;
+        while self.gateway.releaser.release_next().await {
+            batches += 1;
+        }
+        batches
+    }
+
+    async fn get(&self, query: &str) -> Reply {
+        self.test.get(&self.key, &format!("{EVENTS}{query}")).await
+    }
+
+    /// The body of a response, as the client has not read it yet.
+    async fn unread(&self, context: &GatewayContext, key: &str, query: &str) -> Body {
+        let router = router(context, None, &[Arc::new(IntelMqGateway::new(context)) as Arc<dyn Gateway>]);
+        let request = Request::get(format!("{EVENTS}{query}")).header("authorization", key).body(Body::empty());
+        router.oneshot(request.unwrap()).await.unwrap().into_body()
+    }
+
+    async fn events_at(&self, peer: &GatewayContext, key: &str) -> Vec<Value> {
+        let body = axum::body::to_bytes(self.unread(peer, key, "").await, usize::MAX).await.unwrap();
+        events(&String::from_utf8_lossy(&body))
+    }
+}
+
+fn events(text: &str) -> Vec<Value> {
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn scanner(port: u64) -> Value {
+    json!({ "tlp": "GREEN", "classification.type": "scanner", "source.ip": "203.0.113.9", "source.port": port })
+}
+
+fn ports(reply: &Reply) -> Vec<u64> {
+    assert_eq!(reply.status, StatusCode::OK, "{reply:?}");
+    events(&reply.text()).iter().map(|event| event["source.port"].as_u64().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn attackers_are_shared_and_victims_and_red_events_are_not() {
+    let hub = Hub::start().await;
+    assert_eq!(hub.post("", SAMPLE).await.json()["accepted"], 5);
+    assert_eq!(hub.release().await, 1);
+    let at_home = hub.get("").await.text();
+    assert!(at_home.contains("198.51.100.23") && !at_home.contains("red-canary"), "{at_home}");
+    let constituent = hub.test.account_of("Grid", AccountKind::Constituent, &[]);
+    let at_peer = hub.events_at(&hub.test.peer("EE").await, &hub.key).await;
+    for served in [at_peer, events(&hub.test.get(&constituent, EVENTS).await.text())] {
+        let mut sources = Vec::from_iter(served.iter().map(|event| event["classification.type"].as_str().unwrap()));
+        sources.sort_unstable();
+        assert_eq!(sources, ["brute-force", "c2-server", "malware-distribution"]);
+        let text = json!(served).to_string();
+        assert!(
+            text.contains("203.0.113.40") && !text.contains("198.51.100") && !text.contains("red-canary"),
+            "{text}"
+        );
+    }
+    // A pipeline that sends on all that it collects makes no loop.
+    let echo = hub.post("", at_home).await.json();
+    assert_eq!((&echo["accepted"], &echo["skipped"]), (&json!(0), &json!(4)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once() {
+    let hub = Hub::start().await;
+    for port in 1..=3 {
+        let mut event = scanner(port);
+        (event["comment"], event["feed.name"]) = (json!("spool-canary"), json!("spool-canary feed"));
+        assert_eq!(hub.post("", event).await.status, StatusCode::ACCEPTED);
+    }
+    assert_eq!(hub.test.files_containing("spool-canary"), [] as [std::path::PathBuf; 0]);
+    let hub = hub.restart().await;
+    // The hub stops after publishing the batch and before removing it.
+    let spool = Spool::new(hub.test.context.storage.queue("intelmq"));
+    let (_, seal) = spool.seal(hub.test.context.hub.now(), |waiting| Some(waiting[0].group.clone())).unwrap().unwrap();
+    hub.gateway.releaser.deliver(&seal).await.unwrap();
+    drop(spool);
+    let hub = hub.restart().await;
+    assert_eq!(hub.release().await, 1);
+    assert_eq!(ports(&hub.get("").await), [1, 2, 3]);
+    let storage = &hub.test.context.storage;
+    assert!(
+        storage.queue("intelmq").entries().unwrap().is_empty()
+            && storage.queue("submissions").entries().unwrap().is_empty()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invalid_or_classified_event_fails_alone() {
+    let hub = Hub::start().await;
+    let mut classified = scanner(9);
+    classified["comment"] = json!("VS-NfD");
+    let invalid = json!({ "source.ip": "nowhere" });
+    let receipt =
+        hub.post("", format!("{}\n{classified}\n{{\"source.\n\n{invalid}\n{}\n", scanner(1), scanner(2))).await.json();
+    let named = Vec::from_iter(receipt["errors"].as_array().unwrap().iter().map(|it| json!([it["event"], it["line"]])));
+    assert_eq!((&receipt["accepted"], json!(named)), (&json!(2), json!([[2, 2], [3, 3], [4, 5]])), "{receipt}");
+    let alone = hub.post("", invalid).await;
+    assert_eq!(alone.status, StatusCode::BAD_REQUEST);
+    assert_eq!(alone.json()["message"], "Event 1 in line 1 is invalid: `source.ip` must be an IP address.");
+    assert_eq!(hub.post("", "[{").await.status, StatusCode::BAD_REQUEST);
+    hub.release().await;
+    assert_eq!(ports(&hub.get("").await), [1, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_contributors_events_wait_for_an_operator() {
+    let hub = Hub::start().await;
+    let post = async |rights: &[Right], query: &str| {
+        let key = hub.test.account_of("Grid", AccountKind::Constituent, rights);
+        hub.test.post(&key, &format!("{EVENTS}{query}"), "application/json", scanner(1).to_string()).await.status
+    };
+    assert_eq!(post(&[], "").await, StatusCode::FORBIDDEN);
+    assert_eq!(post(&[Right::Contributes, Right::ReadOnly], "").await, StatusCode::FORBIDDEN);
+    assert_eq!(post(&[Right::Contributes], "?route_victims=true").await, StatusCode::FORBIDDEN);
+    assert_eq!(post(&[Right::Contributes], "").await, StatusCode::ACCEPTED);
+    hub.release().await;
+    assert_eq!(hub.get("").await.text(), "");
+    let GatewayContext { submissions, storage, .. } = &hub.test.context;
+    let [(number, _)] = &submissions.waiting().unwrap()[..] else { panic!("one batch must wait") };
+    assert_eq!(storage.contributions().entries().unwrap(), [], "MISP's queue must not see it");
+    submissions.publish(Some(1), *number, PublishQuery::default()).await.unwrap();
+    assert_eq!((ports(&hub.get("").await), submissions.waiting().unwrap().len()), (vec![1], 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_victim_abroad_is_routed_to_its_countrys_hub_alone() {
+    let hub = Hub::start().await;
+    let victim = |host: u8, cc: &str, tlp: Option<&str>| {
+        let address = format!("198.51.100.{host}");
+        json!({ "classification.type": "infected-system", "source.ip": address, "source.geolocation.cc": cc, "tlp": tlp })
+    };
+    let green = Some("GREEN");
+    let victims = [(1, "EE", None), (2, "EE", green), (3, "EE", Some("RED")), (4, "AT", green), (5, "US", green)];
+    let victims = Value::from_iter(victims.map(|(host, cc, tlp)| victim(host, cc, tlp)));
+    assert_eq!(hub.post("?route_victims=true", victims).await.json()["routed"], 2);
+    assert_eq!(hub.post("", victim(6, "EE", green)).await.json()["routed"], 0);
+    assert_eq!(hub.release().await, 2);
+    let (estonia, luxembourg) = (hub.test.peer("EE").await, hub.test.peer("LU").await);
+    let served = hub.events_at(&estonia, &hub.key).await;
+    let served = Value::from_iter(served.iter().map(|event| json!([event["source.ip"], event["tlp"]])));
+    assert_eq!(served, json!([["198.51.100.1", "AMBER"], ["198.51.100.2", "AMBER"]]));
+    let constituent = hub.test.account_of("Grid", AccountKind::Constituent, &[]);
+    assert!(
+        hub.events_at(&estonia, &constituent).await.is_empty() && hub.events_at(&luxembourg, &hub.key).await.is_empty()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cursors_and_consumers_repeat_nothing_and_skip_nothing() {
+    let hub = Hub::start().await;
+    for batch in [1..=3, 4..=5] {
+        hub.post("", Value::from_iter(batch.map(scanner))).await;
+        hub.release().await;
+    }
+    let mut cursor = "start".to_owned();
+    for (expected, more) in [(&[1, 2][..], "true"), (&[3, 4], "true"), (&[5], "false"), (&[], "false")] {
+        let page = hub.get(&format!("?limit=2&cursor={cursor}")).await;
+        assert_eq!((ports(&page).as_slice(), page.header("x-more")), (expected, more));
+        assert_eq!(ports(&hub.get("?limit=2&consumer=a").await), expected);
+        cursor = page.header("x-next-cursor").to_owned();
+    }
+    for expected in [&[1, 2, 3, 4][..], &[1, 2, 3, 4, 5], &[5], &[]] {
+        assert_eq!(ports(&hub.get("?limit=4&consumer=b&overlap=true").await), expected);
+    }
+
+    // A hidden object looks like none, even in the cursor.
+    hub.test.publish(INTELMQ_MEDIA_TYPE, json!({ "source.port": 9, "tlp": "RED" }).to_string()).await;
+    assert_eq!(hub.get(&format!("?cursor={cursor}")).await.header("x-next-cursor"), cursor);
+    hub.post("", scanner(6)).await;
+    hub.release().await;
+    assert_eq!(ports(&hub.get("?last=30s").await), [6]);
+    let hub = hub.restart().await;
+    assert_eq!(ports(&hub.get("?consumer=a").await), [6]);
+    for query in
+        ["?cursor=00", "?cursor=start~a", "?limit=0", "?last=soon", "?consumer=a/b", "?overlap=true", "?since=1"]
+    {
+        assert_eq!(hub.get(query).await.status, StatusCode::BAD_REQUEST, "{query}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_breaks_off_gets_the_same_events_again() {
+    let hub = Hub::start().await;
+    let mut long = scanner(1);
+    long["status"] = json!("x ".repeat(200_000));
+    hub.post("", long).await;
+    hub.release().await;
+    let mut body = hub.unread(&hub.test.context, &hub.key, "?consumer=a").await.into_data_stream();
+    body.next().await.unwrap().unwrap();
+    drop(body);
+    assert_eq!(ports(&hub.get("?consumer=a").await), [1]);
+    assert_eq!(hub.get("?consumer=a").await.text(), "");
+}
