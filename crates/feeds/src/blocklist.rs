@@ -75,7 +75,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Wanted {
 
 /// A block list with one value per line.
 ///
-/// It has the detection indicators of all formats with PAP:GREEN or PAP:CLEAR, without local addresses and values on warning lists. `X-TLP`
+/// It has the detection indicators of all formats with PAP:GREEN or PAP:CLEAR, without expired ones, local addresses and values on warning lists. `X-TLP`
 /// has its strictest label. If PAP alone leaves it empty, `X-Withheld-By` says so.
 #[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", params(Parameters), responses(
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),
@@ -166,9 +166,13 @@ impl Request {
     /// Stops after the object that brings it to `enough` entries.
     fn list(&self, reader: &Reader<'_>, enough: usize) -> Result<List, HttpError> {
         let Wanted { kinds, span_s, tlp, .. } = &self.wanted;
-        let since = span_s.map_or(0, |span| self.context.hub.now().0.saturating_sub(span));
-        let is_wanted =
-            |entry: &&Entry| entry.tlp <= *tlp && (kinds.is_empty() || kinds.iter().any(|kind| kind == entry.kind));
+        let now = self.context.hub.now().0;
+        let since = span_s.map_or(0, |span| now.saturating_sub(span));
+        let is_wanted = |entry: &&Entry| {
+            entry.tlp <= *tlp
+                && entry.valid_until.is_none_or(|end| now < end)
+                && (kinds.is_empty() || kinds.iter().any(|kind| kind == entry.kind))
+        };
         let mut list = List::default();
         for handle in reader.scan(&access::Query { stored: since..=u64::MAX, ..access::Query::default() }) {
             let entries = match self.syntax {

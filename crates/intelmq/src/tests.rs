@@ -6,7 +6,9 @@ use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
 use cresset_gateway::{GatewayContext, router};
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_protocol::ids::ObjectUuid;
 use futures::StreamExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -240,4 +242,22 @@ async fn a_consumer_that_breaks_off_gets_the_same_events_again() {
     drop(body);
     assert_eq!(ports(&hub.get("?consumer=a").await), [1]);
     assert_eq!(hub.get("?consumer=a").await.text(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawn_batch_is_not_continued_or_repeated() {
+    let hub = Hub::start().await;
+    hub.post("", json!([scanner(1), scanner(2)])).await;
+    hub.release().await;
+    let first = events(&hub.get("?consumer=a&limit=1").await.text()).remove(0);
+    let uuid = ObjectUuid::parse_hyphenated(first["extra.cresset_object"].as_str().unwrap()).unwrap();
+    let order = Order { uuid, class: Class::PersonalData, reason: "a mistake".into(), by: "an operator".into() };
+    tokio::task::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
+    hub.post("", scanner(3)).await;
+    hub.release().await;
+    for query in ["", "?consumer=a&overlap=true"] {
+        let mut served = ports(&hub.get(query).await);
+        served.dedup();
+        assert_eq!(served, [3], "{query}");
+    }
 }

@@ -40,6 +40,8 @@ pub struct Entry {
     pub kind: &'static str,
     /// Its TLP; stricter if it has other limits on recipients, which no list can state.
     pub tlp: Tlp,
+    /// When it expires, in POSIX seconds.
+    pub valid_until: Option<u64>,
     /// Whole lines; `None` if it is on a warning list or must not be blocked.
     pub lines: Option<Box<str>>,
 }
@@ -64,8 +66,13 @@ impl Syntax {
         for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
             let is_harmless = indicator.observables.iter().any(is_harmless)
                 || !warnings.find(&indicator.type_name, &indicator.value).is_empty();
-            let tlp = narrowest_tlp(&indicator.marking, &[]);
-            let entry = |(kind, lines): (_, String)| Entry { kind, tlp, lines: (!is_harmless).then(|| lines.into()) };
+            let (tlp, valid_until) = (narrowest_tlp(&indicator.marking, &[]), indicator.valid_until);
+            let entry = |(kind, lines): (_, String)| Entry {
+                kind,
+                tlp,
+                valid_until,
+                lines: (!is_harmless).then(|| lines.into()),
+            };
             entries.extend(self.lines(&indicator).into_iter().map(entry));
         }
         entries

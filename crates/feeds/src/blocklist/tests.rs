@@ -4,8 +4,12 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
+use cresset_hub::text::time;
+use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::ids::ObjectUuid;
 use serde_json::json;
 
 use crate::FeedsGateway;
@@ -72,4 +76,24 @@ async fn the_etag_changes_with_the_visible_list_only() {
     hub.publish(MISP_MEDIA_TYPE, event(1, 3, "a.example", &["tlp:green"])).await;
     let emptied = again().await;
     assert!(!emptied.text().contains("example") && emptied.header("x-withheld-by") == "PAP", "{emptied:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawn_and_expired_indicators_leave_a_cached_list() {
+    let (hub, key) = start().await;
+    let published = hub.publish(MISP_MEDIA_TYPE, event(1, 1, "a.example", &["tlp:green", "PAP:GREEN"])).await;
+    let (created, now) = ("2020-01-01T00:00:00.000Z", hub.context.hub.now().0);
+    let indicator = json!({
+        "type": "indicator", "spec_version": "2.1", "id": "indicator--0b1c2d3e-0000-4000-8000-000000000002",
+        "created": created, "modified": created, "valid_from": created, "valid_until": time(now + 3_600),
+        "pattern_type": "stix", "pattern": "[domain-name:value = 'b.example']", "labels": ["tlp:green", "PAP:GREEN"],
+    });
+    hub.publish(STIX_MEDIA_TYPE, indicator.to_string()).await;
+    assert_eq!(hub.get(&key, TEXT).await.text(), "a.example\nb.example\n");
+    let uuid = ObjectUuid::parse_hyphenated(&published.objects[0].uuid).unwrap();
+    let order = Order { uuid, class: Class::Error, reason: "a mistake".into(), by: "an operator".into() };
+    tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    assert_eq!(hub.get(&key, TEXT).await.text(), "b.example\n");
+    hub.hub.pass(3_600);
+    assert_eq!(hub.get(&key, TEXT).await.text(), "");
 }

@@ -133,9 +133,11 @@ fn of_indicator(indicator: &Indicator) -> Option<ObjectWriter> {
     event.put_text("__type", "Event");
     event.put_text(TYPE, classification);
     fields.into_iter().for_each(|(key, json)| event.put_once(key.to_owned(), &json));
-    let seen = i64::try_from(indicator.first_seen.unwrap_or(indicator.modified)).ok();
-    let seen = seen.and_then(|seconds| Timestamp::from_second(seconds).ok());
-    seen.inspect(|time| event.put_text("time.source", &time.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string()));
+    let seen = indicator.first_seen.or(Some(indicator.modified));
+    for (key, seconds) in [("time.source", seen), ("extra.valid_until", indicator.valid_until)] {
+        let time = seconds.and_then(|seconds| Timestamp::from_second(seconds.try_into().ok()?).ok());
+        time.inspect(|time| event.put_text(key, &time.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string()));
+    }
     indicator.comment.as_ref().inspect(|comment| event.put_text("comment", comment));
     event.put_text("tlp", write_labels(marking).labels);
     let tags = [marking.pap.label().to_owned()].into_iter().chain(condition_tags(marking));

@@ -90,7 +90,7 @@ impl FieldType {
             Self::Domain => (is(is_host_name), "a domain name"),
             Self::Url => (is(|text| text.split_once("://").is_some_and(|(_, rest)| !rest.is_empty())), "a URL"),
             Self::Country => (is(|text| text.len() == 2 && text.is_ascii()), "a country code of two letters"),
-            Self::Time => (is(|text| seconds(text).is_some() || text.starts_with("19")), "a time in ISO 8601"),
+            Self::Time => (is(|text| seconds(text).is_some()), "a time in ISO 8601"),
             Self::Integer => (is(|text| text.parse::<i64>().is_ok()), "an integer"),
             Self::Number => (is(|text| text.parse::<f64>().is_ok()), "a number"),
             Self::Boolean => (matches!(value.raw, "true" | "false" | "0" | "1"), "true or false"),
