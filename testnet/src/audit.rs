@@ -50,6 +50,33 @@ pub(crate) fn replay(programs: &Programs, bundles: &[PathBuf], consortium: &str,
     Ok(Replay { verdict, code, report })
 }
 
+/// Writes the HTML report of a replay as [`replay`] makes it.
+pub(crate) fn write_report(
+    programs: &Programs,
+    bundles: &[PathBuf],
+    consortium: &str,
+    until: u64,
+    file: &Path,
+) -> Result<()> {
+    let mut command = programs.command("cresset-audit");
+    command.arg("replay").args(bundles).args(["--consortium", consortium, "--confirmed-by", "any"]);
+    let output = output(command.args(["--until", &until.to_string(), "--html"]).arg(file))?;
+    if !file.exists() {
+        bail!("cresset-audit wrote no report: {}", String::from_utf8_lossy(&output.stderr).trim_end());
+    }
+    Ok(())
+}
+
+/// Asks `cresset-audit` a question about bundles, and returns its table.
+pub(crate) fn ask(programs: &Programs, bundles: &[PathBuf], consortium: &str, question: &[&str]) -> Result<String> {
+    let mut command = programs.command("cresset-audit");
+    let output = output(command.args(question).args(bundles).args(["--consortium", consortium]))?;
+    if output.status.code().is_none_or(|code| code != 0 && code < VERDICT_MIN) {
+        bail!("cresset-audit ended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 /// Where the tests provide the Python verifier, it must come to the same verdict.
 fn compare_with_second_verifier(arguments: &[OsString], verdict: &str, code: i32) -> Result<()> {
     let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON") else { return Ok(()) };

@@ -1,14 +1,38 @@
 //! Withdrawing an object and reading its receipts, through the command line.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::fixture;
 use crate::hub::Hub;
 use crate::network::Network;
+use crate::story::Story;
 
 const DEADLINE: Duration = Duration::from_secs(60);
+
+/// The first of three hubs withdraws an event; the second destroys its copy, and the third keeps it under a legal hold.
+pub(crate) fn demonstrate(story: &Story, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    let (uuid, file) = fixture::write_small(directory, "mistake")?;
+    network.hub(0).publish(&file, &["--lane", "urgent"])?;
+    for n in [1, 2] {
+        network.wait(n, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+    }
+    network.hub(2).run(&["legal-hold", "add", &uuid, "--ground", "evidence in a court case"], &[0])?;
+    withdraw(network.hub(0), &uuid, "personal-data", "it names a customer")?;
+    for n in 0..3 {
+        confirm(network, n, &uuid)?;
+        ensure!(network.hub(n).show(&uuid)?.is_none(), "{} still serves it", network.hub(n).site.name);
+    }
+    wait_for_receipts(network, 0, &uuid, &[(1, "destroyed"), (2, "held")])?;
+    story.say(
+        "After `cresset withdraw` no hub serves it. Each would destroy its copy within 72 hours; here its operator confirms at once. \
+         Estonia has placed a legal hold, which wins. `cresset withdrawals` shows the receipts:",
+    );
+    print_receipts(network.hub(0), &uuid)
+}
 
 pub(crate) fn withdraw(hub: Hub<'_>, uuid: &str, class: &str, reason: &str) -> Result<()> {
     hub.run(&["withdraw", uuid, "--class", class, "--reason", reason], &[0]).map(drop)

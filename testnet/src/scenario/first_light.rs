@@ -17,6 +17,7 @@ use crate::process::{Lifetime, Programs};
 use crate::sim::SeededRandom;
 use crate::story::Story;
 use crate::topology::Topology;
+use crate::withdrawal;
 
 const AUSTRIA: usize = 0;
 const LUXEMBOURG: usize = 1;
@@ -49,9 +50,15 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
 
     println!("\nThe story in short");
     figures.tell(&story);
+    println!("\nOpen the auditor's report in a browser:\n    {}", report_file(directory).display());
     println!("\nNext: keep three hubs running, with accounts and this event. It prints commands to try.");
     println!("    {} up --samples", programs.directory().join("cresset-testnet").display());
     Ok(())
+}
+
+/// Beside the directory, which is removed at the end.
+fn report_file(directory: &Path) -> PathBuf {
+    directory.with_added_extension("html")
 }
 
 fn start<'a>(story: &Story, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
@@ -114,6 +121,9 @@ impl Tale<'_, '_> {
         let event = fixture::write_beacon(self.directory, self.group()?)?;
         self.step("Austria asks what would be released (dry run)", |tale| tale.dry_run(&event))?;
         self.step("Austria publishes the event", |tale| tale.publish(&event, &mut figures))?;
+        self.step("Austria takes back an event that it published by mistake", |tale| {
+            withdrawal::demonstrate(tale.story, tale.network, tale.directory)
+        })?;
         self.step("Luxembourg is away while Austria publishes an update", |tale| tale.away(&mut figures))?;
         self.step("Austria is killed (kill -9) while it publishes", |tale| tale.crash(&mut figures))?;
         let bundles = self.step("Each hub exports its log for its auditor", |tale| tale.export(&mut figures))?;
@@ -318,6 +328,7 @@ impl Tale<'_, '_> {
         if untouched.code >= FAULT_MIN {
             bail!("the audit of what the hubs exported is {}:{}", untouched.verdict, untouched.findings());
         }
+        audit::write_report(programs, bundles, &self.founded.consortium, self.agreed, &report_file(self.directory))?;
         let flip = audit::flip(&bundles[AUSTRIA], &mut self.random)?;
         let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed))?;
         flip.undo()?;

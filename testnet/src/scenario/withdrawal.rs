@@ -149,6 +149,20 @@ impl Run<'_> {
         self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
         let replay = audit::replay(programs, &bundles, &self.consortium, None)?;
         ensure!(replay.code < INCOMPLETE, "the audit is {}:{}", replay.verdict, replay.findings());
+        let ask = |question: &[&str]| {
+            let answer = audit::ask(programs, &bundles, &self.consortium, question)?;
+            println!("    $ cresset-audit {} BUNDLES", question.join(" "));
+            answer.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
+            anyhow::Ok(answer)
+        };
+        let journey = ask(&["journey", &self.uuid])?;
+        ensure!(
+            journey.contains("It destroyed it") && journey.contains("destroyed: EE and LU"),
+            "not all are destroyed"
+        );
+        let given = ask(&["releases", "--from", "AT", "--to", "EE"])?;
+        ensure!(given.contains(&self.uuid) && given.contains(&self.held), "a release is missing");
+        ensure!(!ask(&["releases", "--tlp", "red", "--unnamed"])?.contains(&self.uuid), "TLP:RED went astray");
         Ok(())
     }
 
