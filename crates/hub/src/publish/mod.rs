@@ -203,14 +203,18 @@ fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]
     let marked = parallel::PUBLISH.map(objects, |mut parsed| {
         engine.label(&mut parsed.object);
         let repeats = service.detectors.examine_in(schema, &mut parsed.object)?;
-        format.restrict_dependents(&mut parsed.object).map_err(PublishError::Parse)?;
         parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
             Warning::Repeats { unit, type_name, source_unit: source, restriction }
         }));
         parsed.warnings.extend((repeats.further > 0).then_some(Warning::MoreRepeats(repeats.further)));
         Ok(parsed)
     });
-    marked.into_iter().collect()
+    let restrict = |parsed: Result<Parsed, PublishError>| {
+        let mut parsed = parsed?;
+        format.restrict_dependents(&mut parsed.object).map_err(PublishError::Parse)?;
+        Ok(parsed)
+    };
+    marked.into_iter().map(restrict).collect()
 }
 
 /// The object of a document that holds one, marked as it would be for a release now.
