@@ -199,7 +199,8 @@ pub struct PublishedViewLeaf {
 /// Detectors split units, so unit numbers always refer to the result of this function.
 fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    let schema = format.schema();
+    // The registered format, unlike the argument, can be shared between threads.
+    let (schema, format) = (format.schema(), service.format(Some(format.media_type())));
     let marked = parallel::PUBLISH.map(objects, |mut parsed| {
         engine.label(&mut parsed.object);
         let repeats = service.detectors.examine_in(schema, &mut parsed.object)?;
