@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+use cresset_protocol::object::marking::{IdentifierRole, Pap, Tlp};
 use cresset_protocol::object::units::Units;
 
 use super::document::{Document, FileKind, KIND_KEY, derived_uuid};
@@ -191,7 +191,10 @@ fn read(place: &str, warnings: &mut Vec<Warning>, fields: &[String], comments: &
     for (line, may_label) in lines {
         for label in labels_in(line) {
             let is_repeated = matches!(label, Label::AtLeast(tlp) if seen.contains(&Label::Tlp(tlp)));
-            if (may_label || !matches!(label, Label::Tlp(_))) && !is_repeated && !seen.contains(&label) {
+            if (may_label || !matches!(label, Label::Tlp(_) | Label::Pap(Pap::Clear | Pap::Green)))
+                && !is_repeated
+                && !seen.contains(&label)
+            {
                 reading.label(label, line.trim());
                 seen.push(label);
             }

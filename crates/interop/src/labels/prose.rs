@@ -15,7 +15,7 @@ pub(crate) fn tlp_label(value: &str) -> Label<'static> {
     }
 }
 
-/// What a line says about handling. `TLP:GREEN` is a label where it stands by itself or between punctuation; anywhere else a colour
+/// What a line says about handling. `TLP:GREEN` or `PAP:GREEN` is a label where it stands by itself or between punctuation; anywhere else a colour
 /// only restricts.
 pub(crate) fn labels_in(line: &str) -> Vec<Label<'static>> {
     let lower = line.to_ascii_lowercase();
@@ -27,6 +27,9 @@ pub(crate) fn labels_in(line: &str) -> Vec<Label<'static>> {
         }
     } else if !line.is_ascii() || ["tlp", "pap", "traffic"].iter().any(|word| lower.contains(word)) {
         for clause in lower.split(|c| ",;|()[]#*/=\"\t".contains(c)).flat_map(|clause| clause.split(" - ")) {
+            if let Label::Pap(pap) = Label::of_tag(clause) {
+                labels.push(Label::Pap(pap));
+            }
             let Some((before, colour)) = clause.split_once("tlp") else { continue };
             let is_alone = before.trim_end().chars().next_back().is_none_or(|last| ":-".contains(last));
             let label = tlp_label(&format!("tlp{}", colour.trim_end_matches([' ', '-', '.'])));

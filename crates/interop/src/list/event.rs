@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use cresset_protocol::object::marking::{Pap, Tlp};
+use cresset_protocol::object::marking::Tlp;
 use serde::Serialize;
 
 use super::entry::Entry;
@@ -48,8 +48,7 @@ impl Labels {
         match label {
             Label::Tlp(tlp) => self.tlp = self.tlp.max(Some(tlp)),
             Label::AtLeast(tlp) if tlp >= Tlp::Amber => self.tlp = self.tlp.max(Some(tlp)),
-            Label::Pap(Pap::Red) => self.add_tag("PAP:RED"),
-            Label::Pap(Pap::Amber) => self.add_tag("PAP:AMBER"),
+            Label::Pap(pap) => self.add_tag(pap.label()),
             Label::ChathamHouse => self.add_tag("tlp:ex:chr"),
             // Not a label of TLP, so what has it is held for review.
             Label::Held(_) => self.add_tag("tlp:unreadable"),

@@ -53,7 +53,7 @@ pub(crate) fn read(file: &[u8], title: &str) -> Result<List, IntakeError> {
         None => rows::read(&text, &mut event)?,
     }
     notes.extend(skipped_notes(&text, &event.skipped));
-    notes.extend((event.repeated > 0).then(|| format!("{} repeated indicators are listed once", event.repeated)));
+    notes.extend((event.repeated > 0).then(|| format!("repeated indicators, each shared once: {}", event.repeated)));
     Ok(List { understood: event.understood, skipped: event.skipped.clone(), notes, event: event.finish(title) })
 }
 

@@ -24,9 +24,10 @@ pub(super) fn read(text: &str, event: &mut Event) -> Result<(), IntakeError> {
         }
         let (values, remark) = without_remark(line);
         let row = match delimiter.filter(|delimiter| values.as_bytes().contains(delimiter)) {
+            Some(delimiter) if !values.contains('"') => row(&filled(values.split(char::from(delimiter))), remark, true),
             Some(delimiter) => {
                 let cells = records(values, delimiter).next().map(|(_, cells)| cells).unwrap_or_default();
-                row(&cells.iter().map(str::trim).filter(|cell| !cell.is_empty()).collect::<Vec<_>>(), remark, true)
+                row(&filled(cells.iter()), remark, true)
             }
             None => {
                 let words = values.split_whitespace().map(|word| word.trim_end_matches([',', ';']));
@@ -39,6 +40,10 @@ pub(super) fn read(text: &str, event: &mut Event) -> Result<(), IntakeError> {
         event.add(number, row)?;
     }
     Ok(())
+}
+
+fn filled<'t>(cells: impl Iterator<Item = &'t str>) -> Vec<&'t str> {
+    cells.map(str::trim).filter(|cell| !cell.is_empty()).collect()
 }
 
 /// The delimiter that most lines have. A single URL with a comma makes no table.
@@ -85,6 +90,9 @@ fn row(fields: &[&str], remark: &str, are_cells: bool) -> Row {
     };
     let rest: Vec<String> = rest.into_iter().chain([remark.to_owned()]).filter(|text| !text.is_empty()).collect();
     rest.iter().for_each(|text| row.labels.read(text));
+    // A colour in capitals is meant as one, wherever it stands.
+    let words = rest.iter().flat_map(|text| text.split([' ', '\t', ',', ';', '|']));
+    words.filter(|word| ["RED", "AMBER", "AMBER+STRICT"].contains(word)).for_each(|word| row.labels.read(word));
     row.comment = rest.join("; ");
     row
 }

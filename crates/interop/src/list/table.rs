@@ -99,9 +99,9 @@ impl Table {
                 if has_value && (best.1.is_some() || headers.iter().filter(|cell| !cell.is_empty()).count() > 1) {
                     break;
                 }
-                // One known word alone is a heading in a plain list.
-                if known > best.0 && headers.len() > 1 && !has_value {
-                    let next = rows.get(at + 1).map(|(_, row)| row);
+                // Above rows of one cell, a known word is a heading in a plain list.
+                let next = rows.iter().skip(at + 1).map(|(_, row)| row).find(|row| row.len() > 1);
+                if known > best.0 && headers.len() > 1 && next.is_some() && !has_value {
                     let table = columns(headers, next).map(|columns| Self {
                         delimiter,
                         line: *line,
@@ -128,10 +128,10 @@ impl Table {
                 let cause = format!("invalid CSV: the quotation mark in line {line} is never closed");
                 return Err(IntakeError::new(cause, "close or remove it"));
             }
-            if line == self.line || cells == self.headers || cells.iter().all(|cell| cell.trim().is_empty()) {
+            if cells.iter().all(|cell| cell.trim().is_empty()) {
                 continue;
             }
-            let is_title = line < self.line || cells.get(0).is_some_and(is_comment);
+            let is_title = line <= self.line || cells == self.headers || cells.get(0).is_some_and(is_comment);
             let (row, is_whole) = self.row(&cells);
             if is_title || row.entries.is_empty() {
                 // A row of data that is not understood is no heading: its label is its own.

@@ -43,7 +43,7 @@ fn a_text_list_is_refanged_and_typed_and_its_other_lines_are_named() {
     let expected = [
         "line 6 is not understood and not shared: `ask Bob about this`",
         "line 12 is not understood and not shared: `198.51.100.999`",
-        "1 repeated indicators are listed once",
+        "repeated indicators, each shared once: 1",
     ];
     assert_eq!(notes, expected);
 }
@@ -55,6 +55,10 @@ fn a_label_counts_for_what_follows_it_and_a_footer_for_all() {
     assert_eq!(tags, "tlp:green");
     assert_eq!(attributes, ["domain a.example", "domain b.example tlp:red", "domain c.example tlp:red"]);
     assert_eq!(listed(b"a.example\nb.example\n# TLP:AMBER").0, "tlp:amber");
+    assert_eq!(listed(b"# Domains, TLP:RED\na.example\n").0, "tlp:red");
+    assert_eq!(listed(b"Indicator,Notes (TLP:AMBER)\na.example,x\n").0, "tlp:amber");
+    assert_eq!(listed(b"# TLP:GREEN, PAP:GREEN\na.example\n").0, "tlp:green PAP:GREEN");
+    assert_eq!(listed(b"a.example ; C2 ; RED\n").0, "tlp:red");
     assert_eq!(listed(b"# this is not TLP:CLEAR\na.example\n").0, "");
     let (tags, attributes, _) = listed(b"a.example;C2\nb.example;RED\na.example;again, TLP:AMBER\n");
     assert_eq!(tags, "tlp:amber");
