@@ -75,6 +75,9 @@ impl Formats {
         if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
             return Err(IntakeError::new(format!("a title has 1 to {TITLE_CHARS_MAX} characters"), "change `--title`"));
         }
+        if file.is_empty() {
+            return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
+        }
         let (format, text) = match about.format {
             Some(name) if name.eq_ignore_ascii_case(LIST) => {
                 let text = decode(file, bytes_max)?;

@@ -155,7 +155,8 @@ fn row(object: &ListedObject) -> String {
         (ObjectChange::Erased, _) => "(erased)".to_owned(),
         (ObjectChange::Stored, None) => "(unreadable: see `cresset doctor`)".to_owned(),
         (ObjectChange::Stored, Some("")) => format!("({}, no title)", object.format),
-        (ObjectChange::Stored, Some(title)) => title.to_owned(),
+        (ObjectChange::Stored, Some(title)) if object.format == "misp" => title.to_owned(),
+        (ObjectChange::Stored, Some(title)) => format!("{title} ({})", object.format),
     };
     let from = if object.own { "self" } else { &object.country };
     columns([&stored, from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::document::{Document, FileKind, KIND_KEY, derived_uuid, digest, invalid};
 use super::part::PartKind;
 use super::units::{self, Marked};
-use super::{sigma, yara};
+use super::{needs, sigma, yara};
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
@@ -140,6 +140,10 @@ impl Format for FileFormat {
             Ok(Parsed { object, warnings: marked.warnings })
         };
         Document::each(self.0, native).map(|document| parse(document.map_err(|_| self.not_normalised())?)).collect()
+    }
+
+    fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
+        needs::restrict(&mut object.units)
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {

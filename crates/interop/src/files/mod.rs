@@ -6,6 +6,7 @@
 
 mod document;
 mod format;
+mod needs;
 mod part;
 mod set;
 mod sigma;

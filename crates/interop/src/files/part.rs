@@ -62,6 +62,18 @@ pub(super) fn fault(text: &str, offset: usize, cause: impl Into<String>, hint: &
     IntakeError::new(cause, hint).at(text.as_bytes(), offset)
 }
 
+/// Refuses characters that tools disagree about: what one takes for the end of a comment, another does not.
+pub(super) fn check_characters(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
+    let is_lone_return = |at: usize, c: char| c == '\r' && text.as_bytes().get(at + 1) != Some(&b'\n');
+    match text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c)) {
+        Some((at, c)) => {
+            let cause = format!("invalid character U+{:04X}", u32::from(c));
+            Err(fault(text, at, cause, "remove it, and save the file with Unix or Windows line ends"))
+        }
+        None => Ok(()),
+    }
+}
+
 pub(super) fn too_many(what: &str, limit: usize) -> IntakeError {
     IntakeError::new(format!("it has more than {limit} {what}"), "publish it in parts")
 }

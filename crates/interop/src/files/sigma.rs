@@ -5,7 +5,7 @@ mod lint;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::part::{PARTS_MAX, Part, fault, header_end, too_many};
+use super::part::{PARTS_MAX, Part, check_characters, fault, header_end, too_many};
 use super::yaml::{self, Node};
 use crate::intake::IntakeError;
 use crate::labels::printable;
@@ -28,12 +28,15 @@ pub(super) struct Name {
 
 /// Whether a text has the top-level keys of a Sigma rule.
 pub(super) fn is_sigma(text: &str) -> bool {
-    let has = |key: &str| text.lines().any(|line| line.starts_with(key));
+    let has = |key: &str| text.split(['\n', '\r']).any(|line| line.starts_with(key));
     has("logsource:") || (has("title:") && (has("detection:") || has("correlation:")))
 }
 
 /// The parts of a file, or its first fault.
 pub(super) fn read(text: &str) -> Result<Vec<Item>, IntakeError> {
+    check_characters(text, |c| {
+        (c.is_control() && !"\t\r\n".contains(c)) || "\u{2028}\u{2029}\u{fffe}\u{ffff}".contains(c)
+    })?;
     let (mut items, mut start) = (Vec::<Item>::new(), header(text));
     items.extend((start > 0).then(|| Item { part: Part::header(0..start), ..Item::default() }));
     for document in documents(text, start) {

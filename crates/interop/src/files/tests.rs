@@ -1,6 +1,6 @@
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{CtiObject, UnitKind};
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
 use super::*;
@@ -120,6 +120,12 @@ fn a_rule_whose_helper_is_withheld_for_any_reason_is_left_out() {
         object.units.iter().enumerate().filter(|(at, _)| *at != 1).map(|(_, unit)| unit.into_owned()).collect();
     let (document, left_out) = units::rebuild(FileKind::Yara, &units).unwrap();
     assert_eq!((document.text.as_deref(), left_out), (Some("rule d { condition: true }"), 2));
+
+    // As the detectors would.
+    let (mut object, helper) = (object.clone(), object.units.get(1).unwrap().uuid);
+    object.units.change(|unit| unit.marking = Marking::new(if unit.uuid == helper { Tlp::Red } else { Tlp::Green }));
+    FileFormat(FileKind::Yara).restrict_dependents(&mut object).unwrap();
+    assert_eq!(labels(&object), [Tlp::Green, Tlp::Red, Tlp::Red, Tlp::Red, Tlp::Green]);
 }
 
 #[test]
@@ -133,6 +139,8 @@ fn faults_are_named_with_their_line() {
         (YARA.replace("import \"pe\"", "include \"x.yar\""), "other hubs do not have (line 4, column 1)"),
         (YARA.replace("any_secret", "loader"), "two rules named `loader` (line 11, column 6)"),
         (format!("rule a {{ condition: 1{} }}", "+1".repeat(100_000)), "more than 4000 operators (line 1,"),
+        (YARA.replace('\n', "\r"), "invalid character U+000D (line 1,"),
+        (sigma("red-canary", "a\u{2028}title: b"), "invalid character U+2028 (line 10,"),
         (sigma("contains", "contians"), "unknown modifier `contians` (line 8, column 35)"),
         (sigma("selection_*", "filter_*"), "no selection matches `filter_*` (line 9,"),
         (sigma("condition: keywords", "condition: keywords and"), "incomplete (line 16,"),

@@ -6,7 +6,7 @@ use std::ops::Range;
 use boreal_parser::file::YaraFileComponent;
 use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
-use super::part::{PARTS_MAX, Part, PartKind, REFERENCES_MAX, fault, header_end, too_many};
+use super::part::{PARTS_MAX, Part, PartKind, REFERENCES_MAX, check_characters, fault, header_end, too_many};
 use super::yara_tokens::{Kind, Token, tokens};
 use crate::intake::IntakeError;
 
@@ -46,6 +46,7 @@ pub(super) fn is_yara(text: &str) -> bool {
 
 /// The parts of a file, or its first fault.
 pub(super) fn read(text: &str) -> Result<Vec<Item>, IntakeError> {
+    check_characters(text, |c| c == '\0')?;
     let comments = tokens(text, 0).take_while(|token| !token.is_code());
     let mut at = header_end(text, comments.filter(|token| token.kind == Kind::Space).map(|token| token.range()));
     let mut file = File { text, items: Vec::new(), rules: BTreeMap::new(), imports: BTreeMap::new(), references: 0 };
