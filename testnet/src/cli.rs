@@ -14,8 +14,8 @@ use crate::process::{self, Lifetime, Programs};
 use crate::release::{self, ReleaseCommand};
 use crate::samples;
 use crate::scenario::{
-    desk, disk_loss, files, first_light, fork, large, members, national, policy, policy_examples, renewal, restore,
-    ring, standing, token_faults, upgrade, withdrawal,
+    desk, disk_loss, files, first_light, fork, formats, large, members, national, policy, policy_examples, renewal,
+    restore, ring, standing, token_faults, upgrade, withdrawal,
 };
 use crate::simulate::{self, Simulate};
 use crate::story::Story;
@@ -165,6 +165,8 @@ enum Scenario {
     Desk,
     /// Ordinary files at two hubs: a feed folder, the operator's label, and an event that turns TLP:RED.
     Files,
+    /// A sample of every format and the test corpus cross two hubs; no TLP:RED part does.
+    Formats,
     /// Three hubs are upgraded one by one while all publish; nothing acknowledged is lost, and the audit is clean.
     Upgrade,
     /// Personal data is withdrawn; it stays gone at a hub that was away and at hubs restored from older backups.
@@ -215,6 +217,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Desk, dir, keep, .. } => in_directory(dir, "desk", keep, desk::run),
         Command::Scenario { scenario: Scenario::Files, dir, keep, .. } => in_directory(dir, "files", keep, files::run),
+        Command::Scenario { scenario: Scenario::Formats, dir, keep, .. } => {
+            in_directory(dir, "formats", keep, formats::run)
+        }
         Command::Scenario { scenario: Scenario::Standing, dir, keep, seed, .. } => {
             in_directory(dir, "standing", keep, |directory| standing::run(directory, seed))
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::{handshake, release_words};
+use super::{formats, handshake, release_words};
 use crate::answers::PublishedObject;
 use crate::audit;
 use crate::crash::{self, Moment};
@@ -121,6 +121,9 @@ impl Tale<'_, '_> {
         let event = fixture::write_beacon(self.directory, self.group()?)?;
         self.step("Austria asks what would be released (dry run)", |tale| tale.dry_run(&event))?;
         self.step("Austria publishes the event", |tale| tale.publish(&event, &mut figures))?;
+        self.step("Austria shares a STIX bundle and a CSAF advisory", |tale| {
+            formats::demonstrate(tale.story, tale.network, tale.directory)
+        })?;
         self.step("Austria takes back an event that it published by mistake", |tale| {
             withdrawal::demonstrate(tale.story, tale.network, tale.directory)
         })?;

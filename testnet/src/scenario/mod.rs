@@ -5,6 +5,7 @@ pub(crate) mod disk_loss;
 pub(crate) mod files;
 pub(crate) mod first_light;
 pub(crate) mod fork;
+pub(crate) mod formats;
 pub(crate) mod handshake;
 pub(crate) mod large;
 pub(crate) mod members;

@@ -1,0 +1,53 @@
+//! Passes what the detectors have restricted in a rule on to the rules that use it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::PathStep;
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::units::Units;
+
+use crate::fields;
+use crate::format::ParseError;
+
+/// Gives each rule the identifier role and the limits of the rules that it needs, directly or not.
+pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
+    let (mut markings, mut users) =
+        (BTreeMap::<ObjectUuid, Marking>::new(), BTreeMap::<ObjectUuid, Vec<ObjectUuid>>::new());
+    for unit in units.iter() {
+        let Some(uuid) = unit.uuid else { continue };
+        markings.insert(uuid, unit.marking.clone());
+        let needs = unit
+            .attributes
+            .iter()
+            .find(|field| matches!(field.path.last(), Some(PathStep::Key(key)) if key == "needs"));
+        for needed in needs.and_then(fields::text).unwrap_or_default().split(' ') {
+            ObjectUuid::parse_hyphenated(needed)
+                .into_iter()
+                .for_each(|needed| users.entry(needed).or_default().push(uuid));
+        }
+    }
+    if users.is_empty() {
+        return Ok(());
+    }
+    // A part that is marked like the container adds nothing: no rule goes where the container does not.
+    let container = units.first().map(|container| container.marking.clone());
+    let mut changed: BTreeSet<ObjectUuid> = users.keys().copied().collect();
+    while let Some(uuid) = changed.pop_first() {
+        let Some(needed) = markings.get(&uuid).filter(|marking| Some(*marking) != container.as_ref()).cloned() else {
+            continue;
+        };
+        for user in users.get(&uuid).into_iter().flatten() {
+            let Some(marking) = markings.get_mut(user) else { continue };
+            let merged = marking.merge(&needed);
+            merged.check_limits()?;
+            changed.extend((std::mem::replace(marking, merged.clone()) != merged).then_some(*user));
+        }
+    }
+    units.change(|unit| {
+        if let Some(marking) = unit.uuid.and_then(|uuid| markings.get(&uuid)) {
+            unit.marking = marking.clone();
+        }
+    });
+    Ok(())
+}

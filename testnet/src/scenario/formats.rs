@@ -1,0 +1,174 @@
+//! Every format crosses two hubs: the samples without their TLP:RED parts, and the corpus whole.
+
+mod canary;
+mod corpus;
+mod rule_tools;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+
+use crate::answers::HubRelease;
+use crate::founding;
+use crate::hub::{Hub, PENDING};
+use crate::network::Network;
+use crate::process::{Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::Topology;
+
+const PUBLISHER: usize = 0;
+const RECIPIENT: usize = 1;
+const ARRIVAL_DEADLINE: Duration = Duration::from_secs(300);
+
+/// A TLP:GREEN file in `testnet/samples` with one TLP:RED part that holds the word `red-canary`.
+struct Sample {
+    name: &'static str,
+    format: &'static str,
+    text: &'static str,
+}
+
+macro_rules! sample {
+    ($name:literal, $format:literal) => {
+        Sample { name: $name, format: $format, text: include_str!(concat!("../../samples/", $name)) }
+    };
+}
+
+const STIX: Sample = sample!("stix-bundle.json", "stix");
+const CSAF: Sample = sample!("advisory.json", "csaf");
+const YARA: Sample = sample!("rules.yar", "yara");
+const SIGMA: Sample = sample!("rules.yml", "sigma");
+const SAMPLES: [Sample; 6] =
+    [STIX, CSAF, YARA, SIGMA, sample!("intelmq.ndjson", "intelmq"), sample!("indicators.csv", "list")];
+
+impl Sample {
+    fn write(&self, directory: &Path) -> Result<PathBuf> {
+        let path = directory.join(self.name);
+        std::fs::write(&path, self.text)?;
+        Ok(path)
+    }
+}
+
+/// What `cresset publish` says of several files.
+#[derive(Deserialize)]
+struct Report {
+    objects: Vec<Object>,
+    files: Vec<File>,
+}
+
+#[derive(Deserialize)]
+struct Object {
+    uuid: String,
+    version: u64,
+    hubs: Vec<HubRelease>,
+    refused: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct File {
+    path: PathBuf,
+    format: Option<String>,
+    objects: Vec<String>,
+    error: Option<String>,
+}
+
+impl Object {
+    /// The units that each other hub gets.
+    fn released(&self) -> usize {
+        self.hubs.first().filter(|_| self.refused.is_none()).map_or(0, |hub| hub.released.len())
+    }
+}
+
+/// Runs the scenario in a new directory.
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::create(directory, 2, 3)?;
+    let story = Story::new();
+    println!("Every format at two hubs.");
+    founding::found(&story, &programs, &topology, None)?;
+    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+    let uuids = story
+        .step("One command publishes a sample of each format", || share(&story, &mut network, directory, &SAMPLES))?;
+    story.step("Their TLP:RED parts reach the other hub in no way", || canary::check(&story, &network, &uuids))?;
+    story.step("Any other file comes out byte for byte", || signed_file(&mut network, directory))?;
+    story.step("The corpus crosses", || corpus::cross(&story, &mut network))?;
+    if let Some(python) = std::env::var_os(rule_tools::PYTHON) {
+        story
+            .step("YARA-X and pySigma load the rule sets", || rule_tools::load(&story, &network, &python, directory))?;
+    }
+    network.stop_all()
+}
+
+/// Publishes files at once; some may fail.
+fn publish(hub: Hub<'_>, files: &[PathBuf], options: &str) -> Result<Report> {
+    let mut arguments = vec!["--json", "publish", "--lane", "urgent"];
+    arguments.extend(options.split_whitespace());
+    let output = crate::process::run(hub.command(&arguments).args(files), &[0, 1, PENDING])?;
+    serde_json::from_slice(&output.stdout)
+        .with_context(|| format!("it says {}", String::from_utf8_lossy(&output.stderr)))
+}
+
+/// Waits until the other hub has all that was released to it.
+fn arrives(network: &mut Network<'_>, report: &Report) -> Result<()> {
+    network.wait_until_equal()?;
+    let Some(last) = report.objects.iter().rfind(|object| object.released() > 0) else { return Ok(()) };
+    network.wait(RECIPIENT, "the last object", ARRIVAL_DEADLINE, |hub| Ok(hub.show(&last.uuid)?.map(drop)))
+}
+
+/// For the demo: the first hub shares a STIX bundle and an advisory.
+pub(super) fn demonstrate(story: &Story, network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    story.say("One command takes both files and recognises them by content. Each is TLP:GREEN with one TLP:RED part.");
+    share(story, network, directory, &[STIX, CSAF]).map(drop)
+}
+
+/// Publishes samples with one command, and gives the UUIDs of their objects.
+fn share(story: &Story, network: &mut Network<'_>, directory: &Path, samples: &[Sample]) -> Result<Vec<String>> {
+    let files = samples.iter().map(|sample| sample.write(directory)).collect::<Result<Vec<_>>>()?;
+    let report = publish(network.hub(PUBLISHER), &files, "")?;
+    arrives(network, &report)?;
+    let mut rows = Vec::new();
+    for (sample, path) in samples.iter().zip(&files) {
+        let file = report.files.iter().find(|file| file.path == *path).context("a file is not in the report")?;
+        ensure!(
+            file.format.as_deref() == Some(sample.format),
+            "{} is {:?}: {:?}",
+            sample.name,
+            file.format,
+            file.error
+        );
+        let object = report.objects.iter().find(|object| file.objects.contains(&object.uuid)).context("no object")?;
+        let shown = network.wait(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.show(&object.uuid))?;
+        ensure!(shown.units.len() == object.released() && shown.units.len() > 1, "{} is not as released", sample.name);
+        ensure!(
+            shown.units.iter().all(|unit| !unit.tlp.contains("RED")),
+            "{} arrives with its TLP:RED part",
+            sample.name
+        );
+        let held: usize = object.hubs.first().map_or(0, |hub| hub.held.len());
+        rows.push(vec![
+            sample.name.to_owned(),
+            sample.format.to_owned(),
+            format!("{} units go, {held} stay", shown.units.len()),
+        ]);
+    }
+    story.table(&rows);
+    Ok(report.objects.into_iter().map(|object| object.uuid).collect())
+}
+
+fn signed_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+    let (file, copy) = (directory.join("tool.zip"), directory.join("copy.zip"));
+    let noise = (0..200_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8);
+    let bytes: Vec<u8> = b"PK\x03\x04".iter().copied().chain(noise).collect();
+    std::fs::write(&file, &bytes)?;
+    let refusal = network.hub(PUBLISHER).run(&["publish", &file.to_string_lossy()], &[1])?.stderr;
+    let refusal = String::from_utf8_lossy(&refusal);
+    ensure!(refusal.contains("ZIP archive") && refusal.contains("--format file"), "it says {refusal}");
+    let report = publish(network.hub(PUBLISHER), &[file], "--format file --label green")?;
+    arrives(network, &report)?;
+    let uuid = &report.objects.first().context("no object")?.uuid;
+    network.hub(RECIPIENT).run(&["show", uuid, "--out", &copy.to_string_lossy()], &[0])?;
+    ensure!(std::fs::read(copy)? == bytes, "the copy differs");
+    Ok(())
+}

@@ -1,0 +1,116 @@
+//! Each file of the shared corpus comes out equal at the other hub, or does not for a reason that is listed here.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use cresset_test_support::files_under;
+use serde_json::Value;
+
+use super::{Object, PUBLISHER, RECIPIENT, arrives, publish};
+use crate::control::Control;
+use crate::network::Network;
+use crate::story::Story;
+
+/// Folders and files below `corpus/`, by format. The rest of it is schemas, indexes and the input of IntelMQ's parsers.
+const SETS: [(&str, &[&str]); 5] = [
+    ("stix", &["stix", "stix21/examples", "stix21/attack"]),
+    (
+        "csaf",
+        &["csaf/examples20/csaf_2.0/examples/csaf", "csaf/suite20-mandatory/mandatory", "csaf/suite21-informative"],
+    ),
+    ("intelmq", &["intelmq/tests/bots/parsers/json", "intelmq/tests/bots/experts/aggregate/testdata"]),
+    ("sigma", &["sigma"]),
+    ("yara", &["yara"]),
+];
+/// Why a file may be refused: words of the error, and what they mean.
+const REFUSALS: [(&str, &str); 2] =
+    [("invalid CSAF", "refused: it fails the schema or a mandatory test"), ("invalid STIX", "refused: invalid STIX")];
+/// The rules of the baseline that may keep units of a file at the publisher.
+const HOLDS: [(&str, &str); 1] = [("unknown-role-review", "in part: a person must say whose address it holds")];
+const EQUAL: &str = "equal";
+const REPLACED: &str = "replaced by a later version in the corpus";
+
+pub(super) fn cross(story: &Story, network: &mut Network<'_>) -> Result<()> {
+    let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join("corpus");
+    let (runtime, mut rows, mut faults) = (tokio::runtime::Runtime::new()?, Vec::new(), Vec::new());
+    for (format, folders) in SETS {
+        if !folders.iter().all(|folder| corpus.join(folder).is_dir()) {
+            crate::skip::skip("scenario formats", &format!("the corpus of {format}"), "data")?;
+            continue;
+        }
+        let files: Vec<PathBuf> = folders.iter().flat_map(|folder| files_under(&corpus.join(folder))).collect();
+        // Naming the hub releases unlabelled files as they are; `--label` would write into them.
+        let report = publish(network.hub(PUBLISHER), &files, &format!("--to {}", network.hub(RECIPIENT).site.country))?;
+        ensure!(report.files.len() == files.len(), "{} of {} files are in the report", report.files.len(), files.len());
+        arrives(network, &report)?;
+        let (mut outcomes, mut objects) = (BTreeMap::<&str, usize>::new(), report.objects.iter());
+        for file in &report.files {
+            let own: Vec<&Object> = objects.by_ref().take(file.objects.len()).collect();
+            let outcome = match (file.error.as_ref().or(own.first().and_then(|it| it.refused.as_ref())), own.as_slice())
+            {
+                (Some(error), _) => listed(&REFUSALS, error),
+                (None, [object]) if file.format.as_deref() == Some(format) => {
+                    let is_later =
+                        |it: &Object| it.uuid == object.uuid && it.version > object.version && it.refused.is_none();
+                    match report.objects.iter().any(is_later) {
+                        true => Ok(REPLACED),
+                        false => runtime.block_on(compare(network, format, &file.path, object)),
+                    }
+                }
+                (None, _) => Err(anyhow::anyhow!("it is {} objects of the format {:?}", own.len(), file.format)),
+            };
+            match outcome {
+                Ok(outcome) => *outcomes.entry(outcome).or_default() += 1,
+                Err(error) => faults.push(format!("{}: {error:#}", file.path.display())),
+            }
+        }
+        faults.extend((!outcomes.contains_key(EQUAL)).then(|| format!("no file of {format} came out equal")));
+        rows.extend(
+            outcomes.into_iter().map(|(outcome, count)| vec![format.to_owned(), count.to_string(), outcome.to_owned()]),
+        );
+    }
+    story.table(&rows);
+    ensure!(faults.is_empty(), "{}", faults.join("\n"));
+    Ok(())
+}
+
+fn listed(reasons: &[(&str, &'static str)], said: &str) -> Result<&'static str> {
+    let reason = reasons.iter().find(|(words, _)| said.contains(words));
+    reason.map(|(_, meaning)| *meaning).with_context(|| format!("a reason that is not listed: {said}"))
+}
+
+/// Compares a file with the other hub's copy. If units are held, the publisher's copy must be equal, and the other hub have the rest.
+async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Object) -> Result<&'static str> {
+    let rules = object.hubs.iter().flat_map(|hub| &hub.held).filter(|held| held.rule != "container-held");
+    let reasons = rules.map(|held| listed(&HOLDS, &held.rule)).collect::<Result<Vec<_>>>()?;
+    let outcome = reasons.first().copied().unwrap_or(EQUAL);
+    if object.released() == 0 {
+        ensure!(outcome != EQUAL, "nothing of it is released");
+        return Ok(outcome);
+    }
+    let target = format!("/v1/objects/{}?wait_s=60&version={}", object.uuid, object.version);
+    let mut shown: Value = Control::connect(network.hub(RECIPIENT).site).await?.get(&target).await?;
+    ensure!(shown["units"].as_array().map(Vec::len) == Some(object.released()), "its units are not those released");
+    if outcome != EQUAL {
+        shown = Control::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
+    }
+    let (text, native) = (std::fs::read_to_string(path)?, &shown["native"]);
+    let values = || serde_json::Deserializer::from_str(&text).into_iter().collect::<Result<Vec<Value>, _>>();
+    let is_equal = match format {
+        "sigma" | "yara" => native["text"] == text,
+        "csaf" => values()? == [native.clone()],
+        "stix" => members(values()?, "objects") == members(vec![native.clone()], "objects"),
+        "intelmq" => members(values()?, "events") == members(vec![native.clone()], "events"),
+        other => bail!("unknown format {other}"),
+    };
+    ensure!(is_equal, "it comes out changed");
+    Ok(outcome)
+}
+
+/// The objects or events of some documents, without the bundle, batch or list around them: a hub gives each its own.
+fn members(documents: Vec<Value>, key: &str) -> Vec<Value> {
+    let of =
+        |document: Value| document.get(key).unwrap_or(&document).as_array().cloned().unwrap_or_else(|| vec![document]);
+    documents.into_iter().flat_map(of).collect()
+}

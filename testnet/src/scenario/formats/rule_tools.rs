@@ -1,0 +1,36 @@
+//! YARA-X and pySigma load what a hub serves, also when two hubs use the same rule names.
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::{RECIPIENT, SIGMA, YARA, publish};
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::story::Story;
+
+/// Python with `yara-x` and `pysigma`, where `make test-clients` asks for it.
+pub(super) const PYTHON: &str = "CRESSET_RULE_TOOLS";
+const SCRIPT: &str = include_str!("../../../clients/rule_sets_load.py");
+/// Each set, with the name that the script knows it by.
+const SETS: [(&str, &str); 3] = [("yara", "set.yar"), ("yara?externals=true", "externals.yar"), ("sigma", "set.yml")];
+
+pub(super) fn load(story: &Story, network: &Network<'_>, python: &OsStr, directory: &Path) -> Result<()> {
+    let (hub, folder) = (network.hub(RECIPIENT), directory.join("rule-sets"));
+    std::fs::create_dir(&folder)?;
+    let files = [folder.join(YARA.name), folder.join(SIGMA.name)];
+    for (path, sample) in files.iter().zip([YARA, SIGMA]) {
+        std::fs::write(path, sample.text.replace("beacon.loader", "other.loader").replace("red-canary", "own"))?;
+    }
+    publish(hub, &files, "")?;
+    let (client, runtime) =
+        (Client::with(&hub, "soc@hub.example", "--kind organisation")?, tokio::runtime::Runtime::new()?);
+    for (target, name) in SETS {
+        std::fs::write(folder.join(name), runtime.block_on(client.get(&format!("feeds/rules/{target}")))?)?;
+    }
+    let output = crate::process::run(Command::new(python).args(["-c", SCRIPT]).current_dir(&folder), &[0])?;
+    story.say(String::from_utf8_lossy(&output.stdout).trim());
+    Ok(())
+}
