@@ -87,5 +87,5 @@ bench: build softtoken ## real hubs beside peers and limits of the same run; LOA
 bench-micro: build ## single components, with criterion
 	cargo bench --profile release --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
 
-bench-large: build ## growth of the store up to ten million leaves (minutes, and 8 GiB of disk)
-	CRESSET_BENCH_LARGE=1 cargo bench --profile release --bench growth
+bench-large: build ## growth of the store up to ten million leaves, and the audit of one million (minutes, and 8 GiB of disk)
+	CRESSET_BENCH_LARGE=1 cargo bench --profile release --bench growth --bench scale

@@ -1,6 +1,6 @@
 //! Time and peak memory of `cresset-audit` on a large archive, and on one of a tenth of the size.
 //!
-//! `cargo bench -p cresset-audit --bench scale -- [LEAVES] [DIRECTORY]`; the archives stay in DIRECTORY if it is given.
+//! `make bench-large` runs it with a million leaves, `make bench-micro` with a tenth of that.
 //!
 //! A tenth of the leaves are RELEASE records of the audited hub, each with several decisions. As many decisions as there are
 //! releases have inputs that never repeat, so the policy engine's cache cannot answer them. The other hubs' logs are mirrors; the
@@ -10,7 +10,7 @@
 #[path = "../tests/support/mod.rs"]
 mod support;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,8 @@ use cresset_protocol::object::marking::{Handling, Marking, Tlp};
 
 use support::traffic::Traffic;
 
-const LEAVES_DEFAULT: u64 = 1_000_000;
+const LEAVES_LARGE: u64 = 1_000_000;
+const LEAVES_SMALL: u64 = 100_000;
 /// Leaves of all four logs between two heartbeats.
 const ROUND_LEAVES: u64 = 1_000;
 const ROUND_RELEASES: u64 = ROUND_LEAVES / 10;
@@ -34,10 +35,9 @@ const MIB_TARGET: u64 = 256;
 const GROWTH_TARGET: f64 = 12.0;
 
 fn main() {
-    let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
-    let leaves = arguments.next().map_or(LEAVES_DEFAULT, |leaves| leaves.parse().expect("a number of leaves"));
+    let leaves = if std::env::var_os("CRESSET_BENCH_LARGE").is_some() { LEAVES_LARGE } else { LEAVES_SMALL };
     let temporary = tempfile::tempdir().unwrap();
-    let directory = arguments.next().map_or_else(|| temporary.path().to_owned(), PathBuf::from);
+    let directory = temporary.path();
     let mut traffic = Traffic::begin();
     let [small, large] = [leaves / 10, leaves].map(|leaves| {
         grow(&mut traffic, leaves);
@@ -49,12 +49,12 @@ fn main() {
     drop(traffic);
 
     let result = directory.join("result");
-    let [(small_seconds, _), (seconds, mib)] = [&small, &large].map(|archive| {
+    let [small_seconds, seconds] = [&small, &large].map(|archive| {
         let (seconds, mib) = measure(&["replay", "--json"], archive, &consortium, &result);
         println!("replay of {}: {seconds:.1} s, {mib} MiB", describe(&result, archive));
-        (seconds, mib)
+        seconds
     });
-    println!("the larger: {seconds:.1} s (target {SECONDS_TARGET}), {mib} MiB (target {MIB_TARGET})");
+    println!("targets for {LEAVES_LARGE} leaves: {SECONDS_TARGET} s, {MIB_TARGET} MiB");
     println!("ten times the bundle takes {:.1} times as long (target {GROWTH_TARGET})", seconds / small_seconds);
     let (seconds, mib) = measure(&["releases", "--csv"], &large, &consortium, &result);
     println!("all its releases as CSV: {seconds:.1} s, {mib} MiB");

@@ -1,6 +1,8 @@
 //! An opened bundle: its manifest is sound, and every file that it lists is there.
 
+use aws_lc_rs::digest;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX as POLICY_BYTES_MAX;
+use cresset_protocol::domain;
 use cresset_protocol::ids::{LogId, PolicyDigest, TreeSize};
 use cresset_protocol::limits::{
     BACKUP_BYTES_MAX, BUNDLE_FILES_MAX, BUNDLE_MANIFEST_BYTES_MAX, NOTE_BYTES_MAX, RELEASE_AUDIT_BYTES_MAX,
@@ -112,7 +114,7 @@ impl<'s> Bundle<'s> {
         let Some(file) = self.manifest.file(path) else { return Ok(None) };
         let max = self.bytes_max(path).ok_or_else(|| BundleFault::Unknown(path.to_owned()))?;
         let content = self.source.read(path, max)?;
-        if file.matches(&content) { Ok(Some(content)) } else { Err(BundleFault::Digest(path.to_owned())) }
+        if matches(file, &content) { Ok(Some(content)) } else { Err(BundleFault::Digest(path.to_owned())) }
     }
 
     /// A listed file that must be there.
@@ -151,6 +153,14 @@ impl<'s> Bundle<'s> {
     fn log(&self, id: &LogId) -> Option<&BundledLog> {
         self.manifest.logs.binary_search_by_key(id, |log| log.log).ok().and_then(|at| self.manifest.logs.get(at))
     }
+}
+
+/// [`BundledFile::matches`] with the assembly SHA-256 of aws-lc: every file is digested twice, which is a large part of a replay.
+fn matches(file: &BundledFile, content: &[u8]) -> bool {
+    let mut hash = digest::Context::new(&digest::SHA256);
+    hash.update(domain::BUNDLE.as_bytes());
+    hash.update(content);
+    file.bytes == content.len() as u64 && hash.finish().as_ref() == file.digest
 }
 
 fn bytes_max_in_log(path: &str, size: TreeSize) -> Option<usize> {

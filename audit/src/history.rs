@@ -28,7 +28,9 @@ pub struct History {
 /// The releases of one log.
 pub(crate) struct LogHistory {
     pub(crate) hub: HubId,
-    pub(crate) releases: Vec<Release>,
+    /// Whether the verdict vouches that no record of it is missing.
+    is_audited: bool,
+    releases: Vec<Release>,
     recipients: Recipients,
     /// What any hub says about its leaves, ascending by target.
     events: Vec<Event>,
@@ -86,6 +88,7 @@ impl History {
         chain: RosterChain,
         policies: BundleSet,
         opened: &BTreeSet<LogId>,
+        is_audited: impl Fn(&LogId) -> bool,
         replays: BTreeMap<LogId, LogReplay>,
     ) -> Self {
         let (mut logs, mut complete) = (BTreeMap::new(), BTreeSet::new());
@@ -102,7 +105,10 @@ impl History {
                 complete.insert(log);
             }
             let (releases, recipients) = (records.facts.releases, records.recipients);
-            logs.insert(log, LogHistory { hub: owner.hub, releases, recipients, events: Vec::new() });
+            logs.insert(
+                log,
+                LogHistory { hub: owner.hub, is_audited: is_audited(&log), releases, recipients, events: Vec::new() },
+            );
         }
         for (log, history) in &mut logs {
             history.events = events.remove(log).unwrap_or_default();
@@ -128,9 +134,20 @@ impl History {
         missing
     }
 
-    /// Every release with its log, oldest first.
+    /// The hubs whose releases were audited, by name. "Nothing was given" can be said only of them.
+    pub(crate) fn senders(&self) -> Vec<HubId> {
+        let mut hubs = self.names.all();
+        hubs.retain(|hub| self.logs.values().any(|log| log.is_audited && log.hub == *hub));
+        hubs
+    }
+
+    /// Every release of those hubs with its log, oldest first.
     pub(crate) fn releases(&self) -> Vec<(&LogHistory, &Release)> {
-        let of_logs = self.logs.values().flat_map(|log| log.releases.iter().map(move |release| (log, release)));
+        let of_logs = self
+            .logs
+            .values()
+            .filter(|log| log.is_audited)
+            .flat_map(|log| log.releases.iter().map(move |release| (log, release)));
         let mut releases: Vec<_> = of_logs.collect();
         releases.sort_by_key(|(_, release)| release.time);
         releases

@@ -117,7 +117,8 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
     let replayed =
         Replayed { consortium: Some(consortium), bundles: named, chosen_by: Some(cx.scope.chosen_by), logs, rosters };
     let chain = cx.chain.filter(|_| options.keep != Keep::Nothing);
-    let history = chain.map(|chain| History::join(chain, cx.policies, &cx.opened, replays));
+    let is_audited = |log: &LogId| !request.public_only && cx.scope.contains(log);
+    let history = chain.map(|chain| History::join(chain, cx.policies, &cx.opened, is_audited, replays));
     Ok(Examined { report: Report::conclude(request, options, replayed, gathered), history })
 }
 

@@ -110,7 +110,11 @@ impl Asked {
             (false, true) => Format::Csv,
             (false, false) => Format::Table,
         };
-        self.audit.terms.public_only |= question.needs() == Keep::Rosters;
+        let is_public = question.needs() == Keep::Rosters;
+        if self.audit.terms.public_only && !is_public {
+            return Err(Misuse::usage("this question needs private records", "leave out --public-only").into());
+        }
+        self.audit.terms.public_only = is_public;
         let examined = self.audit.examine(question.needs())?;
         let answer = question.answer(&examined, self.unverified).map_err(|error| match &error {
             QuestionError::UnknownObject(cause) => {

@@ -29,7 +29,7 @@ pub(super) fn render(activity: &Activity<'_>) -> String {
     let tables: String =
         activity.deliveries.iter().rev().map(|(tlp, pairs)| table(activity, &hubs, *tlp, pairs)).collect();
     let lead = "Rows are senders, columns are recipients. Each delivery counts once, under the strictest label in it. \
-                Only hubs that handed over their own records have a row.";
+                Only audited hubs have a row.";
     section(TITLE, lead, &format!("<div class=\"matrices {size}\">\n{tables}</div>"))
 }
 
@@ -50,7 +50,6 @@ fn table(activity: &Activity<'_>, hubs: &[HubId], tlp: Tlp, pairs: &BTreeMap<(Hu
         format!("<tr><th scope=\"row\">{}</th>{cells}</tr>\n", escape(name))
     };
     let heading = |hub: &HubId| format!("<th scope=\"col\">{}</th>", escape(history.names.short(hub)));
-    let senders = hubs.iter().filter(|hub| history.logs.values().any(|log| log.hub == **hub));
     format!(
         "<figure class=\"{}\">\n<figcaption>{} <span>{}</span></figcaption>\n<div class=\"scroll\"><table class=\"matrix\">\n\
          <thead><tr><td></td>{}</tr></thead>\n<tbody>\n{}</tbody></table></div>\n</figure>\n",
@@ -58,7 +57,7 @@ fn table(activity: &Activity<'_>, hubs: &[HubId], tlp: Tlp, pairs: &BTreeMap<(Hu
         tlp_label(tlp),
         meaning(tlp),
         hubs.iter().map(heading).collect::<String>(),
-        senders.map(row).collect::<String>(),
+        history.senders().iter().map(row).collect::<String>(),
     )
 }
 

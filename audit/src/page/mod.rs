@@ -25,7 +25,7 @@ pub fn render(examined: &Examined) -> String {
     let report = &examined.report;
     let period = Period { since: report.since.map(UnixSeconds), until: report.until.map(UnixSeconds) };
     let history = examined.history.as_ref().filter(|_| report.verdict() < Verdict::Diverged);
-    let activity = history.filter(|history| !history.logs.is_empty()).map(|history| Activity::of(history, period));
+    let activity = history.filter(|history| !history.senders().is_empty()).map(|history| Activity::of(history, period));
     let activity = activity.as_ref();
     let consortium = history.map_or("Cresset".to_owned(), |history| plain(&history.chain.current().body().name));
     let account = match activity {

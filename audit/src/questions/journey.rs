@@ -47,7 +47,7 @@ pub(super) fn table<'h>(history: &History, object: &ObjectUuid, verdict: Verdict
     let mut releases = history.releases();
     releases.retain(|(_, release)| release.object == *object);
     if releases.is_empty() {
-        let hubs: BTreeSet<&str> = history.logs.values().map(|log| names.short(&log.hub)).collect();
+        let hubs: BTreeSet<&str> = history.senders().iter().map(|hub| names.short(hub)).collect();
         let records = if hubs.is_empty() { "any hub".to_owned() } else { list(hubs) };
         let uuid = object.hyphenated();
         return Err(QuestionError::UnknownObject(format!(

@@ -103,7 +103,7 @@ impl<'h> Selected<'h> {
             }
         }
         let names = &self.history.names;
-        let senders = self.history.logs.values().map(|log| log.hub).filter(|hub| admits(&self.from, hub));
+        let senders = self.history.senders().into_iter().filter(|hub| admits(&self.from, hub));
         let senders: BTreeSet<&str> = senders.map(|hub| names.short(&hub)).collect();
         if senders.is_empty() {
             return "Unknown: no bundle has the sender's own records.".to_owned();

@@ -71,6 +71,10 @@ impl Records<'_, '_> {
             self.out.receipts.push(Receipt { log, index, slot: at.index, time: *time, accepted });
         }
         self.note_event(at, (target.log, target.index), EventKind::of(statement));
+        // Only a log with its own bundle at hand has journeys.
+        if !self.cx.opened.contains(&target.log) {
+            return;
+        }
         let (what, time) = match statement {
             Statement::Receive { outcome, at, reason, .. } => {
                 let reason = reason.as_deref().map_or(String::new(), |reason| format!(" ({})", plain(reason)));

@@ -93,6 +93,11 @@ fn a_bundle_of_one_month_is_complete_only_for_that_month() {
     months.run("releases march.tar --since 2027-02 --until 2027-03").expect(12, &["INCOMPLETE, there may be more"]);
     let given = months.run(&format!("releases march.tar --to FI --json {options}")).expect(0, &[]);
     assert_eq!(given.rows(&["tlp"]), ["TLP:GREEN", "TLP:AMBER"]);
+    // No option makes a part pass for the whole.
+    months.run("releases march.tar --public-only").expect(2, &["needs private records"]);
+    months.run("releases march.tar ee.tar --hub EE --tlp red --unnamed").expect(0, &["No. EE gave no TLP:RED"]);
+    months.run("replay march.tar --public-only --html page.html").expect(0, &[]);
+    assert!(std::fs::read_to_string(months.path("page.html")).unwrap().contains("What was shared was not examined"));
     let earlier = months.february.object.hyphenated();
     months.run(&format!("journey {earlier} march.tar {options}")).expect(5, &["no release"]);
 }

@@ -11,13 +11,16 @@ use std::time::{Duration, Instant};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, RosterVersion, TreeSize, UnixSeconds};
 use cresset_protocol::limits::FLUSH_LEAVES_MAX;
-use cresset_protocol::log::bundle::{BundleManifest, LogPaths, MANIFEST_PATH, decode_leaves};
+use cresset_protocol::log::bundle::{BundleManifest, LogPaths, MANIFEST_PATH, Sidecar, decode_leaves, file_digest};
+use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::log::record::{AuditPart, Blinding};
 use cresset_protocol::log::writer::{Pace, PeerView};
-use cresset_provenance::export::{BackupSelection, BundleScope, LogSelection, OpeningSelection};
+use cresset_provenance::export::{
+    BackupSelection, BundleScope, Destination, LogSelection, OpeningSelection, RecordSelection,
+};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::Delivery;
@@ -259,6 +262,19 @@ fn concurrent_callers_share_flushes() {
     assert!(store.checkpoints(&LOG, TreeSize(0), 1_000).unwrap().len() < 80, "every call had a signature of its own");
 }
 
+fn scope(openings: OpeningSelection) -> BundleScope {
+    BundleScope {
+        backups: BackupSelection::LeftOut,
+        consortium: CONSORTIUM,
+        own: LOG,
+        logs: LogSelection::All,
+        openings,
+        rosters: vec![(RosterVersion(0), b"roster".to_vec())],
+        suspensions: Vec::new(),
+        created: UnixSeconds(7),
+    }
+}
+
 #[test]
 fn an_exported_bundle_lists_every_file_and_reads_back() {
     let dir = tempfile::tempdir().unwrap();
@@ -271,16 +287,6 @@ fn an_exported_bundle_lists_every_file_and_reads_back() {
         ..NewLeaf::bare(publish(300))
     };
     writer.append_and_wait(vec![audited, NewLeaf::bare(public(301))], Lane::Urgent);
-    let scope = |openings| BundleScope {
-        backups: BackupSelection::LeftOut,
-        consortium: CONSORTIUM,
-        own: LOG,
-        logs: LogSelection::All,
-        openings,
-        rosters: vec![(RosterVersion(0), b"roster".to_vec())],
-        suspensions: Vec::new(),
-        created: UnixSeconds(7),
-    };
     let out = dir.path().join("bundle");
     let manifest = store.export_bundle(&out, &scope(OpeningSelection::Private)).unwrap();
     assert_eq!(BundleManifest::decode(&std::fs::read(out.join(MANIFEST_PATH)).unwrap()).unwrap(), manifest);
@@ -297,6 +303,40 @@ fn an_exported_bundle_lists_every_file_and_reads_back() {
     assert!(matches!(again, Err(StoreError::Foreign { .. })));
     let public_only = store.export_bundle(&dir.path().join("public"), &scope(OpeningSelection::PublicOnly)).unwrap();
     assert!(public_only.file(&paths.audit(LeafIndex(300))).is_none());
+}
+
+#[test]
+fn an_archive_has_the_selected_records_and_no_name_until_it_is_finished() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path());
+    let (writer, _events) = writer(dir.path(), &store, 1);
+    let audit = Some(AuditPart { r2: Blinding::new([1; 32]), audit: Vec::new() });
+    let record = |n| NewLeaf { opening: Some(opening(n)), audit: audit.clone(), ..NewLeaf::bare(private(n)) };
+    writer.append_and_wait((0..300).map(record).collect(), Lane::Urgent);
+    let (out, scope) = (dir.path().join("out"), scope(OpeningSelection::Private));
+    let archive = out.join("part.tar");
+    let write = || {
+        // Leaf n is dated n.
+        let period = Period { since: Some(UnixSeconds(254)), until: Some(UnixSeconds(257)) };
+        let selection = RecordSelection { period, filter: &mut |index, _, _| Ok(index.0 != 255) };
+        store.write_bundle(Destination::Archive(&archive), &scope, selection)
+    };
+    drop(write().unwrap());
+    assert_eq!(std::fs::read_dir(&out).unwrap().count(), 0);
+
+    let mut bundle = write().unwrap();
+    bundle.add_unlisted("README.txt", b"read me").unwrap();
+    let (digest, manifest) = (bundle.digest(), bundle.finish().unwrap());
+    assert!(matches!(write(), Err(StoreError::Io { .. })));
+    tar::Archive::new(std::fs::File::open(&archive).unwrap()).unpack(&out).unwrap();
+    let read = |path: &str| std::fs::read(out.join("part").join(path)).unwrap();
+    assert!(manifest.files.iter().all(|file| file.matches(&read(&file.path))));
+    assert_eq!((file_digest(&read(MANIFEST_PATH)), read("README.txt")), (digest, b"read me".to_vec()));
+    let paths = LogPaths(LOG);
+    let audited: Vec<u64> = (0..300).filter(|n| manifest.file(&paths.audit(LeafIndex(*n))).is_some()).collect();
+    assert_eq!(audited, [254, 256, 257]);
+    let opened = |n, width| Sidecar::decode(&read(&paths.sidecar(n, width))).unwrap().items.len();
+    assert_eq!((opened(0, 256), opened(1, 44)), (1, 2));
 }
 
 /// Whatever was appended before CLOSE is in the log before it, and nothing comes after it, restarts included.

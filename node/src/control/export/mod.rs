@@ -102,6 +102,11 @@ impl Export {
         let own = request.generation.map_or(Ok(log.id), |generation| self.own_generation(generation))?;
 
         let mut warnings = Vec::new();
+        if !request.archive
+            && path.extension().is_some_and(|ending| ["gz", "tgz", "zip"].iter().any(|other| ending == *other))
+        {
+            warnings.push("this is a directory; for an archive, choose a name that ends in .tar".to_owned());
+        }
         if let Err(error) = audit_bundle::log_waiting_statements(&self.lifecycle) {
             warnings.push(format!("the latest receipts are not in the bundle: {error}"));
         }
