@@ -25,7 +25,7 @@ pub(super) fn render(report: &Report, activity: Option<&Activity<'_>>) -> String
             "note",
             &title,
             "",
-            "Ask for a new export if you need proof of who handed it over. The logs in it are signed.",
+            "Ask for a signed archive if you need proof of who handed it over. The logs in it are signed.",
         ));
     }
     let lead = match (faults, cards.len()) {

@@ -70,7 +70,7 @@ pub(super) fn render(report: &Report, activity: Option<&Activity<'_>>) -> String
     let second = match activity.filter(|_| verdict <= Verdict::Stale) {
         Some(activity) => conduct(activity),
         None if verdict >= Verdict::Diverged => {
-            "Do not rely on them until the findings below are explained.".to_owned()
+            "Do not rely on these records until the findings below are explained.".to_owned()
         }
         None if verdict >= Verdict::Incomplete => "This report cannot say that the sharing rules were kept.".to_owned(),
         None => "What was shared was not examined.".to_owned(),

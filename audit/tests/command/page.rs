@@ -43,7 +43,7 @@ fn records_that_fail_give_findings_and_no_figures() {
     with_manifest(&mut bundle, |manifest| manifest.created.0 += 1);
     months.write("forged", &bundle);
     let html = page(&months, "forged.tar", 40);
-    assert!(html.contains("Do not rely on them") && html.contains("tell the consortium's officers"), "{html}");
+    assert!(html.contains("Do not rely on these records") && html.contains("tell the consortium's officers"), "{html}");
     assert!(!html.contains("<table") && !html.contains("followed the rules"), "{html}");
     assert!(!page(&months, "at.tar --hub EE", 12).contains("followed the rules"));
 }

@@ -14,7 +14,7 @@ use crate::control::export::{ExportAnswer, ExportRequest};
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArguments {
-    /// A new archive, if the name ends in `.tar`, else a new directory. The running hub writes it, so it must be allowed to.
+    /// A new signed archive, if the name ends in `.tar`, else a new directory, which 0.1.0 can also audit. The running hub writes it, so it must be allowed to.
     #[arg(value_name = "PATH")]
     pub(crate) directory: PathBuf,
     /// Export the private records of this earlier generation of the hub's log instead of the current one.

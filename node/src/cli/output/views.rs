@@ -182,7 +182,11 @@ pub(crate) fn roster(answer: &RosterAnswer) -> String {
 /// A written bundle.
 pub(crate) fn export(answer: &ExportAnswer) -> String {
     let directory = clean(&answer.directory);
-    let signed = if answer.signed { ", signed by this hub" } else { "" };
+    let signed = match (answer.signed, answer.warnings.is_empty()) {
+        (true, _) => ", signed by this hub",
+        (false, true) => "; a name that ends in .tar gives one signed archive",
+        (false, false) => "",
+    };
     let warnings: String = answer.warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect();
     format!("Wrote {} leaves in {} files to {directory}{signed}\n{warnings}", answer.leaves, answer.files)
 }

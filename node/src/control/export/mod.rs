@@ -110,7 +110,8 @@ impl Export {
         if let Err(error) = audit_bundle::log_waiting_statements(&self.lifecycle) {
             warnings.push(format!("the latest receipts are not in the bundle: {error}"));
         }
-        let scope = self.scope(own, period.is_unbounded() && hubs.is_empty())?;
+        let is_whole = period.is_unbounded() && hubs.is_empty();
+        let scope = self.scope(own, is_whole)?;
         let mut counterparts = Counterparts::new(store, own, &hubs);
         let selection = RecordSelection {
             period,
@@ -119,15 +120,20 @@ impl Export {
         let mut bundle = store.write_bundle(destination, &scope, selection)?;
         crate::timestamps::export(store, &mut bundle)?;
 
-        let ids = hubs.iter().map(|hub| hub.id).collect();
-        let statement = ExportStatement { manifest: bundle.digest(), log: log.id, period, hubs: ids };
-        // An audit matters most when the token is lost or the hub has left, and the logs prove themselves.
-        let signature = audit_bundle::sign(&self.lifecycle, &statement, scope.created);
-        match &signature {
-            Ok(signature) => bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?,
-            Err(error) => warnings.push(format!("the bundle is not signed: {error}")),
+        // cresset-audit 0.1.0 calls a directory with an unlisted file INVALID, so what it can read stays as it was.
+        let mut signed = false;
+        if request.archive || !is_whole {
+            let ids = hubs.iter().map(|hub| hub.id).collect();
+            let statement = ExportStatement { manifest: bundle.digest(), log: log.id, period, hubs: ids };
+            // An audit matters most when the token is lost or the hub has left, and the logs prove themselves.
+            match audit_bundle::sign(&self.lifecycle, &statement, scope.created) {
+                Ok(signature) => {
+                    bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
+                    signed = true;
+                }
+                Err(error) => warnings.push(format!("the bundle is not signed: {error}")),
+            }
         }
-        let signed = signature.is_ok();
         if request.archive {
             let file_name = &path.file_name().unwrap_or_default().to_string_lossy();
             let (exporter, created) = (log.origin.domain(), scope.created);
