@@ -83,6 +83,7 @@ deny: setup ## bans, licences, sources, advisories
 bench: build softtoken ## real hubs beside peers and limits of the same run; LOAD="--only reads --events 100000" selects
 	@./.ci/setup mosquitto mosquitto-clients
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench $(LOAD)
+	@[ -n "$(LOAD)" ] || CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench-taxii
 
 bench-micro: build ## single components, with criterion
 	cargo bench --profile release --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot

@@ -45,6 +45,8 @@ pub(crate) struct Config {
     pub(crate) misp: Vec<ServerConfig>,
     /// Feeds whose events this hub publishes.
     pub(crate) feed: Vec<FeedConfig>,
+    /// TAXII collections whose objects this hub publishes.
+    pub(crate) taxii: Vec<cresset_taxii::client::SourceConfig>,
     /// The hub as a CSAF provider.
     pub(crate) csaf_provider: ProviderConfig,
     /// CSAF providers whose advisories this hub publishes.
@@ -80,6 +82,8 @@ struct File {
     #[serde(default)]
     feed: Vec<FeedConfig>,
     #[serde(default)]
+    taxii: Vec<cresset_taxii::client::SourceConfig>,
+    #[serde(default)]
     csaf_provider: ProviderConfig,
     #[serde(default)]
     csaf: Vec<SourceConfig>,
@@ -109,6 +113,7 @@ impl From<File> for Config {
             national,
             misp,
             feed,
+            taxii,
             csaf_provider,
             csaf,
             publish,
@@ -136,6 +141,7 @@ impl From<File> for Config {
             national,
             misp,
             feed,
+            taxii,
             csaf_provider,
             csaf,
         }
@@ -196,6 +202,10 @@ impl Config {
         let mut names = BTreeSet::new();
         if let Some(source) = config.csaf.iter().find(|source| !names.insert(source.name.clone())) {
             return Err(ConfigError::SameName { path: path.to_owned(), name: source.name.clone() });
+        }
+        let mut names = BTreeSet::new();
+        if let Some(source) = config.taxii.iter().find(|source| !names.insert(source.name.clone())) {
+            return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name: source.name.clone() });
         }
         match &config.hub.former_keys {
             Some(former) if former.overlaps(&config.hub.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
@@ -286,6 +296,14 @@ pub(crate) enum ConfigError {
         /// The file.
         path: PathBuf,
     },
+    /// Two TAXII collections could not be told apart.
+    #[error("`{}` uses the name `{name}` for two [[taxii]] entries", path.display())]
+    SameTaxiiName {
+        /// The file.
+        path: PathBuf,
+        /// The name.
+        name: String,
+    },
     /// Two servers or feeds could not be told apart.
     #[error("`{}` uses the name `{name}` for two [[misp]], [[feed]] or [[csaf]] entries", path.display())]
     SameName {
@@ -356,6 +374,7 @@ mod tests {
         let config = Config::load(&path).unwrap();
         let (server, feed) = (&config.misp[0], &config.feed[0]);
         assert_eq!((server.every, server.networks.len(), server.pull, feed.every), (300, 1, true, 3_600));
+        assert_eq!((config.taxii[0].every, config.taxii[0].label.map(|tlp| tlp.label())), (900, Some("TLP:GREEN")));
         std::fs::write(&path, text.replace("open-feed", "national")).unwrap();
         assert!(matches!(Config::load(&path), Err(ConfigError::SameName { name, .. }) if name == "national"));
     }

@@ -41,6 +41,7 @@ mod run;
 mod search;
 mod signer;
 mod static_log;
+mod taxii;
 mod version;
 mod withdraw;
 
@@ -203,6 +204,9 @@ pub(crate) enum Command {
     /// Synchronise with the MISP servers in the configuration.
     #[command(subcommand)]
     Misp(MispCommand),
+    /// Poll the TAXII collections in the configuration.
+    #[command(subcommand)]
+    Taxii(taxii::TaxiiCommand),
     /// Publish or refuse events that accounts submitted.
     #[command(subcommand)]
     Contribution(ContributionCommand),
@@ -279,6 +283,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Status => query::status(&client(config)?, output),
         Command::Account(command) => account::run(&client(config)?, command, output),
         Command::Contribution(command) => contribution::run(&client(config)?, command, output),
+        Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => {
             output.print(&Gateways::describe(), |document| document.to_pretty_json().unwrap_or_default());

@@ -228,6 +228,7 @@ fn open_gateways(
         &config.national,
         config.connectors(),
     )?
+    .with_taxii(&config.taxii)
     .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
     let listener = Listener::open(&config.national, &directory, &domain(&gateways), gateways.context.hub.now())?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;

@@ -62,6 +62,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     optional.extend(config.feed.iter_mut().flat_map(|feed| [&mut feed.key_file, &mut feed.ca]));
     optional.extend(config.timestamps.iter_mut().map(|authority| &mut authority.ca));
     optional.extend(config.csaf.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));
+    optional.extend(config.taxii.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));
     for server in &mut config.misp {
         paths.push(&mut server.key_file);
         optional.push(&mut server.ca);

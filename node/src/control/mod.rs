@@ -29,6 +29,7 @@ pub(crate) mod roster;
 pub(crate) mod search;
 pub(crate) mod socket;
 pub(crate) mod status;
+mod taxii;
 #[cfg(test)]
 mod tests;
 pub(crate) mod users;
@@ -308,6 +309,7 @@ impl Control {
             .merge(renewal::routes(self.renewal.clone()))
             .merge(search::routes(self.search.clone()))
             .merge(accounts::routes(Arc::new(admin)))
+            .merge(taxii::routes(gateways.taxii.clone()))
             .merge(connectors::routes(gateways.misp.clone()))
             .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })
             .method_not_allowed_fallback(|| async { refuse("refused", 405, "that route does not take this method") })

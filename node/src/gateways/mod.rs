@@ -19,12 +19,14 @@ use cresset_intelmq::IntelMqGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_misp::contributions::Contributions;
 use cresset_misp::{MispGateway, OpenError};
+use cresset_taxii::TaxiiGateway;
 use utoipa::openapi::OpenApi;
 
 /// The gateways of a running node. They keep its database open.
 pub(crate) struct Gateways {
     pub(crate) context: GatewayContext,
     pub(crate) misp: Arc<MispGateway>,
+    pub(crate) taxii: Arc<TaxiiGateway>,
     csaf: Arc<CsafGateway>,
     intelmq: Arc<IntelMqGateway>,
 }
@@ -46,7 +48,8 @@ impl Gateways {
         let misp = Arc::new(MispGateway::open(&context, contributions, directory, taxonomies, connectors)?);
         let csaf = Arc::new(CsafGateway::new(&context, ProviderConfig::default(), Vec::new()));
         let intelmq = Arc::new(IntelMqGateway::new(&context));
-        Ok(Self { context, misp, csaf, intelmq })
+        let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
+        Ok(Self { context, misp, taxii, csaf, intelmq })
     }
 
     /// With the operator's CSAF settings in place of the defaults.
@@ -54,8 +57,13 @@ impl Gateways {
         Self { csaf: Arc::new(CsafGateway::new(&self.context, provider, sources)), ..self }
     }
 
+    /// With the TAXII collections that the operator polls.
+    pub(crate) fn with_taxii(self, sources: &[cresset_taxii::client::SourceConfig]) -> Self {
+        Self { taxii: Arc::new(TaxiiGateway::new(&self.context, sources)), ..self }
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {
-        vec![self.misp.clone(), self.csaf.clone(), self.intelmq.clone(), Arc::new(FeedsGateway::new(&self.context))]
+        vec![self.misp.clone(), self.taxii.clone(), self.csaf.clone(), self.intelmq.clone(), Arc::new(FeedsGateway::new(&self.context))]
     }
 
     /// Everything that the HTTPS listener serves.
@@ -67,6 +75,7 @@ impl Gateways {
     pub(crate) fn describe() -> OpenApi {
         cresset_gateway::describe([
             MispGateway::describe(),
+            TaxiiGateway::describe(),
             CsafGateway::describe(),
             IntelMqGateway::describe(),
             FeedsGateway::describe(),

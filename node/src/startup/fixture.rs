@@ -37,6 +37,7 @@ impl TestNode {
             national,
             misp: Vec::new(),
             feed: Vec::new(),
+            taxii: Vec::new(),
             csaf_provider: ProviderConfig::default(),
             csaf: Vec::new(),
         };

@@ -62,7 +62,7 @@ fn cyclic(mut graph: Graph) -> Graph {
 
 #[test]
 fn no_crate_of_the_node_has_an_import_cycle() {
-    for member in ["node", "crates/hub", "crates/gateway", "crates/misp", "crates/csaf"] {
+    for member in ["node", "crates/hub", "crates/gateway", "crates/misp", "crates/taxii", "crates/csaf"] {
         let graph = graph(member);
         assert!(graph.values().any(|named| !named.is_empty()), "the imports of `{member}` were not read");
         assert_eq!(cyclic(graph), Graph::new(), "in `{member}`");

@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 22] = [
+const DIRECTION: [(&str, &[&str]); 23] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -24,6 +24,7 @@ const DIRECTION: [(&str, &[&str]); 22] = [
     ("crates/gateway", &["protocol", "crypto", "policy", "interop", "provenance", "network", "hub"]),
     ("crates/feeds", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/intelmq", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/taxii", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     (
         "node",
@@ -40,6 +41,7 @@ const DIRECTION: [(&str, &[&str]); 22] = [
             "hub",
             "gateway",
             "misp",
+            "taxii",
             "csaf",
             "feeds",
             "intelmq",

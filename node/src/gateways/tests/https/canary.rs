@@ -11,6 +11,7 @@ use super::*;
 
 /// Every canary begins with it, and nothing else in an event has it.
 const CANARY: &str = "canary";
+const TAXII_OBJECTS: &str = "/taxii2/cti/collections/all/objects/";
 
 /// `SplitMix64`.
 struct Random(u64);
@@ -226,7 +227,9 @@ async fn assert_exports_are_clean(bench: &Bench, key: &str, published: &[(String
     }
     let complete = ["/intelmq/events", "/feeds/blocklist/text", "/feeds/blocklist/rpz", "/feeds/blocklist/suricata"];
     requests.extend(complete.map(|target| ("GET", target.to_owned(), Value::Null)));
+    requests.push(("GET", TAXII_OBJECTS.to_owned(), Value::Null));
     for (uuid, _) in published {
+        requests.push(("GET", format!("{TAXII_OBJECTS}report--{uuid}/"), Value::Null));
         requests
             .extend([format!("/events/view/{uuid}"), format!("/feed/{uuid}.json")].map(|it| ("GET", it, Value::Null)));
     }
@@ -238,7 +241,7 @@ async fn assert_exports_are_clean(bench: &Bench, key: &str, published: &[(String
     for (method, target, body) in requests {
         let (parts, text) = bench.ask(key, method, &target, &body).await;
         assert!(!parts.status.is_server_error() && !has_canary(&text), "seed {}: {target} {body}: {text}", seed());
-        if target == "/attributes/restSearch" || complete.contains(&target.as_str()) {
+        if target == TAXII_OBJECTS || target == "/attributes/restSearch" || complete.contains(&target.as_str()) {
             assert!(published.iter().all(|(_, control)| text.contains(control)), "{body}: {text}");
         }
     }

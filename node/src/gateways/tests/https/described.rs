@@ -25,6 +25,9 @@ pub(super) fn calls(id: &str) -> Vec<Call> {
             }
             let method = method.to_uppercase();
             let target = path.replace("{named}", &format!("uuid:{id}"));
+            // TAXII serves an event as a report with its UUID.
+            let target = target.replace("{collection}/objects/{id}", &format!("{{collection}}/objects/report--{id}"));
+            let target = target.replace("/taxii2/cti/collections/{collection}", "/taxii2/cti/collections/all");
             let target = target.split('/').map(|part| if part.starts_with('{') { id } else { part });
             let target = target.collect::<Vec<_>>().join("/");
             let only_reads = method == "GET" || operation["x-only-reads"] == true;

@@ -1,0 +1,77 @@
+//! What the server offers.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::header::HOST;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::Response;
+use cresset_gateway::{Caller, HttpError};
+use serde_json::{Value, json};
+
+use super::Server;
+use super::media::{Call, Errors, respond};
+use crate::TAXII_MEDIA_TYPE;
+use crate::read::Collection;
+use crate::write::ENVELOPE_BYTES_MAX;
+
+const API_ROOT: &str = "/taxii2/cti/";
+
+/// Discovery: the one API root.
+#[utoipa::path(get, path = "/taxii2/", tag = "TAXII", responses(
+    (status = 200, description = "The discovery resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors,
+))]
+pub(super) async fn server(State(server): State<Arc<Server>>, _: Call, uri: Uri, headers: HeaderMap) -> Response {
+    // Not every client resolves a relative URL.
+    let host = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let root = match host.as_ref().or(uri.authority()) {
+        Some(host) => format!("https://{host}{API_ROOT}"),
+        None => API_ROOT.to_owned(),
+    };
+    let title = format!("Cresset hub {}", server.hub.name());
+    respond(StatusCode::OK, &json!({ "title": title, "default": root, "api_roots": [root] }))
+}
+
+/// The API root and its size limit.
+#[utoipa::path(get, path = "/taxii2/cti/", tag = "TAXII", responses(
+    (status = 200, description = "The API root resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors,
+))]
+pub(super) async fn api_root(_: Call) -> Response {
+    let title = "Shared threat intelligence";
+    let root = json!({ "title": title, "versions": [TAXII_MEDIA_TYPE], "max_content_length": ENVELOPE_BYTES_MAX });
+    respond(StatusCode::OK, &root)
+}
+
+/// The collections: everything that the account sees, the same up to a TLP, and one for each sharing group.
+#[utoipa::path(get, path = "/taxii2/cti/collections/", tag = "TAXII", responses(
+    (status = 200, description = "The collections resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors,
+))]
+pub(super) async fn collections(State(server): State<Arc<Server>>, Call { caller, .. }: Call) -> Response {
+    let all = Collection::of(&caller, &server.hub);
+    let collections: Vec<Value> = all.iter().map(|collection| resource(collection, &caller)).collect();
+    respond(StatusCode::OK, &json!({ "collections": collections }))
+}
+
+/// One collection.
+#[utoipa::path(
+    get,
+    path = "/taxii2/cti/collections/{collection}/",
+    tag = "TAXII",
+    params(("collection" = String, Path, description = "Its id or alias.", example = "all")),
+    responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+)]
+pub(super) async fn collection(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+    Ok(respond(StatusCode::OK, &resource(&server.collection(&call.caller, &call.collection)?, &call.caller)))
+}
+
+fn resource(collection: &Collection, caller: &Caller) -> Value {
+    json!({
+        "id": collection.id.to_string(),
+        "title": collection.title,
+        "alias": collection.alias,
+        "can_read": true,
+        "can_write": collection.is_writable_by(caller),
+        "media_types": ["application/stix+json;version=2.1", "application/stix+json;version=2.0"],
+    })
+}

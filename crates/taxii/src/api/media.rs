@@ -1,0 +1,124 @@
+//! TAXII's media type in requests, responses and errors.
+
+use axum::extract::{FromRequestParts, RawPathParams};
+use axum::http::header::{ACCEPT, CONTENT_TYPE, WWW_AUTHENTICATE};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::{Caller, ErrorFormat, HttpError};
+use serde::Serialize;
+
+use crate::TAXII_MEDIA_TYPE;
+
+const TAXII: &str = "application/taxii+json";
+
+pub(crate) const ERROR_FORMAT: ErrorFormat = ErrorFormat { prefix: "/taxii2", render };
+
+/// Why a request failed.
+#[derive(Serialize)]
+struct ErrorMessage<'e> {
+    title: &'static str,
+    description: &'e str,
+    http_status: String,
+}
+
+/// The errors of every route, for its description.
+#[derive(utoipa::IntoResponses)]
+#[expect(dead_code, reason = "it describes responses and is never made")]
+pub(super) enum Errors {
+    /// A parameter or the envelope is invalid.
+    #[response(status = 400, content_type = "application/taxii+json;version=2.1")]
+    Invalid(serde_json::Value),
+    /// Nobody knows this caller.
+    #[response(status = 401, content_type = "application/taxii+json;version=2.1")]
+    Unknown(serde_json::Value),
+    /// The account may not do this.
+    #[response(status = 403, content_type = "application/taxii+json;version=2.1")]
+    Forbidden(serde_json::Value),
+    /// There is nothing, or nothing for this account.
+    #[response(status = 404, content_type = "application/taxii+json;version=2.1")]
+    NotFound(serde_json::Value),
+    /// `Accept` excludes TAXII 2.1.
+    #[response(status = 406, content_type = "application/taxii+json;version=2.1")]
+    NotAcceptable(serde_json::Value),
+    /// Too large a request (413), another `Content-Type` (415), too many requests (429), or the hub cannot answer (503).
+    #[response(status = "default", content_type = "application/taxii+json;version=2.1")]
+    Other(serde_json::Value),
+}
+
+/// A request of an account that accepts TAXII 2.1.
+pub(super) struct Call {
+    pub(super) caller: Caller,
+    /// The parameters of the path; empty where it has none.
+    pub(super) collection: String,
+    pub(super) id: String,
+    pub(super) query: Option<String>,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Call {
+    type Rejection = HttpError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
+        let caller = Caller::from_request_parts(parts, state).await?;
+        if !accepts_taxii(&parts.headers) {
+            let message = format!("This server answers with `{TAXII_MEDIA_TYPE}` only.");
+            return Err(HttpError::new(StatusCode::NOT_ACCEPTABLE, message));
+        }
+        let path = RawPathParams::from_request_parts(parts, state).await;
+        let path = path.map_err(|_| HttpError::bad_request("The path is not UTF-8."))?;
+        let get = |name| path.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value).to_owned();
+        Ok(Self { caller, collection: get("collection"), id: get("id"), query: parts.uri.query().map(str::to_owned) })
+    }
+}
+
+/// Clients also send `*/*`, or no header.
+fn accepts_taxii(headers: &HeaderMap) -> bool {
+    let ranges = headers.get_all(ACCEPT).iter().flat_map(|value| value.to_str().unwrap_or("-").split(','));
+    let mut ranges = ranges.filter(|range| !range.trim().is_empty()).peekable();
+    ranges.peek().is_none() || ranges.any(|range| is_one_of(range, &[TAXII, "application/*", "*/*"]))
+}
+
+pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), HttpError> {
+    let stated = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    if stated.is_some_and(|stated| is_one_of(stated, &[TAXII])) {
+        return Ok(());
+    }
+    Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("`Content-Type` must be `{TAXII_MEDIA_TYPE}`.")))
+}
+
+/// Whether a media range has one of these types, no other version than 2.1, and a weight above zero.
+fn is_one_of(range: &str, types: &[&str]) -> bool {
+    let mut parts = range.split(';').map(str::trim);
+    let is_type = parts.next().is_some_and(|name| types.iter().any(|one| one.eq_ignore_ascii_case(name)));
+    is_type
+        && parts.filter_map(|part| part.split_once('=')).all(|(name, value)| match &*name.to_ascii_lowercase() {
+            "version" => value.trim_matches('"') == "2.1",
+            "q" => !value.parse::<f32>().is_ok_and(|weight| weight <= 0.0),
+            _ => true,
+        })
+}
+
+/// A resource as a response.
+pub(super) fn respond(status: StatusCode, resource: &impl Serialize) -> Response {
+    match serde_json::to_string(resource) {
+        Ok(json) => respond_with(status, json),
+        Err(error) => HttpError::internal(&error).into_response(),
+    }
+}
+
+pub(super) fn respond_with(status: StatusCode, json: String) -> Response {
+    (status, [(CONTENT_TYPE, TAXII_MEDIA_TYPE)], json).into_response()
+}
+
+fn render(error: &HttpError) -> Response {
+    let (status, description) = match error.is_unauthenticated() {
+        true => (StatusCode::UNAUTHORIZED, "Send the API key as the password of any user, or as a bearer token."),
+        false => (error.status(), error.message()),
+    };
+    let title = status.canonical_reason().unwrap_or("Error");
+    let mut response = respond(status, &ErrorMessage { title, description, http_status: status.as_str().to_owned() });
+    if error.is_unauthenticated() {
+        response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(r#"Basic realm="TAXII""#));
+    }
+    response
+}

@@ -1,0 +1,86 @@
+//! The routes of the server. It has one API root, `/taxii2/cti/`.
+
+mod discovery;
+mod media;
+mod objects;
+mod writes;
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use cresset_gateway::limits::KeyedSemaphore;
+use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use tokio::sync::Semaphore;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::read::{Collection, Filter, Library, Page, Session};
+use crate::write::{Statuses, Writer};
+
+pub(crate) use media::ERROR_FORMAT;
+
+/// Envelopes that are taken in at a time: each is wholly in memory.
+const UPLOADS_MAX: usize = 2;
+
+/// State of the routes.
+pub(crate) struct Server {
+    hub: HubInfo,
+    pub(crate) library: Arc<Library>,
+    writer: Arc<Writer>,
+    pub(crate) statuses: Statuses,
+    uploads: Arc<Semaphore>,
+    /// One transfer at a time for each organisation, so that its slow clients leave a permit for others.
+    arriving: KeyedSemaphore<ObjectUuid>,
+}
+
+impl Server {
+    pub(crate) fn new(context: &GatewayContext, library: Arc<Library>, writer: Arc<Writer>) -> Self {
+        Self {
+            hub: context.hub.clone(),
+            library,
+            writer,
+            statuses: Statuses::new(context),
+            uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
+            arriving: KeyedSemaphore::new(1),
+        }
+    }
+
+    fn collection(&self, caller: &Caller, name: &str) -> Result<Collection, HttpError> {
+        let found = Collection::of(caller, &self.hub).into_iter().find(|collection| collection.is_named(name));
+        found.ok_or_else(|| not_found("collection"))
+    }
+
+    /// Reads a page, and makes something of it while still on the blocking thread.
+    async fn read<T: Send + 'static>(
+        &self,
+        caller: Caller,
+        collection: Collection,
+        filter: Filter,
+        make: impl FnOnce(Page) -> T + Send + 'static,
+    ) -> Result<T, HttpError> {
+        let library = self.library.clone();
+        read_as(&self.library.access, caller, Surface::Taxii, move |reader| {
+            Ok(make(Session::new(&library, reader)?.page(&collection, &filter)?))
+        })
+        .await
+    }
+}
+
+pub(crate) fn routes() -> OpenApiRouter<Arc<Server>> {
+    OpenApiRouter::new()
+        .routes(routes!(discovery::server))
+        .routes(routes!(discovery::api_root))
+        .routes(routes!(discovery::collections))
+        .routes(routes!(discovery::collection))
+        .routes(routes!(objects::manifest))
+        .routes(routes!(objects::list, writes::add))
+        .routes(routes!(objects::one, writes::delete))
+        .routes(routes!(objects::versions))
+        .routes(routes!(writes::status))
+}
+
+fn not_found(what: &str) -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, format!("There is no such {what}, or none for this account."))
+}

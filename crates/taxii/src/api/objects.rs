@@ -1,0 +1,202 @@
+//! Lists of objects, of their manifest records and of their versions.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::Response;
+use cresset_gateway::HttpError;
+use cresset_gateway::limits::{pad_latency, pad_search};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use utoipa::IntoParams;
+
+use super::media::{Call, Errors, respond_with};
+use super::{Server, not_found};
+use crate::read::{Filter, Found, Page, Versions};
+use crate::time::Micros;
+use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+#[expect(dead_code, reason = "it describes parameters and is never made")]
+pub(super) struct InCollection {
+    /// Id or alias of the collection.
+    #[param(example = "all")]
+    collection: String,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+#[expect(dead_code, reason = "it describes parameters and is never made")]
+pub(super) struct OfObject {
+    /// Id or alias of the collection.
+    #[param(example = "all")]
+    collection: String,
+    /// STIX id of the object.
+    id: String,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "it describes parameters and is never made")]
+struct Paging {
+    /// Only what was added after this time.
+    added_after: Option<String>,
+    /// Objects in a page: 1,000 by default, at most 10,000.
+    limit: Option<usize>,
+    /// The `next` of the previous page.
+    next: Option<String>,
+    /// `2.0` or `2.1`; both by default.
+    #[param(rename = "match[spec_version]")]
+    spec_version: Option<String>,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "it describes parameters and is never made")]
+pub(super) struct OfVersion {
+    /// `last`, `first`, `all` or timestamps, comma-separated. The default is `last`, and `all` for deleting.
+    #[param(rename = "match[version]")]
+    version: Option<String>,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "it describes parameters and is never made")]
+struct Matching {
+    /// STIX ids, comma-separated.
+    #[param(rename = "match[id]")]
+    id: Option<String>,
+    /// STIX types, comma-separated.
+    #[param(rename = "match[type]")]
+    type_name: Option<String>,
+}
+
+/// Objects in the order in which they were added. Events and other formats are converted.
+#[utoipa::path(
+    get,
+    path = "/taxii2/cti/collections/{collection}/objects/",
+    tag = "TAXII",
+    params(InCollection, Paging, Matching, OfVersion),
+    responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+)]
+pub(super) async fn list(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+    search(&server, call, envelope).await
+}
+
+/// The id, version and time of addition of the same objects.
+#[utoipa::path(
+    get,
+    path = "/taxii2/cti/collections/{collection}/manifest/",
+    tag = "TAXII",
+    params(InCollection, Paging, Matching, OfVersion),
+    responses((status = 200, description = "A manifest.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+)]
+pub(super) async fn manifest(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+    let record = |found: Found<'_>| {
+        let (id, added) = (&found.object.id, found.added.to_string());
+        let media_type = format!("application/stix+json;version={}", found.object.spec_version);
+        json!({ "id": id, "date_added": added, "version": found.version(), "media_type": media_type }).to_string()
+    };
+    search(&server, call, move |page| respond(&page, "objects", page.objects().map(record))).await
+}
+
+/// One object.
+#[utoipa::path(
+    get,
+    path = "/taxii2/cti/collections/{collection}/objects/{id}/",
+    tag = "TAXII",
+    params(OfObject, Paging, OfVersion),
+    responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+)]
+pub(super) async fn one(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+    let filter = Filter::parse(call.query.as_deref(), Versions::last())?;
+    look_up(&server, call, filter, envelope).await
+}
+
+/// The versions of an object.
+#[utoipa::path(
+    get,
+    path = "/taxii2/cti/collections/{collection}/objects/{id}/versions/",
+    tag = "TAXII",
+    params(OfObject, Paging),
+    responses((status = 200, description = "A versions resource.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+)]
+pub(super) async fn versions(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+    let filter = Filter { versions: Versions::all(), ..Filter::parse(call.query.as_deref(), Versions::all())? };
+    let make = |page: Page| {
+        let mut seen = HashSet::new();
+        let versions = page.objects().map(|found| found.version()).filter(|version| seen.insert(version.clone()));
+        respond(&page, "versions", versions.map(|version| Value::from(version).to_string()))
+    };
+    look_up(&server, call, filter, make).await
+}
+
+async fn search(
+    server: &Server,
+    call: Call,
+    make: impl FnOnce(Page) -> Response + Send + 'static,
+) -> Result<Response, HttpError> {
+    let (started, collection) = (Instant::now(), server.collection(&call.caller, &call.collection)?);
+    let filter = Filter::parse(call.query.as_deref(), Versions::last())?;
+    let response = server.read(call.caller, collection, filter, make).await;
+    pad_search(started).await;
+    response
+}
+
+/// An object that is there but does not meet the filter gives an empty page, not an error.
+async fn look_up(
+    server: &Server,
+    call: Call,
+    filter: Filter,
+    make: impl FnOnce(Page) -> Response + Send + 'static,
+) -> Result<Response, HttpError> {
+    let (started, collection) = (Instant::now(), server.collection(&call.caller, &call.collection)?);
+    let filter = Filter { ids: [call.id.clone()].into(), ..filter };
+    let make = |page: Page| (page.is_empty(), make(page));
+    let (is_empty, response) = server.read(call.caller.clone(), collection, filter, make).await?;
+    if is_empty && !server.has_object(&call).await? {
+        pad_latency(started).await;
+        return Err(not_found("object"));
+    }
+    Ok(response)
+}
+
+impl Server {
+    /// Whether the caller sees any version of the object that a path names.
+    pub(super) async fn has_object(&self, call: &Call) -> Result<bool, HttpError> {
+        let any = Filter::parse(None, Versions::all())?;
+        let filter = Filter { ids: [call.id.clone()].into(), limit: 1, ..any };
+        let collection = self.collection(&call.caller, &call.collection)?;
+        self.read(call.caller.clone(), collection, filter, |page| !page.is_empty()).await
+    }
+}
+
+fn envelope(page: Page) -> Response {
+    respond(&page, "objects", page.objects().map(|found| &found.object.json))
+}
+
+/// A page with its items, which are JSON, under a key. TAXII has no empty lists.
+fn respond(page: &Page, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> Response {
+    let mut json = match page.next {
+        Some(next) => format!(r#"{{"more":true,"next":"{}""#, next.key()),
+        None => r#"{"more":false"#.to_owned(),
+    };
+    let opening = format!(r#","{key}":["#);
+    for (number, item) in items.enumerate() {
+        json.push_str(if number == 0 { &opening } else { "," });
+        json.push_str(item.as_ref());
+    }
+    json.push_str(if page.is_empty() { "}" } else { "]}" });
+    let mut response = respond_with(StatusCode::OK, json);
+    let added = |found: Option<Found<'_>>| found.map(|found| found.added).or(page.next);
+    let header = |time: Micros| HeaderValue::try_from(time.to_string()).ok();
+    for (name, time) in [(ADDED_FIRST, added(page.objects().next())), (ADDED_LAST, added(page.objects().next_back()))] {
+        if let Some(value) = time.and_then(header) {
+            response.headers_mut().insert(name, value);
+        }
+    }
+    response
+}

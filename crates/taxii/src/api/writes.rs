@@ -1,0 +1,115 @@
+//! Adding and deleting objects.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use cresset_gateway::HttpError;
+use cresset_gateway::body::read_body;
+use cresset_gateway::limits::pad_latency;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use tokio::time::Instant;
+
+use super::media::{Call, Errors, check_content_type, respond, respond_with};
+use super::objects::{InCollection, OfObject, OfVersion};
+use super::{Server, not_found};
+use crate::TAXII_MEDIA_TYPE;
+use crate::read::{Filter, Versions};
+use crate::write::{ENVELOPE_BYTES_MAX, Envelope, Status};
+
+/// Adds up to 50,000 objects, which are published under policy, after an operator's review unless the account may publish. An invalid
+/// object fails alone. A new version with a stricter TLP withdraws the organisation's earlier ones.
+#[utoipa::path(
+    post,
+    path = "/taxii2/cti/collections/{collection}/objects/",
+    tag = "TAXII",
+    params(InCollection),
+    request_body(content = Value, content_type = "application/taxii+json;version=2.1"),
+    responses((status = 202, description = "The objects are stored, except for the failures.", content_type = TAXII_MEDIA_TYPE, body = Status), Errors),
+)]
+pub(super) async fn add(
+    State(server): State<Arc<Server>>,
+    call: Call,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, HttpError> {
+    check_writable(&server, &call)?;
+    check_content_type(&headers)?;
+    let arriving = server.arriving.of(call.caller.organisation.uuid).acquire_owned().await;
+    let permit = server.uploads.clone().acquire_owned().await;
+    let body = read_body(body, ENVELOPE_BYTES_MAX).await?;
+    drop(arriving);
+    let caller = call.caller;
+    blocking(move || {
+        let (_permit, envelope) = (permit, Envelope::parse(&body)?);
+        if envelope.objects.is_empty() {
+            return Err(HttpError::bad_request("invalid envelope: it has no `objects`"));
+        }
+        let receipt = server.writer.add(&caller, &envelope, None)?;
+        Ok(respond(StatusCode::ACCEPTED, &server.statuses.create(caller.id, receipt)?))
+    })
+    .await
+}
+
+/// What has become of the objects that this account added with one request in the last seven days.
+#[utoipa::path(
+    get,
+    path = "/taxii2/cti/status/{id}/",
+    tag = "TAXII",
+    params(("id" = String, Path, description = "Id of the status.")),
+    responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = Status), Errors),
+)]
+pub(super) async fn status(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+    blocking(move || {
+        let status = call.id.parse().map_or(Ok(None), |id| server.statuses.get(call.caller.id, id))?;
+        Ok(respond(StatusCode::OK, &status.ok_or_else(|| not_found("status"))?))
+    })
+    .await
+}
+
+/// Withdraws an object that the account's organisation has added, at every hub. The other objects of its envelope are added again, under
+/// the same review as any write.
+#[utoipa::path(
+    delete,
+    path = "/taxii2/cti/collections/{collection}/objects/{id}/",
+    tag = "TAXII",
+    params(OfObject, OfVersion),
+    responses((status = 200, description = "It is withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), Errors),
+)]
+pub(super) async fn delete(State(server): State<Arc<Server>>, call: Call) -> Result<Response, HttpError> {
+    check_writable(&server, &call)?;
+    let (started, shared, caller) = (Instant::now(), server.clone(), call.caller.clone());
+    let filter = Filter { ids: [call.id.clone()].into(), ..Filter::parse(call.query.as_deref(), Versions::all())? };
+    let conflict = |error: ServiceError| match error.kind {
+        ErrorKind::Invalid => HttpError::new(StatusCode::CONFLICT, error.message),
+        _ => error.into(),
+    };
+    if blocking(move || shared.writer.delete(&caller, &filter).map_err(conflict)).await? {
+        return Ok(respond_with(StatusCode::OK, "{}".to_owned()));
+    }
+    let error = match server.has_object(&call).await? {
+        true => HttpError::forbidden("This account's organisation has not added that version over TAXII."),
+        false => not_found("object"),
+    };
+    pad_latency(started).await;
+    Err(error)
+}
+
+/// The work is finished even if the client disconnects.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
+) -> Result<T, HttpError> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
+}
+
+fn check_writable(server: &Server, call: &Call) -> Result<(), HttpError> {
+    if server.collection(&call.caller, &call.collection)?.is_writable_by(&call.caller) {
+        return Ok(());
+    }
+    Err(HttpError::forbidden(match call.caller.may_write() {
+        true => "This collection is read-only. Write to `all`: markings decide where else an object appears.",
+        false => "This account reads. The hub's operator can let it contribute or publish.",
+    }))
+}

@@ -1,0 +1,68 @@
+//! Collections are views of one pool: everything, everything up to a TLP, or everything for a sharing group.
+
+use cresset_gateway::HubInfo;
+use cresset_gateway::accounts::Account;
+use cresset_policy::ClientKind;
+use cresset_protocol::ids::GroupId;
+use cresset_protocol::object::marking::{Marking, Tlp};
+use uuid::Uuid;
+
+/// Namespace of collection ids, which are the same at every hub.
+const NAMESPACE: Uuid = Uuid::from_u128(0x6f1c_0a7e_52d4_4b19_9a63_c1d2_7e40_b8f5);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    All,
+    UpTo(Tlp),
+    Group(GroupId),
+}
+
+/// A collection that an account knows.
+#[derive(Clone)]
+pub(crate) struct Collection {
+    pub(crate) id: Uuid,
+    /// Stands for the id in a URL.
+    pub(crate) alias: String,
+    pub(crate) title: String,
+    scope: Scope,
+}
+
+impl Collection {
+    /// Those of an account. A constituent learns only of its own groups.
+    pub(crate) fn of(account: &Account, hub: &HubInfo) -> Vec<Self> {
+        let new = |alias: String, title: String, scope| Self {
+            id: Uuid::new_v5(&NAMESPACE, alias.as_bytes()),
+            alias,
+            title,
+            scope,
+        };
+        let all = new("all".to_owned(), "Everything".to_owned(), Scope::All);
+        let ceilings = [("clear", Tlp::Clear), ("green", Tlp::Green), ("amber", Tlp::Amber)]
+            .map(|(name, tlp)| new(format!("tlp-{name}"), format!("Up to {}", tlp.label()), Scope::UpTo(tlp)));
+        let membership = hub.membership();
+        let groups = membership.groups.values();
+        let groups =
+            groups.filter(|group| account.kind != ClientKind::Constituent || account.groups.contains(&group.id));
+        let groups = groups.map(|group| {
+            new(format!("group-{}", group.id), format!("Sharing group {}", group.name), Scope::Group(group.id))
+        });
+        [all].into_iter().chain(ceilings).chain(groups).collect()
+    }
+
+    pub(crate) fn is_named(&self, name: &str) -> bool {
+        self.alias == name || name.parse() == Ok(self.id)
+    }
+
+    /// Markings decide where an object appears, so only the collection of everything takes writes.
+    pub(crate) fn is_writable_by(&self, account: &Account) -> bool {
+        self.scope == Scope::All && account.may_write()
+    }
+
+    pub(super) fn includes(&self, marking: &Marking) -> bool {
+        match self.scope {
+            Scope::All => true,
+            Scope::UpTo(ceiling) => marking.tlp <= ceiling,
+            Scope::Group(group) => marking.groups.as_ref().is_some_and(|groups| groups.contains(&group)),
+        }
+    }
+}

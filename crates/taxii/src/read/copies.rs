@@ -1,0 +1,143 @@
+//! One STIX id can be in many documents: as several versions, or as the same one again.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cresset_hub::access::{Memo, ObjectHandle, Query, Reader, Term};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::Library;
+use super::document::{Document, uuid_of};
+use super::filter::Versions;
+use super::timeline::Slot;
+
+/// An id that more documents have, such as a producer's identity, is not compared across them in a list, where that would cost more
+/// with every document. It is served once in each page.
+pub(super) const HOLDERS_MAX: usize = 256;
+/// Documents that are opened to see whether an object has another version, newest first.
+pub(super) const COMPARED_MAX: usize = 16;
+/// Documents that one request keeps, whatever the hub's cache does.
+const OPEN_BYTES_MAX: usize = 32 << 20;
+
+/// A document that the reader sees.
+pub(crate) struct Holder {
+    pub(super) slot: Slot,
+    pub(crate) handle: ObjectHandle,
+}
+
+/// Newest first.
+pub(super) type Holders = Vec<Rc<Holder>>;
+
+/// The reads of one request.
+pub(crate) struct Session<'a> {
+    pub(super) library: &'a Library,
+    pub(super) reader: &'a Reader<'a>,
+    known: HashMap<ObjectUuid, Option<Rc<Holder>>>,
+    open: HashMap<ObjectUuid, Arc<Document>>,
+    open_bytes: usize,
+}
+
+impl<'a> Session<'a> {
+    /// It sees everything that was stored before.
+    pub(crate) fn new(library: &'a Library, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
+        library.timeline.catch_up()?;
+        Ok(Self { library, reader, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 })
+    }
+
+    /// `None` if the document is hidden, or has changed since it got the slot.
+    pub(super) fn holder(&self, slot: Slot) -> Result<Option<Holder>, StoreError> {
+        let current = self.reader.current(&slot.document)?;
+        let Some(handle) = current.filter(|handle| handle.object.version == slot.version) else { return Ok(None) };
+        Ok(self.reader.visibility(&handle)?.grant().map(|_| Holder { slot, handle }))
+    }
+
+    /// The visible objects of a document; `None` if it is unreadable.
+    pub(crate) fn open(&mut self, holder: &Holder) -> Result<Option<Arc<Document>>, StoreError> {
+        if let Some(document) = self.open.get(&holder.slot.document) {
+            return Ok(Some(document.clone()));
+        }
+        let document = self.reader.derive(&holder.handle, |shown| Document::of(&self.library.formats, shown.view()))?;
+        if let Some(document) = &document {
+            if self.open_bytes > OPEN_BYTES_MAX {
+                self.open.clear();
+                self.open_bytes = 0;
+            }
+            self.open_bytes += document.bytes();
+            self.open.insert(holder.slot.document, document.clone());
+        }
+        Ok(document)
+    }
+
+    /// For each id, the visible STIX documents that may have it; none if there are more than [`HOLDERS_MAX`].
+    pub(crate) fn holders_each<'i>(&mut self, ids: impl Iterator<Item = &'i str>) -> Result<Vec<Holders>, StoreError> {
+        let terms: Vec<Term> = ids.map(|id| Term::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))).collect();
+        let mut all = Vec::with_capacity(terms.len());
+        for documents in self.library.access.candidates_each(&terms)? {
+            let mut holders =
+                self.visible(documents.filter(|found| found.len() <= HOLDERS_MAX).into_iter().flatten())?;
+            holders.retain(|holder| holder.slot.is_stix);
+            all.push(holders);
+        }
+        Ok(all)
+    }
+
+    /// The visible documents of any format that may have an id, however many there are.
+    pub(super) fn holders(&mut self, id: &str) -> Result<Holders, StoreError> {
+        let Some(uuid) = uuid_of(id) else { return Ok(Holders::new()) };
+        let query = Query { terms: vec![vec![Term::Element(uuid)]], ..Query::default() };
+        let indexed = self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid));
+        let mut documents = indexed.collect::<Result<Vec<_>, _>>()?;
+        let hint = self.library.hints.get(&self.library.hint_key(self.reader.principal().account, id));
+        documents.extend(hint.filter(|document| !documents.contains(document)));
+        self.visible(documents)
+    }
+
+    fn visible(&mut self, documents: impl IntoIterator<Item = ObjectUuid>) -> Result<Holders, StoreError> {
+        let mut holders = Holders::new();
+        for document in documents {
+            if !self.known.contains_key(&document) {
+                let holder = self.library.timeline.slot(&document)?.map_or(Ok(None), |slot| self.holder(slot))?;
+                self.known.insert(document, holder.map(Rc::new));
+            }
+            holders.extend(self.known.get(&document).cloned().flatten());
+        }
+        holders.sort_unstable_by_key(|holder| std::cmp::Reverse(holder.slot.last));
+        Ok(holders)
+    }
+
+    /// Whether the object at a position is a version that was asked for, and the newest copy of it. Only documents of the same hub count:
+    /// nobody can hide another hub's object by publishing its id.
+    pub(super) fn is_selected(
+        &mut self,
+        (holder, document, position): (&Holder, &Arc<Document>, usize),
+        others: &[Rc<Holder>],
+        versions: &Versions,
+    ) -> Result<bool, StoreError> {
+        let Some(object) = document.objects.get(position) else { return Ok(false) };
+        let added = holder.slot.added(position);
+        let version = object.time.unwrap_or_else(|| added.timestamp());
+        let mut rivals = others
+            .iter()
+            .map(Rc::as_ref)
+            .filter(|other| other.handle.origin == holder.handle.origin && other.slot.document != holder.slot.document);
+        let mut compared: Vec<&Holder> = [holder].into_iter().chain(rivals.by_ref().take(COMPARED_MAX)).collect();
+        compared.extend(rivals.next_back().filter(|_| versions.first));
+        let (mut has_older, mut has_newer) = (false, false);
+        for other in compared {
+            let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open(other)? };
+            for (position, copy) in opened.iter().flat_map(|opened| opened.with_id(&object.id)) {
+                if copy.time == object.time && other.slot.added(position) > added {
+                    return Ok(false);
+                }
+                has_older |= copy.time < object.time;
+                has_newer |= copy.time > object.time;
+            }
+            if !versions.select(version, has_older, has_newer) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}

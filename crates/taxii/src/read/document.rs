@@ -1,0 +1,83 @@
+//! What a reader sees of a document, as STIX objects.
+
+use std::collections::HashSet;
+
+use cresset_hub::access::Memo;
+use cresset_interop::Formats;
+use cresset_interop::convert::{StixObject, to_stix};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::view::VerifiedView;
+use jiff::Timestamp;
+
+/// One version of a STIX object.
+pub(crate) struct Object {
+    pub(crate) id: Box<str>,
+    pub(crate) spec_version: &'static str,
+    /// `modified` or else `created`, as it is written; observables have neither.
+    pub(crate) version: Option<Box<str>>,
+    /// The same, for comparing.
+    pub(crate) time: Option<Timestamp>,
+    /// The strictest of its visible parts.
+    pub(crate) marking: Marking,
+    /// Whether the conversion made its id up or added it, like the definitions of TLP. The catalog does not know such an id.
+    pub(crate) is_derived: bool,
+    pub(crate) json: Box<str>,
+}
+
+impl Object {
+    pub(super) fn type_name(&self) -> &str {
+        self.id.rsplit_once("--").map_or("", |(name, _)| name)
+    }
+}
+
+/// The UUID in a STIX id.
+pub(crate) fn uuid_of(id: &str) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()
+}
+
+/// The objects of a view. The hub caches them until the document is withdrawn.
+pub(crate) struct Document {
+    pub(crate) objects: Vec<Object>,
+    /// Their positions, sorted by id.
+    by_id: Vec<usize>,
+    bytes: usize,
+}
+
+impl Document {
+    /// `None` if the view cannot be rebuilt.
+    pub(crate) fn of(formats: &Formats, view: &VerifiedView) -> Option<Self> {
+        let uuid = view.share().uuid;
+        let warn = |error: &_| tracing::warn!(object = %uuid.hyphenated(), %error, "an object is not served as STIX");
+        let converted = to_stix(formats, view).inspect_err(warn).ok()?.objects;
+        let indexed: HashSet<ObjectUuid> = view.units().iter().filter_map(|unit| unit.uuid).chain([uuid]).collect();
+        let object = |StixObject { id, spec_version, version, marking, json, .. }| Object {
+            is_derived: uuid_of(&id).is_none_or(|uuid| !indexed.contains(&uuid)),
+            time: version.as_deref().and_then(|version| version.parse().ok()),
+            id: id.into(),
+            spec_version,
+            version: version.map(Into::into),
+            marking,
+            json: json.into(),
+        };
+        let objects: Vec<Object> = converted.into_iter().map(object).collect();
+        let mut by_id: Vec<usize> = (0..objects.len()).collect();
+        by_id.sort_by_key(|position| objects.get(*position).map(|object| &object.id));
+        let text = |one: &Object| one.id.len() + one.json.len() + one.version.as_deref().map_or(0, str::len);
+        let bytes = objects.iter().map(|one| size_of::<Object>() + size_of::<usize>() + text(one)).sum();
+        Some(Self { objects, by_id, bytes })
+    }
+
+    /// The versions of an object, with their positions.
+    pub(crate) fn with_id<'d>(&'d self, id: &'d str) -> impl Iterator<Item = (usize, &'d Object)> {
+        let at = |position: &usize| self.objects.get(*position).map(|object| (*position, object));
+        let start = self.by_id.partition_point(|position| at(position).is_some_and(|(_, object)| *object.id < *id));
+        self.by_id.iter().skip(start).filter_map(at).take_while(move |(_, object)| *object.id == *id)
+    }
+}
+
+impl Memo for Document {
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+}

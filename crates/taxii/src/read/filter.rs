@@ -1,0 +1,114 @@
+//! The query parameters of TAXII's lists.
+
+use std::collections::BTreeSet;
+
+use cresset_gateway::HttpError;
+use jiff::Timestamp;
+
+use super::document::Object;
+use crate::time::Micros;
+
+/// Objects in a page, unless the client asks for another number.
+const LIMIT_DEFAULT: usize = 1_000;
+const LIMIT_MAX: usize = 10_000;
+/// Values of all `match` parameters together.
+const VALUES_MAX: usize = 1_000;
+
+/// `match[version]`
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Versions {
+    pub(crate) all: bool,
+    pub(crate) first: bool,
+    pub(crate) last: bool,
+    pub(crate) exact: BTreeSet<Timestamp>,
+}
+
+impl Versions {
+    pub(crate) fn all() -> Self {
+        Self { all: true, ..Self::default() }
+    }
+
+    pub(crate) fn last() -> Self {
+        Self { last: true, ..Self::default() }
+    }
+
+    /// Whether a version is asked for, given what other versions there are.
+    pub(crate) fn select(&self, version: Timestamp, has_older: bool, has_newer: bool) -> bool {
+        self.all || self.exact.contains(&version) || (self.first && !has_older) || (self.last && !has_newer)
+    }
+
+    fn parse(values: &BTreeSet<String>) -> Result<Self, HttpError> {
+        let mut versions = Self::default();
+        for value in values {
+            match value.as_str() {
+                "all" => versions.all = true,
+                "first" => versions.first = true,
+                "last" => versions.last = true,
+                time => drop(versions.exact.insert(timestamp("match[version]", time)?)),
+            }
+        }
+        Ok(versions)
+    }
+}
+
+/// What a request asks for. An empty set is no condition.
+#[derive(Clone, Debug)]
+pub(crate) struct Filter {
+    /// From `added_after` and `next`.
+    pub(crate) after: Micros,
+    pub(crate) limit: usize,
+    pub(crate) ids: BTreeSet<String>,
+    pub(crate) types: BTreeSet<String>,
+    pub(crate) spec_versions: BTreeSet<String>,
+    pub(crate) versions: Versions,
+}
+
+impl Filter {
+    /// Reads a query string. `versions` applies unless it has `match[version]`.
+    pub(crate) fn parse(query: Option<&str>, versions: Versions) -> Result<Self, HttpError> {
+        let (mut after, mut limit) = (Micros::default(), LIMIT_DEFAULT);
+        let [mut ids, mut types, mut spec_versions, mut named] = <[BTreeSet<String>; 4]>::default();
+        for (name, value) in url::form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
+            let values = value.split(',').map(str::trim).filter(|value| !value.is_empty()).map(str::to_owned);
+            match &*name {
+                // Clients send empty parameters for what they do not use.
+                _ if value.is_empty() => {}
+                "added_after" => after = after.max(timestamp("added_after", &value)?.into()),
+                "next" => {
+                    let invalid = || HttpError::bad_request("Invalid `next`: pass the value of the previous page.");
+                    after = after.max(Micros::from_key(&value).ok_or_else(invalid)?);
+                }
+                "limit" => {
+                    let invalid = || HttpError::bad_request("Invalid `limit`: expected a number above zero.");
+                    limit = value.parse().ok().filter(|limit| *limit > 0).ok_or_else(invalid)?;
+                }
+                "match[id]" => ids.extend(values),
+                "match[type]" => types.extend(values),
+                "match[spec_version]" => spec_versions.extend(values),
+                "match[version]" => named.extend(values),
+                // The specification lets a server ignore match fields that it does not know.
+                _ => {}
+            }
+        }
+        if ids.len() + types.len() + spec_versions.len() + named.len() > VALUES_MAX {
+            return Err(HttpError::bad_request(format!("The filters have more than {VALUES_MAX} values.")));
+        }
+        let versions = if named.is_empty() { versions } else { Versions::parse(&named)? };
+        Ok(Self { after, limit: limit.min(LIMIT_MAX), ids, types, spec_versions, versions })
+    }
+
+    /// The conditions that an object meets or fails by itself.
+    pub(crate) fn accepts(&self, object: &Object) -> bool {
+        let has = |values: &BTreeSet<String>, value: &str| values.is_empty() || values.contains(value);
+        has(&self.ids, &object.id)
+            && has(&self.types, object.type_name())
+            && has(&self.spec_versions, object.spec_version)
+    }
+}
+
+fn timestamp(name: &str, text: &str) -> Result<Timestamp, HttpError> {
+    // The `+` of an offset arrives as a space if the client did not encode it.
+    text.replace(' ', "+").parse().map_err(|_| {
+        HttpError::bad_request(format!("Invalid `{name}`: expected a timestamp such as 2026-03-01T12:00:00.000Z."))
+    })
+}

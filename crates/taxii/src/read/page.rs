@@ -1,0 +1,179 @@
+//! One page of a collection.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cresset_hub::access::{Action, Query, Term};
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+
+use super::collection::Collection;
+use super::copies::{COMPARED_MAX, HOLDERS_MAX, Holder, Holders, Session};
+use super::document::{Document, Object};
+use super::filter::Filter;
+use crate::time::Micros;
+
+/// A page ends after the object that exceeds this.
+const PAGE_BYTES_MAX: usize = 16 << 20;
+/// A filter that few objects meet ends a page after this time, however short the page is.
+const PAGE_TIME_MAX: Duration = Duration::from_secs(20);
+/// The least number of ids that are looked up together.
+const LOOKUPS_MIN: usize = 16;
+
+/// An object in a page.
+pub(crate) struct Found<'p> {
+    pub(crate) object: &'p Object,
+    pub(crate) added: Micros,
+}
+
+impl Found<'_> {
+    /// An object without a time of its own has the one at which it was added.
+    pub(crate) fn version(&self) -> String {
+        self.object.version.as_deref().map_or_else(|| self.added.to_string(), str::to_owned)
+    }
+}
+
+/// Objects in the order in which they were added.
+#[derive(Default)]
+pub(crate) struct Page {
+    objects: Vec<(Arc<Document>, usize, Micros)>,
+    /// If there are more: the time after which they were added. It is that of something that the reader sees.
+    pub(crate) next: Option<Micros>,
+    /// Hashes of the objects' texts: documents repeat marking definitions and identities.
+    texts: HashSet<u64>,
+    bytes: usize,
+}
+
+impl Page {
+    pub(crate) fn objects(&self) -> impl DoubleEndedIterator<Item = Found<'_>> {
+        let objects = self.objects.iter();
+        objects.filter_map(|(document, at, added)| Some(Found { object: document.objects.get(*at)?, added: *added }))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.objects.is_empty()
+    }
+
+    /// Adds an object, unless the page has it already or is full.
+    fn push(&mut self, document: &Arc<Document>, position: usize, added: Micros, limit: usize) -> bool {
+        let Some(Object { json, .. }) = document.objects.get(position) else { return false };
+        if !self.texts.insert(self.texts.hasher().hash_one(json)) {
+            return false;
+        }
+        // A client that continues after a time would miss the rest of the objects that share it.
+        let end = self.objects.last().map(|(.., last)| *last).filter(|last| *last != added);
+        self.next = end.filter(|_| self.objects.len() >= limit || self.bytes > PAGE_BYTES_MAX);
+        if self.next.is_none() {
+            self.bytes += json.len();
+            self.objects.push((document.clone(), position, added));
+        }
+        self.next.is_none()
+    }
+}
+
+/// A page that is being filled.
+struct Search<'s> {
+    collection: &'s Collection,
+    filter: &'s Filter,
+    /// The documents of each id, if the filter names ids.
+    by_id: HashMap<&'s str, Holders>,
+    page: Page,
+    began: Instant,
+}
+
+impl Session<'_> {
+    /// The cost depends on the page and on what the filter skips, not on what was added earlier.
+    pub(crate) fn page(&mut self, collection: &Collection, filter: &Filter) -> Result<Page, StoreError> {
+        let mut search =
+            Search { collection, filter, by_id: HashMap::new(), page: Page::default(), began: Instant::now() };
+        if filter.ids.is_empty() { self.walk_timeline(&mut search) } else { self.look_up_ids(&mut search) }?;
+        Ok(search.page)
+    }
+
+    fn walk_timeline(&mut self, search: &mut Search<'_>) -> Result<(), StoreError> {
+        let mut after = search.filter.after;
+        loop {
+            let slots = self.library.timeline.after(after)?;
+            let Some(last) = slots.last().filter(|_| !self.reader.is_cancelled()) else { return Ok(()) };
+            after = last.last;
+            for slot in slots {
+                let Some(holder) = self.holder(slot)? else { continue };
+                if self.may_have_types(&holder, search.filter)? {
+                    self.add_document(&holder, search)?;
+                }
+                if search.page.next.is_some() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn look_up_ids(&mut self, search: &mut Search<'_>) -> Result<(), StoreError> {
+        let Filter { ids, versions, after, .. } = search.filter;
+        let is_history = versions.all || versions.first || !versions.exact.is_empty();
+        let mut by_date = BTreeMap::new();
+        for id in ids {
+            let mut holders = self.holders(id)?;
+            holders.truncate(if is_history { HOLDERS_MAX } else { COMPARED_MAX });
+            by_date.extend(holders.iter().map(|holder| (holder.slot.last, holder.clone())));
+            search.by_id.insert(id, holders);
+        }
+        for (_, holder) in by_date.range(after.plus(1)..) {
+            if search.page.next.is_none() {
+                self.add_document(holder, search)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the index, so that a STIX document without any of the types is not opened.
+    fn may_have_types(&self, holder: &Holder, filter: &Filter) -> Result<bool, StoreError> {
+        // A document may leave the definitions of its markings out, and gets them when it is served.
+        if filter.types.is_empty() || !holder.slot.is_stix || filter.types.contains("marking-definition") {
+            return Ok(true);
+        }
+        let (terms, uuid) = (vec![filter.types.iter().cloned().map(Term::Type).collect()], holder.slot.document);
+        Ok(self.reader.scan(&Query { terms, uuids: uuid..=uuid, ..Query::default() }).next().transpose()?.is_some())
+    }
+
+    fn add_document(&mut self, holder: &Holder, search: &mut Search<'_>) -> Result<(), StoreError> {
+        let Search { collection, filter, by_id, page, began } = search;
+        let Some(document) = self.open(holder)? else { return Ok(()) };
+        let (slot, start) = (holder.slot, holder.slot.position_after(filter.after));
+        let objects = document.objects.iter().enumerate().skip(start);
+        let mut wanted = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
+        let (mut is_red, account) = (false, self.reader.principal().account);
+        while page.next.is_none() {
+            let room = filter.limit.saturating_sub(page.objects.len()) + 1;
+            let batch: Vec<(usize, &Object)> = wanted.by_ref().take(room.max(LOOKUPS_MIN)).collect();
+            if batch.is_empty() {
+                break;
+            }
+            let looked_up = match slot.is_stix && by_id.is_empty() {
+                true => self.holders_each(batch.iter().map(|(_, object)| &*object.id))?,
+                false => Vec::new(),
+            };
+            for (number, (position, object)) in batch.into_iter().enumerate() {
+                let others = looked_up.get(number).or_else(|| by_id.get(&*object.id)).map_or(&[][..], Vec::as_slice);
+                if page.next.is_none()
+                    && self.is_selected((holder, &document, position), others, &filter.versions)?
+                    && page.push(&document, position, slot.added(position), filter.limit)
+                {
+                    is_red |= object.marking.tlp == Tlp::Red;
+                    if object.is_derived {
+                        self.library.hints.insert(self.library.hint_key(account, &object.id), slot.document);
+                    }
+                }
+            }
+        }
+        if is_red {
+            self.reader.record(Action::Read, &slot.document)?;
+        }
+        if page.next.is_none() && start < document.objects.len() && began.elapsed() > PAGE_TIME_MAX {
+            page.next = Some(slot.added(document.objects.len() - 1));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! Gives each live document a range of microseconds, from which its objects take their `date_added`.
+//!
+//! Many clients page and poll by `added_after` alone, with times from responses or from their own clock. So ranges never overlap, survive
+//! a restart, and begin no earlier than the moment at which the document could first be read. The rows hold no content.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use cresset_gateway::storage::KeyValues;
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::access::{Access, LiveVersion};
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use minicbor::{Decode, Encode};
+use parking_lot::Mutex;
+
+use crate::time::Micros;
+
+/// Rows: slots by their end, slots by document, documents by the end of their embargo, and the position in the change feed.
+const BY_DATE: &str = "date/";
+const BY_DOCUMENT: &str = "document/";
+const EMBARGOES: &str = "embargo/";
+const POSITION: &str = "position";
+const ROW_BYTES_MAX: usize = 1_024;
+/// Changes in one write.
+const CHANGES_PAGE: usize = 1_024;
+/// Slots in one read.
+const SLOTS_PAGE: usize = 128;
+/// STIX objects that one unit of another format becomes, at most.
+const CONVERTED_PER_UNIT: u64 = 4;
+/// Room for objects without a unit, such as marking definitions.
+const SPARE_MICROS: u64 = 32;
+/// The least range of the random gap before a slot.
+const GAP_MICROS: u64 = 256;
+
+/// The place of a document.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Slot {
+    #[n(0)]
+    pub(super) document: ObjectUuid,
+    #[n(1)]
+    pub(super) version: ObjectVersion,
+    /// Another leaf of the same version shows more of it.
+    #[n(2)]
+    leaf: LeafIndex,
+    #[n(3)]
+    first: Micros,
+    #[n(4)]
+    pub(super) last: Micros,
+    /// Whether it was published as STIX, and is not converted.
+    #[n(5)]
+    pub(super) is_stix: bool,
+}
+
+impl Slot {
+    /// The `date_added` of the object at a position among those that a reader sees. Should a conversion yield more objects than there is
+    /// room for, the rest share the last microsecond.
+    pub(super) fn added(&self, position: usize) -> Micros {
+        self.first.plus(position as u64).min(self.last)
+    }
+
+    /// The first position that may have been added after a time.
+    pub(super) fn position_after(&self, time: Micros) -> usize {
+        usize::try_from(time.plus(1).0.saturating_sub(self.first.0)).unwrap_or(usize::MAX)
+    }
+}
+
+#[derive(Default, Encode, Decode)]
+#[cbor(map)]
+struct Position {
+    #[n(0)]
+    cursor: String,
+    /// The end of the newest slot.
+    #[n(1)]
+    end: Micros,
+}
+
+type Changes = Vec<(String, Option<Vec<u8>>)>;
+
+/// The slots of all documents, hidden ones included.
+pub(crate) struct Timeline {
+    hub: HubInfo,
+    access: Arc<Access>,
+    rows: KeyValues,
+    writing: Mutex<()>,
+    random: RandomState,
+}
+
+impl Timeline {
+    pub(super) fn new(context: &GatewayContext) -> Self {
+        Self {
+            hub: context.hub.clone(),
+            access: context.access.clone(),
+            rows: context.storage.key_values("taxii/timeline/"),
+            writing: Mutex::default(),
+            random: RandomState::new(),
+        }
+    }
+
+    /// Takes in everything that has changed.
+    pub(super) fn catch_up(&self) -> Result<(), StoreError> {
+        while self.advance()? {}
+        Ok(())
+    }
+
+    /// Takes in one page of changes; `true` if there are more.
+    pub(crate) fn advance(&self) -> Result<bool, StoreError> {
+        let _writing = self.writing.lock();
+        let mut position: Position = self.row(POSITION)?.unwrap_or_default();
+        let changed = self.access.changed_objects(&position.cursor, CHANGES_PAGE)?;
+        let mut changes = Changes::new();
+        let released = self.ended_embargoes(&mut changes)?;
+        if changed.cursor == position.cursor && changes.is_empty() {
+            return Ok(false);
+        }
+        let mut seen = BTreeSet::new();
+        for document in released.iter().chain(&changed.objects).filter(|document| seen.insert(**document)) {
+            self.place(document, released.contains(document), &mut position.end, &mut changes)?;
+        }
+        position.cursor = changed.cursor;
+        changes.push((POSITION.to_owned(), Some(codec::encode(&position))));
+        self.rows.apply(changes)?;
+        Ok(changed.more || !released.is_empty())
+    }
+
+    /// Documents of which more can be read now. They are added again, or clients that poll would never get the rest.
+    fn ended_embargoes(&self, changes: &mut Changes) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        let (mut documents, end) = (BTreeSet::new(), format!("{:016x}", self.hub.now().0.saturating_add(1)));
+        // Usually nothing is due, which the first row shows.
+        let is_due = self.rows.range(EMBARGOES, "", 1)?.iter().any(|(name, _)| *name < end);
+        let rows = if is_due { self.rows.range(EMBARGOES, "", CHANGES_PAGE)? } else { Vec::new() };
+        for (name, document) in rows.into_iter().take_while(|(name, _)| *name < end) {
+            changes.push((format!("{EMBARGOES}{name}"), None));
+            documents.extend(document.try_into().map(ObjectUuid));
+        }
+        Ok(documents)
+    }
+
+    /// Moves a document to the end if it is new or `is_released`, and removes it if it is withdrawn.
+    fn place(
+        &self,
+        document: &ObjectUuid,
+        is_released: bool,
+        end: &mut Micros,
+        changes: &mut Changes,
+    ) -> Result<(), StoreError> {
+        let (before, live) = (self.slot(document)?, self.access.live_version(document)?);
+        let placed = before.map(|slot| (slot.version, slot.leaf));
+        if !is_released && placed == live.as_ref().map(|live| (live.handle.object.version, live.handle.object.index)) {
+            return Ok(());
+        }
+        changes.extend(before.map(|slot| (format!("{BY_DATE}{}", slot.last.key()), None)));
+        let row = live.as_ref().map(|live| {
+            let slot = self.slot_after(*end, live);
+            *end = slot.last;
+            changes.push((format!("{BY_DATE}{}", slot.last.key()), Some(codec::encode(&slot))));
+            codec::encode(&slot)
+        });
+        changes.push((format!("{BY_DOCUMENT}{}", document.hyphenated()), row));
+        if let Some(ends) = live.and_then(|live| live.embargo_ends) {
+            changes.push((format!("{EMBARGOES}{:016x}/{}", ends.0, document.hyphenated()), Some(document.0.to_vec())));
+        }
+        Ok(())
+    }
+
+    fn slot_after(&self, end: Micros, live: &LiveVersion) -> Slot {
+        let (object, is_stix) = (live.handle.object, live.media_type == STIX_MEDIA_TYPE);
+        let objects = live.handle.units.saturating_mul(if is_stix { 1 } else { CONVERTED_PER_UNIT });
+        // Random gaps, so that the distance between two dates does not count the hidden objects between them.
+        let [before, after] = [0, 1].map(|side| self.random.hash_one((end.0, side)));
+        let first = end.max(Micros::now()).plus(1 + before % GAP_MICROS);
+        let last = first.plus(objects).plus(SPARE_MICROS + after % objects.max(1));
+        Slot { document: object.uuid, version: object.version, leaf: object.index, first, last, is_stix }
+    }
+
+    pub(super) fn slot(&self, document: &ObjectUuid) -> Result<Option<Slot>, StoreError> {
+        self.row(&format!("{BY_DOCUMENT}{}", document.hyphenated()))
+    }
+
+    /// The first slots that end after a time.
+    pub(super) fn after(&self, time: Micros) -> Result<Vec<Slot>, StoreError> {
+        self.rows.range(BY_DATE, &time.plus(1).key(), SLOTS_PAGE)?.iter().map(|(_, row)| decode(row)).collect()
+    }
+
+    fn row<T: Encode<()> + for<'b> Decode<'b, ()>>(&self, name: &str) -> Result<Option<T>, StoreError> {
+        self.rows.get(name)?.as_deref().map(decode).transpose()
+    }
+}
+
+fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(row: &[u8]) -> Result<T, StoreError> {
+    codec::decode(row, ROW_BYTES_MAX).map_err(|_| StoreError::Inconsistent { what: "TAXII timeline" })
+}

@@ -1,0 +1,120 @@
+//! The client against servers of the tests' own.
+
+use std::collections::{HashMap, VecDeque};
+
+use axum::Router;
+use axum::extract::Query;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::outbound::fixture::TestServer;
+use cresset_protocol::object::marking::Tlp;
+use parking_lot::Mutex;
+
+use super::*;
+use crate::ADDED_FIRST;
+use crate::client::{PollState, SourceConfig};
+
+fn source(server: &TestServer, path: &str) -> SourceConfig {
+    let egress = server.egress();
+    SourceConfig {
+        name: "partner".into(),
+        url: format!("{}{path}/", server.url()),
+        user: None,
+        key_file: None,
+        label: None,
+        ca: egress.ca,
+        networks: egress.allow_list.0,
+        proxy: None,
+        every: 0,
+    }
+}
+
+/// With a new gateway, as after a restart.
+async fn poll(bench: &Bench, source: &SourceConfig, from_start: bool) -> PollState {
+    let gateway = TaxiiGateway::new(&bench.hub.context, std::slice::from_ref(source));
+    gateway.pollers()[0].poll(from_start).await.unwrap().state
+}
+
+/// Gives prepared responses in turn, and keeps the `added_after` and `next` that it was asked with.
+fn scripted(responses: Vec<Response>) -> (TestServer, Arc<Mutex<Vec<String>>>) {
+    let (responses, asked) = (Arc::new(Mutex::new(VecDeque::from(responses))), Arc::<Mutex<Vec<String>>>::default());
+    let log = asked.clone();
+    let answer = move |Query(query): Query<HashMap<String, String>>| async move {
+        log.lock().push(["added_after", "next"].map(|name| query.get(name).map_or("-", String::as_str)).join(" "));
+        responses.lock().pop_front().unwrap()
+    };
+    (TestServer::start(Router::new().route("/feed/objects/", axum::routing::get(answer))), asked)
+}
+
+fn time(second: u8) -> String {
+    format!("2026-03-01T12:00:{second:02}.000000Z")
+}
+
+fn page(objects: &[Value], [first, last]: [u8; 2], more: bool, next: Option<&str>) -> Response {
+    let mut headers = HeaderMap::new();
+    headers.insert(ADDED_FIRST, time(first).parse().unwrap());
+    headers.insert(ADDED_LAST, time(last).parse().unwrap());
+    (headers, json!({ "more": more, "next": next, "objects": objects }).to_string()).into_response()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_polls_another_hub() {
+    let (there, here) = tokio::join!(Bench::start(), Bench::start());
+    let context = &there.hub.context;
+    let server =
+        TestServer::start(cresset_gateway::router(context, None, &[Arc::new(TaxiiGateway::new(context, &[]))]));
+    let key_file = here.hub.directory().join("partner.key");
+    let source = SourceConfig { user: Some("hub".into()), key_file: Some(key_file.clone()), ..source(&server, ALL) };
+    there.add(&[indicator(1, GREEN), indicator(2, AMBER)]).await;
+
+    assert!(poll(&here, &source, false).await.error.unwrap().contains("partner.key"));
+    std::fs::write(&key_file, "wrong\n").unwrap();
+    assert!(poll(&here, &source, false).await.error.unwrap().contains("401"));
+    std::fs::write(&key_file, format!("{}\n", there.reader)).unwrap();
+    assert_eq!(poll(&here, &source, false).await.error, None);
+    there.add(&green([3])).await;
+    let state = poll(&here, &source, false).await;
+    assert!(state.added_after >= Some(there.latest(&there.reader).await), "{state:?}");
+    assert_eq!(poll(&here, &source, true).await.added, state.added);
+    assert_eq!(here.indicators(&here.writer, "").await, ids([1, 3]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_poll_misses_nothing_even_if_objects_share_a_time() {
+    let bench = Bench::start().await;
+    let mut objects = green(0..6);
+    objects.iter_mut().for_each(|object| drop(object.as_object_mut().unwrap().remove("object_marking_refs")));
+    objects[4]["created"] = "yesterday".into();
+    let (server, asked) = scripted(vec![
+        page(&objects[..2], [1, 2], true, Some("same")),
+        page(&objects[2..3], [2, 2], true, Some("same")),
+        (StatusCode::SERVICE_UNAVAILABLE, r#"{"title": "Maintenance"}"#).into_response(),
+        page(&objects[1..4], [2, 2], true, None),
+        page(&objects[4..], [3, 4], false, None),
+    ]);
+    let source = SourceConfig { label: Some(Tlp::Green), ..source(&server, "/feed") };
+    let state = poll(&bench, &source, false).await;
+    assert!(state.error.as_ref().unwrap().contains("Maintenance"), "{state:?}");
+    let state = poll(&bench, &source, false).await;
+    assert_eq!((state.error, state.added_after), (None, Some(time(4))));
+    assert_eq!((state.added, state.known, state.rejected), (5, 2, 1));
+    assert!(state.rejections[0].starts_with(&id(4)), "{:?}", state.rejections);
+    assert_eq!(*asked.lock(), ["- -", "- same", "- same", &format!("{} -", time(1)), &format!("{} -", time(2))]);
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([0, 1, 2, 3, 5]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_poll_ends_with_the_cause_if_the_server_misbehaves() {
+    let bench = Bench::start().await;
+    let again = || page(&green([1]), [1, 1], true, Some("same"));
+    let (server, asked) =
+        scripted(vec![again(), again(), "<html>".into_response(), r#"{"more": true}"#.into_response()]);
+    let source = source(&server, "/feed");
+    for cause in ["same page", "invalid envelope", "neither `next`"] {
+        let state = poll(&bench, &source, false).await;
+        assert!(state.error.as_ref().unwrap().contains(cause) && state.added_after.is_none(), "{state:?}");
+    }
+    let unlisted = SourceConfig { networks: Vec::new(), ..source };
+    assert!(poll(&bench, &unlisted, false).await.error.unwrap().contains("not on the public internet"));
+    assert_eq!(asked.lock().len(), 4);
+}

@@ -1,0 +1,76 @@
+//! Discovery, media types and errors.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_finds_its_way_from_discovery() {
+    let bench = Bench::start().await;
+    let request = Request::get("/taxii2/").header("authorization", &bench.reader).header("host", "hub.example:8443");
+    let discovery = bench.hub.send(request.body(Body::empty()).unwrap()).await;
+    assert_eq!(discovery.header("content-type"), TAXII_MEDIA_TYPE);
+    assert_eq!(discovery.json()["api_roots"], json!(["https://hub.example:8443/taxii2/cti/"]));
+    assert_eq!(bench.hub.get(&bench.reader, "/taxii2/cti/").await.json()["versions"], json!([TAXII_MEDIA_TYPE]));
+    for (key, may_write) in [(&bench.reader, false), (&bench.writer, true)] {
+        let list = bench.hub.get(key, "/taxii2/cti/collections/").await.json();
+        assert_eq!(column(&list["collections"], "alias"), ["all", "tlp-clear", "tlp-green", "tlp-amber"]);
+        for collection in list["collections"].as_array().unwrap() {
+            assert_eq!(collection["can_write"], may_write && collection["alias"] == "all");
+            let by_id = format!("/taxii2/cti/collections/{}/", collection["id"].as_str().unwrap());
+            assert_eq!(bench.hub.get(key, &by_id).await.json(), *collection);
+        }
+    }
+    assert_eq!(bench.get(&bench.reader, "objects/").await, json!({ "more": false }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_have_the_status_and_body_of_the_specification() {
+    let bench = Bench::start().await;
+    let (hub, key, objects) = (&bench.hub, bench.writer.as_str(), format!("{ALL}/objects/"));
+    let check = |reply: Reply, status: u16, cause: &str| {
+        let error = reply.json();
+        assert_eq!((reply.status.as_u16(), &error["http_status"]), (status, &json!(status.to_string())), "{error}");
+        assert_eq!(reply.header("content-type"), TAXII_MEDIA_TYPE);
+        assert!(error["description"].as_str().unwrap().contains(cause), "{error}");
+    };
+    let stranger = hub.get("", "/taxii2/").await;
+    assert!(stranger.header("www-authenticate").starts_with("Basic"));
+    check(stranger, 401, "API key");
+    check(hub.get(&hub.account(AccountKind::Auditor, &[]), &objects).await, 403, "may not");
+    for (target, status, cause) in [
+        ("/taxii2/other/".to_owned(), 404, "does not offer"),
+        ("/taxii2/cti/collections/other/".to_owned(), 404, "collection"),
+        ("/taxii2/cti/status/other/".to_owned(), 404, "status"),
+        (format!("{objects}{}/", id(1)), 404, "object"),
+        (format!("{objects}?limit=0"), 400, "limit"),
+        (format!("{objects}?next=bogus"), 400, "next"),
+        (format!("{objects}?added_after=yesterday"), 400, "added_after"),
+        (format!("{objects}?match[version]=newest"), 400, "match[version]"),
+    ] {
+        check(hub.get(key, &target).await, status, cause);
+    }
+    for (accept, status) in [
+        ("*/*", 200),
+        ("application/taxii+json", 200),
+        ("text/html, application/taxii+json; version=2.1; q=0.5", 200),
+        ("application/taxii+json;version=2.0", 406),
+        ("application/taxii+json;q=0", 406),
+        ("text/html", 406),
+    ] {
+        let request = Request::get("/taxii2/").header("authorization", key).header("accept", accept);
+        assert_eq!(hub.send(request.body(Body::empty()).unwrap()).await.status, status, "{accept}");
+    }
+    let valid = json!({ "objects": green([1]) }).to_string();
+    check(hub.post(key, &objects, "text/plain", valid.clone()).await, 415, "Content-Type");
+    check(hub.post(&bench.reader, &objects, TAXII_MEDIA_TYPE, valid.clone()).await, 403, "reads");
+    let read_only = hub.account(AccountKind::Person, &[Right::Publishes, Right::ReadOnly]);
+    check(hub.post(&read_only, &objects, TAXII_MEDIA_TYPE, valid.clone()).await, 403, "may not");
+    check(hub.post(key, &objects.replace("/all/", "/tlp-green/"), TAXII_MEDIA_TYPE, valid).await, 403, "read-only");
+    let many = format!(r#"{{"objects":[{}0]}}"#, "0,".repeat(50_000));
+    for (body, cause) in
+        [("{\n\"objects\": [", "line 2"), ("[]", "JSON object"), ("{}", "no `objects`"), (&many, "50000")]
+    {
+        check(hub.post(key, &objects, TAXII_MEDIA_TYPE, body.to_owned()).await, 400, cause);
+    }
+    check(hub.post(key, &objects, TAXII_MEDIA_TYPE, vec![b' '; (64 << 20) + 1]).await, 413, "bytes");
+    assert_eq!(bench.get(key, "objects/").await, json!({ "more": false }));
+}

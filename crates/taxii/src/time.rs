@@ -1,0 +1,46 @@
+//! The time at which an object was added.
+
+use std::fmt;
+
+use jiff::Timestamp;
+use minicbor::{Decode, Encode};
+
+/// Microseconds since 1970, the precision of TAXII's timestamps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(transparent)]
+pub(crate) struct Micros(#[n(0)] pub(crate) u64);
+
+impl Micros {
+    pub(crate) fn now() -> Self {
+        Timestamp::now().into()
+    }
+
+    pub(crate) fn plus(self, micros: u64) -> Self {
+        Self(self.0.saturating_add(micros))
+    }
+
+    /// A text that sorts like the time.
+    pub(crate) fn key(self) -> String {
+        format!("{:016x}", self.0)
+    }
+
+    pub(crate) fn from_key(key: &str) -> Option<Self> {
+        u64::from_str_radix(key, 16).ok().map(Self).filter(|time| time.key() == key)
+    }
+
+    pub(crate) fn timestamp(self) -> Timestamp {
+        i64::try_from(self.0).ok().and_then(|micros| Timestamp::from_microsecond(micros).ok()).unwrap_or(Timestamp::MAX)
+    }
+}
+
+impl From<Timestamp> for Micros {
+    fn from(time: Timestamp) -> Self {
+        Self(time.as_microsecond().try_into().unwrap_or(0))
+    }
+}
+
+impl fmt::Display for Micros {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{:.6}", self.timestamp())
+    }
+}

@@ -1,0 +1,186 @@
+//! Adds the objects of an envelope as one document.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::{Action, Reader};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::envelope::{Detail, Envelope, Posted};
+use super::{Draft, Owner, Release, Writer};
+use crate::read::Session;
+use crate::time::Micros;
+
+/// Documents that are searched for an equal copy of an object, newest first.
+const COMPARED_MAX: usize = 4;
+
+/// What became of an envelope.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    /// When it arrived.
+    pub(super) requested: String,
+    /// The hyphenated UUID of the document with the new objects.
+    pub(super) document: Option<String>,
+    pub(crate) added: Vec<Detail>,
+    /// Objects that the account could read already.
+    pub(crate) known: Vec<Detail>,
+    pub(crate) failures: Vec<Detail>,
+    /// Why no other hub gets the new objects, or an earlier version stays.
+    pub(super) note: Option<String>,
+}
+
+/// An object beside what the account can read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Novelty {
+    New,
+    Changed,
+    Known,
+}
+
+impl Writer {
+    /// Publishes the new objects of an envelope, or submits them if the account may not publish. `label` is for those without a TLP.
+    /// After an error none of them is stored.
+    pub(crate) fn add(
+        &self,
+        by: &Account,
+        envelope: &Envelope<'_>,
+        label: Option<Tlp>,
+    ) -> Result<Receipt, ServiceError> {
+        let request = Arc::new(());
+        let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
+        let requested = Micros::now().to_string();
+        let (mut valid, mut failures) = envelope.validate(&requested);
+        let mut attempt = self.add_valid(by, &reader, &valid, label);
+        if is_invalid(&attempt) {
+            // Only the format's parser finds some faults, and it stops at the first.
+            valid.retain(|object| {
+                let parsed = self.draft(&[object.json], label).and_then(|draft| self.parse(&draft));
+                let fault = parsed.err().filter(|error| error.kind == ErrorKind::Invalid);
+                fault.map(|fault| failures.push(object.detail.clone().saying(&fault.message))).is_none()
+            });
+            attempt = self.add_valid(by, &reader, &valid, label);
+        }
+        let receipt = match attempt {
+            Err(error) if error.kind == ErrorKind::Invalid => {
+                failures.extend(valid.into_iter().map(|object| object.detail.saying(&error.message)));
+                Receipt::default()
+            }
+            attempt => attempt?,
+        };
+        Ok(Receipt { requested, failures, ..receipt })
+    }
+
+    fn add_valid(
+        &self,
+        by: &Account,
+        reader: &Reader<'_>,
+        objects: &[Posted<'_>],
+        label: Option<Tlp>,
+    ) -> Result<Receipt, ServiceError> {
+        let novelty = self.compare(reader, objects, label.is_some())?;
+        let of_kind = |is_wanted: fn(Novelty) -> bool| {
+            objects.iter().zip(&novelty).filter(move |(_, novelty)| is_wanted(**novelty)).map(|(one, _)| &one.detail)
+        };
+        let added: Vec<Detail> = of_kind(|novelty| novelty != Novelty::Known).cloned().collect();
+        let known = of_kind(|novelty| novelty == Novelty::Known).cloned().collect();
+        if added.is_empty() {
+            return Ok(Receipt { known, ..Receipt::default() });
+        }
+        let draft = self.draft(&with_context(objects, &novelty), label)?;
+        let owner = Owner { organisation: by.organisation.uuid, account: by.id };
+        let kept =
+            self.store(by, owner, &draft, if by.publishes { Release::AfterHold } else { Release::AfterReview })?;
+        tracing::info!(account = %by.id, object = %draft.uuid.hyphenated(), objects = added.len(), "STIX objects are added");
+        let changed = of_kind(|novelty| novelty == Novelty::Changed).map(|detail| detail.id.as_str()).collect();
+        let note = self.finish(by, reader, &draft, &changed);
+        let note = note.or(kept.map(|reason| format!("Published at this hub only: {reason}.")));
+        Ok(Receipt { document: Some(draft.uuid.hyphenated()), added, known, note, ..Receipt::default() })
+    }
+
+    /// The document is stored, so nothing here may fail the request. Returns a warning for its author.
+    fn finish(&self, by: &Account, reader: &Reader<'_>, draft: &Draft, changed: &BTreeSet<&str>) -> Option<String> {
+        let record = |document: &ObjectUuid| match reader.current(document)? {
+            Some(_) => reader.record(Action::Published, document),
+            None => Ok(()),
+        };
+        if let Err(error) = record(&draft.uuid) {
+            tracing::error!(%error, "the access log lacks an entry");
+        }
+        let error = self.restrict(by, reader, draft, changed).err()?;
+        tracing::warn!(account = %by.id, kind = ?error.kind, "an earlier version of a STIX object cannot be withdrawn");
+        let cause = if error.kind == ErrorKind::Invalid { &error.message } else { "delete it" };
+        Some(format!("An earlier version with a wider TLP may still be served: {cause}."))
+    }
+
+    fn compare(
+        &self,
+        reader: &Reader<'_>,
+        objects: &[Posted<'_>],
+        is_labelled: bool,
+    ) -> Result<Vec<Novelty>, StoreError> {
+        let mut session = Session::new(&self.library, reader)?;
+        let holders = session.holders_each(objects.iter().map(|object| object.detail.id.as_str()))?;
+        let mut all = Vec::with_capacity(objects.len());
+        for (object, holders) in objects.iter().zip(holders) {
+            let mut novelty = Novelty::New;
+            for holder in holders.iter().take(COMPARED_MAX) {
+                let Some(document) = session.open(holder)? else { continue };
+                for (_, copy) in document.with_id(&object.detail.id) {
+                    let is_labelled = is_labelled || copy.marking.tlp_is_default;
+                    let is_known = novelty == Novelty::Known || is_same(object.json, &copy.json, is_labelled);
+                    novelty = if is_known { Novelty::Known } else { Novelty::Changed };
+                }
+                if novelty == Novelty::Known {
+                    break;
+                }
+            }
+            all.push(novelty);
+        }
+        Ok(all)
+    }
+}
+
+fn is_invalid<T>(result: &Result<T, ServiceError>) -> bool {
+    result.as_ref().is_err_and(|error| error.kind == ErrorKind::Invalid)
+}
+
+/// Whether two texts are the same object, apart from the marking that a label or the default has added to the stored one.
+fn is_same(posted: &str, stored: &str, is_labelled: bool) -> bool {
+    const MARKINGS: &str = "object_marking_refs";
+    let parse = |text| serde_json::from_str::<serde_json::Map<String, Value>>(text).ok();
+    posted == stored
+        || parse(posted).zip(parse(stored)).is_some_and(|(posted, mut stored)| {
+            if is_labelled && !posted.contains_key(MARKINGS) {
+                stored.remove(MARKINGS);
+            }
+            posted == stored
+        })
+}
+
+/// The objects that are not known yet, with all that they refer to: their markings depend on definitions and on the ends of relationships.
+fn with_context<'e>(objects: &[Posted<'e>], novelty: &[Novelty]) -> Vec<&'e str> {
+    let (mut known, mut kept) = (HashMap::<&str, Vec<usize>>::new(), BTreeSet::new());
+    for (position, (object, novelty)) in objects.iter().zip(novelty).enumerate() {
+        match novelty {
+            Novelty::Known => known.entry(&object.detail.id).or_default().push(position),
+            Novelty::New | Novelty::Changed => drop(kept.insert(position)),
+        }
+    }
+    let mut unread: Vec<usize> = kept.iter().copied().collect();
+    while let Some(object) = unread.pop().filter(|_| !known.is_empty()).and_then(|position| objects.get(position)) {
+        // An escape could hide an id from this search.
+        let json =
+            serde_json::from_str::<Value>(object.json).map_or_else(|_| object.json.to_owned(), |json| json.to_string());
+        let referred: Vec<usize> = json.split('"').filter_map(|text| known.remove(text)).flatten().collect();
+        kept.extend(&referred);
+        unread.extend(referred);
+    }
+    kept.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
+}

@@ -1,0 +1,149 @@
+//! Deleting an object withdraws each document that has it. The document's other objects are added again first, as a new one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::{Query, Reader, Term};
+use cresset_hub::error::ServiceError;
+use cresset_hub::withdrawal::{Class, Order};
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+
+use super::envelope::Envelope;
+use super::{Draft, Owner, Release, Writer};
+use crate::read::{Document, Filter, Object, uuid_of};
+
+/// A document of the caller's organisation, as far as the caller sees it.
+struct Own {
+    uuid: ObjectUuid,
+    owner: Owner,
+    shown: Arc<Document>,
+}
+
+impl Writer {
+    /// Deletes the versions of an object that the account's organisation has added and the filter selects; `false` if there are none.
+    pub(crate) fn delete(&self, by: &Account, filter: &Filter) -> Result<bool, ServiceError> {
+        let request = Arc::new(());
+        let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
+        let _deleting = self.deleting.lock();
+        let own = self.own_documents(by, &reader, filter.ids.iter().map(String::as_str))?;
+        let objects = own.iter().flat_map(|own| &own.shown.objects);
+        let times: BTreeSet<_> = objects.filter(|object| filter.accepts(object)).map(|object| object.time).collect();
+        let is_deleted = |object: &Object| {
+            let (has_older, has_newer) = (times.first() != Some(&object.time), times.last() != Some(&object.time));
+            filter.accepts(object) && object.time.is_none_or(|time| filter.versions.select(time, has_older, has_newer))
+        };
+        self.remove(by, &own, is_deleted, Class::Error, "an object was deleted over TAXII")
+    }
+
+    /// Withdraws the organisation's earlier versions of objects to which a new document gives a stricter TLP.
+    pub(super) fn restrict(
+        &self,
+        by: &Account,
+        reader: &Reader<'_>,
+        new: &Draft,
+        ids: &BTreeSet<&str>,
+    ) -> Result<(), ServiceError> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let marked = self.preview(new)?;
+        let _deleting = self.deleting.lock();
+        let mut own = self.own_documents(by, reader, ids.iter().copied())?;
+        own.retain(|own| own.uuid != new.uuid);
+        let is_too_wide = |old: &Object| {
+            let is_stricter = |(_, new): (usize, &Object)| new.time >= old.time && new.marking.tlp > old.marking.tlp;
+            ids.contains(&*old.id) && marked.with_id(&old.id).any(is_stricter)
+        };
+        self.remove(by, &own, is_too_wide, Class::SourceProtection, "an object got a stricter TLP over TAXII").map(drop)
+    }
+
+    fn own_documents<'i>(
+        &self,
+        by: &Account,
+        reader: &Reader<'_>,
+        ids: impl Iterator<Item = &'i str>,
+    ) -> Result<Vec<Own>, StoreError> {
+        let terms = vec![ids.filter_map(uuid_of).map(Term::Element).collect()];
+        let (format, origins) = (Some(STIX_MEDIA_TYPE.to_owned()), vec![self.publisher.me]);
+        let mut own = Vec::new();
+        for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
+            let (handle, formats) = (handle?, &self.library.formats);
+            let uuid = handle.object.uuid;
+            let Some(owner) = self.owner(&uuid)?.filter(|owner| owner.organisation == by.organisation.uuid) else {
+                continue;
+            };
+            let author = reader.as_author(owner.account == by.id);
+            let shown = author.derive(&handle, |shown| Document::of(formats, shown.view()))?;
+            own.extend(shown.map(|shown| Own { uuid, owner, shown }));
+        }
+        Ok(own)
+    }
+
+    /// Nothing changes unless it is possible for all documents. `false` if no object is selected.
+    fn remove(
+        &self,
+        by: &Account,
+        documents: &[Own],
+        is_removed: impl Fn(&Object) -> bool,
+        class: Class,
+        reason: &str,
+    ) -> Result<bool, ServiceError> {
+        let mut planned = Vec::new();
+        for own in documents {
+            let removed = own.shown.objects.iter().filter(|object| !object.is_derived && is_removed(object));
+            let removed: BTreeSet<_> = removed.map(|object| (&*object.id, object.version.as_deref())).collect();
+            if !removed.is_empty() {
+                planned.push((own, self.remainder(own, &removed)?));
+            }
+        }
+        for (own, remainder) in &planned {
+            if let Some(remainder) = remainder {
+                // An operator who chose the recipients chooses them again.
+                let is_reviewed = !by.publishes || self.publisher.was_addressed(&own.uuid)?;
+                self.store(by, own.owner, remainder, if is_reviewed { Release::AfterReview } else { Release::AtOnce })?;
+            }
+            let order = Order { uuid: own.uuid, class, reason: reason.to_owned(), by: format!("account {}", by.id) };
+            self.withdrawals.withdraw(&order)?;
+        }
+        Ok(!planned.is_empty())
+    }
+
+    /// A document without some ids and versions; `None` if nothing is left.
+    fn remainder(&self, own: &Own, removed: &BTreeSet<(&str, Option<&str>)>) -> Result<Option<Draft>, ServiceError> {
+        #[derive(serde::Deserialize)]
+        struct Name {
+            id: String,
+            modified: Option<String>,
+            created: Option<String>,
+        }
+        let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", own.uuid.hyphenated()));
+        let view = self.publisher.local_version(&own.uuid)?.and_then(|(_, view)| view).ok_or_else(unreadable)?;
+        let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
+        let is_removed = |json: &str| {
+            let name = serde_json::from_str::<Name>(json);
+            name.is_ok_and(|name| removed.contains(&(&name.id, name.modified.as_deref().or(name.created.as_deref()))))
+        };
+        let objects = Envelope::parse(&native)?.objects.into_iter().map(|object| object.get());
+        let kept: Vec<&str> = objects.filter(|json| !is_removed(json)).collect();
+        if kept.is_empty() {
+            return Ok(None);
+        }
+        let draft = self.draft(&kept, None)?;
+        // A relationship is as strict as its ends, and a marking needs its definition.
+        let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
+        for object in self.preview(&draft)?.objects.iter().filter(|object| !object.is_derived) {
+            let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
+            if earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking) {
+                let name = if own.shown.with_id(&object.id).next().is_some() { &*object.id } else { "another object" };
+                return Err(ServiceError::usage(format!(
+                    "{name} takes its marking from the object: delete that first"
+                )));
+            }
+        }
+        Ok(Some(draft))
+    }
+}

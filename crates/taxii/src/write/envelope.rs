@@ -1,0 +1,108 @@
+//! Cuts an envelope into its objects, so that an invalid one fails alone.
+
+use cresset_hub::error::ServiceError;
+use cresset_interop::{json, stix};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+/// Largest envelope after decompression: all of ATT&CK for enterprises fits.
+pub(crate) const ENVELOPE_BYTES_MAX: usize = 64 << 20;
+/// Objects in one envelope.
+const OBJECTS_MAX: usize = 50_000;
+/// Longest id, version and message in a status.
+const DETAIL_CHARS_MAX: usize = 300;
+
+/// An object in a status.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = TaxiiStatusDetail)]
+pub(crate) struct Detail {
+    /// Its id; empty if it has none.
+    pub(crate) id: String,
+    /// Its `modified` or `created`, or else the time of the request.
+    pub(super) version: String,
+    /// Why it failed, or what else its author should know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) message: Option<String>,
+}
+
+impl Detail {
+    pub(super) fn saying(self, message: &str) -> Self {
+        Self { message: Some(shortened(message)), ..self }
+    }
+}
+
+/// An object as it was sent.
+pub(super) struct Posted<'e> {
+    pub(super) detail: Detail,
+    pub(super) json: &'e str,
+}
+
+/// A TAXII envelope, or a bundle, which some clients send in its place.
+#[derive(Deserialize)]
+pub(crate) struct Envelope<'e> {
+    #[serde(default)]
+    pub(crate) more: bool,
+    #[serde(default)]
+    pub(crate) next: Option<String>,
+    #[serde(default, borrow, deserialize_with = "limited")]
+    pub(crate) objects: Vec<&'e RawValue>,
+}
+
+impl<'e> Envelope<'e> {
+    pub(crate) fn parse(body: &'e [u8]) -> Result<Self, ServiceError> {
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+        // serde would also read a struct from a list.
+        if !body.trim_ascii_start().starts_with(b"{") {
+            return Err(ServiceError::usage("invalid envelope: expected a JSON object with `objects`"));
+        }
+        serde_json::from_slice(body).map_err(|error| ServiceError::usage(format!("invalid envelope: {error}")))
+    }
+
+    /// The valid objects, and why the others are not. `now` is the version of those that have none.
+    pub(super) fn validate(&self, now: &str) -> (Vec<Posted<'e>>, Vec<Detail>) {
+        let (mut valid, mut failures) = (Vec::new(), Vec::new());
+        for (position, raw) in self.objects.iter().enumerate() {
+            let parsed = json::parse(raw.get().as_bytes());
+            let text = |key| Some(shortened(&parsed.as_ref().ok()?.get(key)?.text()?));
+            let version = text("modified").or_else(|| text("created")).unwrap_or_else(|| now.to_owned());
+            let detail = Detail { id: text("id").unwrap_or_default(), version, message: None };
+            let checked = parsed.as_ref().map_err(ToString::to_string);
+            match checked.and_then(|object| stix::validate(object).map_err(|invalid| invalid.to_string())) {
+                Ok(()) => valid.push(Posted { detail, json: raw.get() }),
+                Err(cause) => failures.push(detail.saying(&format!("objects[{position}]: {cause}"))),
+            }
+        }
+        (valid, failures)
+    }
+}
+
+/// Stops at the limit: a list of digits would otherwise take eight times its size.
+fn limited<'de: 'e, 'e, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<&'e RawValue>, D::Error> {
+    struct List;
+
+    impl<'de> serde::de::Visitor<'de> for List {
+        type Value = Vec<&'de RawValue>;
+
+        fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            formatter.write_str("a list of STIX objects")
+        }
+
+        fn visit_seq<A: serde::de::SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
+            let mut objects = Vec::new();
+            while let Some(object) = list.next_element()? {
+                if objects.len() == OBJECTS_MAX {
+                    return Err(serde::de::Error::custom(format!("more than {OBJECTS_MAX} objects")));
+                }
+                objects.push(object);
+            }
+            Ok(objects)
+        }
+    }
+
+    deserializer.deserialize_seq(List)
+}
+
+fn shortened(text: &str) -> String {
+    text.chars().take(DETAIL_CHARS_MAX).collect()
+}

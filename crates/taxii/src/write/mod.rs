@@ -1,0 +1,152 @@
+//! Adds and deletes objects for accounts and pollers. Every call blocks, and must run on a blocking thread of the runtime.
+
+mod add;
+mod delete;
+mod envelope;
+mod status;
+
+use std::sync::Arc;
+
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::Account;
+use cresset_gateway::storage::KeyValues;
+use cresset_gateway::submissions::{NewSubmission, SubmissionQueue};
+use cresset_hub::access::AccountId;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::intake::{Options, take_in};
+use cresset_hub::publish::submit::{Request, Terms};
+use cresset_hub::publish::{Publisher, read_one};
+use cresset_hub::withdrawal::Withdrawals;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::codec;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::suite::Suite;
+use cresset_provenance::StoreError;
+use minicbor::{Decode, Encode};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use crate::read::{Document, Library};
+
+pub(crate) use add::Receipt;
+pub(crate) use envelope::{ENVELOPE_BYTES_MAX, Envelope};
+pub(crate) use status::{Status, Statuses};
+
+const OWNER_BYTES_MAX: usize = 256;
+
+/// Who added a document. Only its organisation can delete from it.
+#[derive(Clone, Copy, Encode, Decode)]
+#[cbor(map)]
+struct Owner {
+    #[n(0)]
+    organisation: ObjectUuid,
+    /// Sees all of it, whatever its markings, in order to delete from it.
+    #[n(1)]
+    account: AccountId,
+}
+
+/// A normalised bundle that is about to be stored.
+struct Draft {
+    uuid: ObjectUuid,
+    native: Arc<Vec<u8>>,
+    order: PublishOrder,
+    objects: usize,
+}
+
+/// How a document is released.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Release {
+    /// By an operator.
+    AfterReview,
+    /// Under policy, after the configured hold window.
+    AfterHold,
+    /// Under policy; for content that was released before.
+    AtOnce,
+}
+
+/// Publishes, submits and withdraws documents.
+pub(crate) struct Writer {
+    library: Arc<Library>,
+    publisher: Arc<Publisher>,
+    submissions: Arc<SubmissionQueue>,
+    withdrawals: Arc<Withdrawals>,
+    owners: KeyValues,
+    /// Two deletions from one document would each publish the object that the other deletes.
+    deleting: Mutex<()>,
+}
+
+impl Writer {
+    pub(crate) fn new(context: &GatewayContext, library: Arc<Library>) -> Self {
+        Self {
+            library,
+            publisher: context.publisher.clone(),
+            submissions: context.submissions.clone(),
+            withdrawals: context.withdrawals.clone(),
+            owners: context.storage.key_values("taxii/owner/"),
+            deleting: Mutex::default(),
+        }
+    }
+
+    fn owner(&self, document: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+        Ok(self.owners.get(&document.hyphenated())?.and_then(|row| codec::decode(&row, OWNER_BYTES_MAX).ok()))
+    }
+
+    /// A bundle of objects with a random id: one that is derived from its content would let recipients of a part guess the rest. `label`
+    /// is for objects that state no TLP.
+    fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<Draft, ServiceError> {
+        let id = uuid::Uuid::new_v4();
+        let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
+        let (format, options) = (self.publisher.format(Some(STIX_MEDIA_TYPE)), Options { label, ..Options::default() });
+        let (native, amendments) = take_in(&self.publisher, format, bundle.into_bytes(), options, None)?;
+        let order =
+            PublishOrder { media_type: Some(STIX_MEDIA_TYPE.to_owned()), amendments, ..PublishOrder::default() };
+        Ok(Draft { uuid: ObjectUuid(id.into_bytes()), native: Arc::new(native), order, objects: objects.len() })
+    }
+
+    fn parse(&self, draft: &Draft) -> Result<CtiObject, ServiceError> {
+        Ok(read_one(&self.publisher, self.publisher.format(Some(STIX_MEDIA_TYPE)), &draft.native)?)
+    }
+
+    /// The objects of a draft with the markings that they would be published under; never to be served.
+    fn preview(&self, draft: &Draft) -> Result<Document, ServiceError> {
+        // The tree is not stored, so its seed need not be secret.
+        let view = VerifiedView::of_own(self.parse(draft)?, Suite::Hybrid2026, AttributeSeed::new([0; 32])).ok();
+        let document = view.and_then(|view| Document::of(&self.library.formats, &view));
+        document.ok_or_else(|| ServiceError::internal("a STIX bundle cannot be rebuilt"))
+    }
+
+    /// Stores a draft durably. What policy releases only with a person's consent goes to review. Returns why no other hub gets it, if so.
+    fn store(
+        &self,
+        by: &Account,
+        owner: Owner,
+        draft: &Draft,
+        release: Release,
+    ) -> Result<Option<String>, ServiceError> {
+        // First, so that no document is without its owner after a crash.
+        self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
+        if release != Release::AfterReview {
+            let request = Request {
+                native: draft.native.clone(),
+                terms: Terms::Order(draft.order.clone()),
+                publisher: None,
+                hold_s: (release == Release::AtOnce).then_some(0),
+                keep_at_home: true,
+            };
+            match Handle::current().block_on(self.publisher.release(request)) {
+                Ok(answer) => return Ok(answer.objects.into_iter().find_map(|one| Some(one.not_released?.reason))),
+                Err(error) if error.kind == ErrorKind::Invalid => tracing::info!(%error, "a STIX bundle needs review"),
+                Err(error) => return Err(error),
+            }
+        }
+        let (version, title) = (self.parse(draft)?.version, format!("{} STIX objects over TAXII", draft.objects));
+        let submission = NewSubmission { media_type: STIX_MEDIA_TYPE, object: draft.uuid, version, title };
+        self.submissions.submit(by, submission, draft.native.to_vec())?;
+        Ok(None)
+    }
+}

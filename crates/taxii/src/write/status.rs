@@ -1,0 +1,146 @@
+//! Status resources. They are stored encrypted, and say what has become of the document since.
+
+use std::sync::Arc;
+
+use cresset_gateway::storage::KeyValues;
+use cresset_gateway::submissions::SubmissionQueue;
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::access::AccountId;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::Publisher;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
+use serde::Serialize;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::add::Receipt;
+use super::envelope::Detail;
+
+/// How long a status is kept; the specification asks for a day.
+const KEPT_S: u64 = 7 * 86_400;
+/// Rows: receipts by account and id, and the names of those by the time at which they expire.
+const RECEIPTS: &str = "receipt/";
+const EXPIRY: &str = "expiry/";
+/// Statuses that expire in one write.
+const EXPIRY_PAGE: usize = 256;
+
+/// What became of the objects of a request.
+#[derive(Serialize, ToSchema)]
+#[schema(as = TaxiiStatus)]
+pub(crate) struct Status {
+    id: String,
+    /// `pending` while objects wait for an operator or for the end of a hold window, then `complete`.
+    status: &'static str,
+    request_timestamp: String,
+    total_count: usize,
+    success_count: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    successes: Vec<Detail>,
+    failure_count: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    failures: Vec<Detail>,
+    pending_count: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pendings: Vec<Detail>,
+    /// The UUID under which the hub holds the new objects, for its commands and its log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    x_cresset_object: Option<String>,
+}
+
+/// The statuses of recent requests. Only the account that made a request can read its status.
+pub(crate) struct Statuses {
+    hub: HubInfo,
+    publisher: Arc<Publisher>,
+    submissions: Arc<SubmissionQueue>,
+    rows: KeyValues,
+}
+
+impl Statuses {
+    pub(crate) fn new(context: &GatewayContext) -> Self {
+        Self {
+            hub: context.hub.clone(),
+            publisher: context.publisher.clone(),
+            submissions: context.submissions.clone(),
+            rows: context.storage.key_values("taxii/status/").encrypted(),
+        }
+    }
+
+    pub(crate) fn create(&self, account: AccountId, receipt: Receipt) -> Result<Status, ServiceError> {
+        let (id, expires) = (Uuid::new_v4(), self.hub.now().0.saturating_add(KEPT_S));
+        let row = serde_json::to_vec(&receipt).map_err(|error| ServiceError::internal(error.to_string()))?;
+        let name = format!("{account}/{id}");
+        self.rows.apply([
+            (format!("{EXPIRY}{expires:016x}/{name}"), Some(Vec::new())),
+            (format!("{RECEIPTS}{name}"), Some(row)),
+        ])?;
+        self.status(id, receipt)
+    }
+
+    pub(crate) fn get(&self, account: AccountId, id: Uuid) -> Result<Option<Status>, ServiceError> {
+        let row = self.rows.get(&format!("{RECEIPTS}{account}/{id}"))?;
+        row.and_then(|row| serde_json::from_slice(&row).ok()).map(|receipt| self.status(id, receipt)).transpose()
+    }
+
+    /// Removes some of those that are due.
+    pub(crate) fn expire(&self) -> Result<(), StoreError> {
+        let now = format!("{:016x}", self.hub.now().0);
+        let mut changes = Vec::new();
+        for (row, _) in self.rows.range(EXPIRY, "", EXPIRY_PAGE)?.into_iter().take_while(|(row, _)| *row < now) {
+            changes.extend(row.split_once('/').map(|(_, name)| (format!("{RECEIPTS}{name}"), None)));
+            changes.push((format!("{EXPIRY}{row}"), None));
+        }
+        if changes.is_empty() { Ok(()) } else { self.rows.apply(changes) }
+    }
+
+    fn status(&self, id: Uuid, receipt: Receipt) -> Result<Status, ServiceError> {
+        let Receipt { requested, document, added, known: mut successes, mut failures, note } = receipt;
+        let mut pendings = Vec::new();
+        if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
+            let (list, message) = match self.progress(&uuid)? {
+                Progress::Stored => (&mut successes, note.as_deref()),
+                Progress::InReview => (&mut pendings, Some("It waits for an operator of this hub.")),
+                Progress::OnHold => (&mut pendings, Some("It is released when its hold window ends.")),
+                Progress::Dropped => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
+            };
+            list.extend(added.into_iter().map(|detail| Detail { message: message.map(str::to_owned), ..detail }));
+        }
+        Ok(Status {
+            id: id.to_string(),
+            status: if pendings.is_empty() { "complete" } else { "pending" },
+            request_timestamp: requested,
+            total_count: successes.len() + failures.len() + pendings.len(),
+            success_count: successes.len(),
+            failure_count: failures.len(),
+            pending_count: pendings.len(),
+            successes,
+            failures,
+            pendings,
+            x_cresset_object: document,
+        })
+    }
+
+    /// Asks in the order in which a document moves, so that it cannot slip between two questions.
+    fn progress(&self, document: &ObjectUuid) -> Result<Progress, ServiceError> {
+        if self.submissions.waiting()?.iter().any(|(_, waiting)| waiting.object == *document) {
+            return Ok(Progress::InReview);
+        }
+        let held = self.publisher.held().map_err(|error| ServiceError::internal(error.to_string()))?;
+        let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(uuid, _)| uuid == document);
+        Ok(match self.publisher.known_versions(document)?.is_empty() {
+            false => Progress::Stored,
+            true if is_held => Progress::OnHold,
+            true => Progress::Dropped,
+        })
+    }
+}
+
+enum Progress {
+    InReview,
+    OnHold,
+    Stored,
+    Dropped,
+}

@@ -1,0 +1,157 @@
+"""taxii2-client and stix2 use two real hubs, stix2-validator checks what they get, and a hub polls medallion.
+
+usage: taxii_clients.py    with the programs in CRESSET_BIN; the validator needs the schemas in CRESSET_TEST_DATA
+"""
+
+import json
+import os
+import shutil
+import uuid
+from pathlib import Path
+
+import requests
+import stix2
+import stix2validator
+from taxii2client.common import TokenAuth
+from taxii2client.v21 import Collection, Server, as_pages
+from taxii_support import AMBER, GREEN, PASSWORD, RED, USER, eventually, hubs, indicator, peer
+
+SCHEMAS = Path(os.environ.get("CRESSET_TEST_DATA", "")) / "corpus/stix21/json-schemas/schemas"
+BATCH = 2_500
+
+
+def connect(hub, **credentials):
+    server = Server(f"{hub.url}/taxii2/", verify=hub.certificate, **credentials)
+    assert server.default.versions == ["application/taxii+json;version=2.1"]
+    return next(collection for collection in server.default.collections if collection.alias == "all")
+
+
+def read(collection, **filters):
+    return [item for page in as_pages(collection.get_objects, per_request=1_000, **filters) for item in page.get("objects", [])]
+
+
+def status_of(call, *arguments):
+    try:
+        call(*arguments)
+    except requests.HTTPError as error:
+        return error.response.status_code
+    return 200
+
+
+def add_and_page(writer, reader):
+    objects = [indicator(number) for number in range(BATCH)]
+    hidden = [{**indicator("red", RED), "name": "red-canary"}, indicator("amber", AMBER)]
+    invalid = {**indicator("invalid"), "modified": "yesterday"}
+    status = writer.add_objects({"objects": [*objects, *hidden, invalid]})
+    status.refresh()
+    assert (status.status, status.success_count) == ("complete", BATCH + 2), status.failures
+    assert [failure["id"] for failure in status.failures] == [invalid["id"]]
+    eventually("the objects at the other hub", lambda: reader.get_manifest(limit=1).get("objects"))
+    assert read(reader, type="indicator") == objects
+    records = [record for page in as_pages(reader.get_manifest, per_request=700) for record in page["objects"]]
+    later = read(reader, added_after=records[-4]["date_added"])
+    assert [item["id"] for item in later] == [record["id"] for record in records[-3:]]
+    assert status_of(reader.get_object, hidden[0]["id"]) == 404
+    assert "red-canary" not in json.dumps(read(writer))
+
+
+def versions_and_deleting(writer, reader):
+    sink, source = stix2.TAXIICollectionSink(writer), stix2.TAXIICollectionSource(reader)
+    marked = {"object_marking_refs": [GREEN]}
+    malware = stix2.Malware(name="Loader", is_family=True, **marked)
+    first = stix2.Indicator(name="Panel", pattern="[ipv4-addr:value = '203.0.114.7']", pattern_type="stix", **marked)
+    sink.add(stix2.Bundle(malware, first, stix2.Relationship(first, "indicates", malware, **marked)))
+    second = first.new_version(name="Panel of a loader")
+    sink.add(second)
+    eventually("the second version", lambda: source.get(first.id) == second)
+    assert len(reader.object_versions(first.id)["versions"]) == 2
+    assert {item.name for item in source.all_versions(first.id)} == {first.name, second.name}
+    assert source.query([stix2.Filter("type", "=", "malware")]) == [malware]
+    assert source.related_to(malware, relationship_type="indicates") == [second]
+    writer.delete_object(malware.id)
+    eventually("the withdrawal at the other hub", lambda: status_of(reader.get_object, malware.id) == 404)
+    eventually("the rest of the bundle", lambda: len(reader.object_versions(first.id)["versions"]) == 2)
+
+
+def review(hub, reader):
+    constituent = connect(hub, user="soc", password=hub.account("soc@grid.example", "--kind constituent --contributes"))
+    sent = indicator("contributed")
+    status = constituent.add_objects({"objects": [sent]}, wait_for_completion=False)
+    assert (status.status, status_of(constituent.get_object, sent["id"])) == ("pending", 404)
+    [waiting] = hub.run("contribution", "list")["contributions"]
+    hub.run("contribution", "publish", str(waiting["id"]))
+    status.refresh()
+    assert (status.status, status.success_count) == ("complete", 1)
+    eventually("the contribution at the other hub", lambda: status_of(reader.get_object, sent["id"]) == 200)
+
+
+def misp_event(hub, reader, folder):
+    attributes = [
+        {"type": "domain", "value": "gate.example.org", "to_ids": True},
+        {"type": "ip-dst", "value": "203.0.114.9", "to_ids": False},
+        {"type": "domain", "value": "red-canary.example.org", "to_ids": True, "Tag": [{"name": "tlp:red"}]},
+    ]
+    creator = {"name": "CERT Example", "uuid": str(uuid.uuid4())}
+    event = {"info": "Gate", "distribution": "3", "Orgc": creator, "Tag": [{"name": "tlp:green"}], "Attribute": attributes}
+    (folder / "event.json").write_text(json.dumps({"Event": event}))
+    hub.run("publish", folder / "event.json", codes=None)
+    [report] = eventually("the event at the other hub", lambda: read(reader, type="report"))
+    text = json.dumps([reader.get_object(reference) for reference in report["object_refs"]])
+    assert "gate.example.org" in text and "203.0.114.9" in text and "canary" not in text, text
+
+
+def poll_medallion(hub, reader, folder):
+    with peer("medallion", folder) as (url, certificate):
+        remote = Collection(url, user=USER, password=PASSWORD, verify=certificate)
+        (folder / "password").write_text(PASSWORD)
+        settings = {"name": "medallion", "url": url, "user": USER, "key_file": str(folder / "password")}
+        settings |= {"ca": certificate, "networks": ["127.0.0.0/8"], "every": "0"}
+        hub.reload_with("\n[[taxii]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
+        eventually("the hub to reload", lambda: (hub.run("taxii", "status", codes=None) or {}).get("sources"))
+        sent = []
+        # More than a page, all with one time of addition; then a few more; then none.
+        for count in (250, 3, 0):
+            objects = [indicator(f"polled{len(sent) + number}") for number in range(count)]
+            sent += objects
+            if objects:
+                remote.add_objects({"objects": objects})
+            state = hub.run("taxii", "poll", "medallion")
+            assert (state["added"], state["known"], state["error"]) == (len(sent), 0, None), state
+    eventually("the polled objects at the other hub", lambda: status_of(reader.get_object, sent[-1]["id"]) == 200)
+    assert {item["id"] for item in sent} <= {item["id"] for item in read(reader)}
+    assert hub.run("taxii", "poll", "medallion", codes=(1,))["error"] == hub.run("taxii", "status")["sources"][0]["error"]
+
+
+def validate(objects):
+    """The validator's package lacks the schemas. It is slow, so of the similar indicators it gets a few."""
+    objects = [item for number, item in enumerate(objects) if number % 100 == 0 or "Beacon" not in item.get("name", "")]
+    stix2.parse({"type": "bundle", "id": f"bundle--{uuid.uuid4()}", "objects": objects}, allow_custom=True)
+    if not SCHEMAS.is_dir():
+        return "not validated: the schemas of STIX 2.1 are missing"
+    place = Path(stix2validator.__file__).parent / "schemas-2.1" / "schemas"
+    if not place.exists():
+        shutil.copytree(SCHEMAS, place)
+    for item in objects:
+        result = stix2validator.validate_instance(item)
+        assert result.is_valid, (item, [str(error) for error in result.errors])
+    return f"{len(objects)} objects validated"
+
+
+def main():
+    # requests prefers these to the certificate that a session pins.
+    for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
+        os.environ.pop(name, None)
+    with hubs() as (austria, luxembourg, folder):
+        writer = connect(austria, user="siem", password=austria.account("siem@cert.example", "--kind organisation --publishes"))
+        reader = connect(luxembourg, auth=TokenAuth(luxembourg.account("soc@shop.example", "--kind constituent")))
+        assert (writer.can_write, reader.can_write) == (True, False)
+        add_and_page(writer, reader)
+        versions_and_deleting(writer, reader)
+        review(austria, reader)
+        misp_event(austria, reader, folder)
+        poll_medallion(austria, reader, folder)
+        print(f"TAXII: taxii2-client, stix2 and medallion pass; {validate(read(reader))}")
+
+
+if __name__ == "__main__":
+    main()
