@@ -199,8 +199,7 @@ pub struct PublishedViewLeaf {
 /// Detectors split units, so unit numbers always refer to the result of this function.
 fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    // The registered format, unlike the argument, can be shared between threads.
-    let (schema, format) = (format.schema(), service.format(Some(format.media_type())));
+    let schema = format.schema();
     let marked = parallel::PUBLISH.map(objects, |mut parsed| {
         engine.label(&mut parsed.object);
         let repeats = service.detectors.examine_in(schema, &mut parsed.object)?;
