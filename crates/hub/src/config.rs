@@ -1,6 +1,6 @@
 //! The sections of the configuration file that the hub itself reads.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -153,6 +153,23 @@ pub struct Publish {
     pub hold_listed: u64,
     /// The quality requirements for published objects.
     pub quality: Demands,
+    /// Retention classes by name: how long every holder may keep what is published under one.
+    pub retention: BTreeMap<String, Period>,
+}
+
+/// A retention period in seconds, written like `90d` or `12h`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Period(pub u64);
+
+impl TryFrom<String> for Period {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        // MISP's own retention tags write months as `6m`, which must not pass as minutes.
+        let seconds = duration::seconds(&text).ok().filter(|seconds| *seconds > 0 && !text.ends_with(['m', 'M']));
+        seconds.map(Self).ok_or_else(|| format!("`{text}` is not a valid retention period; use a form like 90d or 12h"))
+    }
 }
 
 /// `[review]`

@@ -15,8 +15,11 @@
 //! | [`review`] | Review queue and quality checks |
 //! | [`publish`] | Plan, hold, release |
 //! | [`withdrawal`] | Withdrawals, destruction, legal holds |
+//! | `cleanup` | What else goes when a version is erased |
+//! | [`retention`] | Destroy-by times |
 //! | [`access`] | Reads for one principal |
 //! | [`sightings`] | Recording and forwarding sightings |
+//! | [`subject`] | Requests of data subjects |
 //! | [`ingest`] | Open, admit, store |
 //! | [`sync`] | Replication |
 //! | [`lifecycle`] | Enrol, rotate, recover, leave |
@@ -27,6 +30,7 @@
 
 pub mod access;
 pub mod catalog;
+mod cleanup;
 pub mod config;
 pub mod duration;
 pub mod error;
@@ -39,10 +43,12 @@ pub mod order;
 mod parallel;
 pub mod policy;
 pub mod publish;
+pub mod retention;
 pub mod review;
 pub mod sightings;
 pub mod startup;
 pub mod state;
+pub mod subject;
 pub mod supervisor;
 pub mod sync;
 pub mod text;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cresset_interop::Warning;
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Addressing, Lane, Overrides};
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use minicbor::{Decode, Encode};
 
 /// What the caller asks for, resolved against the roster.
@@ -21,6 +21,12 @@ pub struct PublishOrder {
     /// The media type that was stated for the document. Without one it is in the default format.
     #[n(2)]
     pub media_type: Option<String>,
+    /// When every holder has to destroy the objects.
+    #[n(3)]
+    pub destroy_by: Option<UnixSeconds>,
+    /// The same as seconds after publication, from a retention class.
+    #[n(4)]
+    pub retain_s: Option<u64>,
     /// What the operator's options did to the document. Stored with each decision table, not with the order.
     #[cbor(skip)]
     pub amendments: Amendments,
@@ -33,20 +39,21 @@ impl PublishOrder {
         let addressing =
             Addressing { groups: asked.addressed_groups.clone(), to: table.named.clone(), only: asked.only };
         let amendments = Self::amendments_of(table, overrides).collect();
-        Self { addressing, urgent: asked.lane == Lane::Urgent, media_type: None, amendments }
+        Self { addressing, urgent: asked.lane == Lane::Urgent, amendments, ..Self::default() }
     }
 
     /// The part that is stored.
     pub(crate) fn without_amendments(&self) -> Self {
         let (addressing, media_type) = (self.addressing.clone(), self.media_type.clone());
-        Self { addressing, urgent: self.urgent, media_type, amendments: Amendments::new() }
+        Self { addressing, media_type, amendments: Amendments::new(), ..*self }
     }
 
     pub(crate) fn amendments_of(
         table: &ReleaseAudit,
         overrides: Option<Overrides>,
     ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), Amended)> {
-        let amended = overrides.map(|overrides| Amended { overrides: Some(overrides), warning: None });
+        let amended = Amended { overrides, warning: None, destroy_by: destroy_by_of(table) };
+        let amended = Some(amended).filter(|amended| *amended != Amended::default());
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }
 }
@@ -58,6 +65,13 @@ pub struct Amended {
     pub overrides: Option<Overrides>,
     /// Why an option had no effect.
     pub warning: Option<Warning>,
+    /// The destroy-by time in its saved plan.
+    pub destroy_by: Option<UnixSeconds>,
+}
+
+/// The destroy-by time of the whole object that a decision table is about.
+pub(crate) fn destroy_by_of(table: &ReleaseAudit) -> Option<UnixSeconds> {
+    table.classes.get(table.container_class()? as usize)?.destroy_by
 }
 
 /// By event and version.

@@ -25,6 +25,17 @@ fn context(cf: Cf, key: &[u8]) -> Vec<u8> {
 }
 
 impl Store {
+    /// Takes deleted and replaced private rows out of the table files, and everything deleted out of the write-ahead log. Their key
+    /// outlives them, so deleting alone does not make them unreadable.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn purge_deleted_rows(&self) -> Result<()> {
+        self.db.flush()?;
+        PRIVATE_ROWS.iter().for_each(|(family, prefix)| self.db.compact(*family, prefix));
+        Ok(())
+    }
+
     /// A value as it is stored: encrypted if the row is private and the store has data keys.
     pub(crate) fn seal_row(&self, cf: Cf, key: impl AsRef<[u8]>, value: &[u8]) -> Result<Vec<u8>> {
         match self.data_keys.get().filter(|_| is_private(cf, key.as_ref())) {

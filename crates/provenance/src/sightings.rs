@@ -181,6 +181,36 @@ impl Store {
         Ok(())
     }
 
+    /// [`Store::remove_sighting`], and rewrites the table files that have it.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn purge_sighting(&self, name: &SightingName) -> Result<()> {
+        self.remove_sighting(name)?;
+        self.db.compact(Cf::Sighting, Row::Sighting.key(name.event.as_bytes()).as_ref());
+        Ok(())
+    }
+
+    /// Forgets the sightings of an event, and returns whether it had any. [`Store::purge_deleted_rows`] takes them off the disk.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn remove_event_sightings(&self, event: &ObjectUuid) -> Result<bool> {
+        let (commit, prefix) = (self.lock_commit(), Row::Sighting.key(event.as_bytes()));
+        let (mut batch, mut found) = (self.db.batch(), false);
+        for row in self.db.scan(Cf::Sighting, prefix.as_ref(), None) {
+            forget(&mut batch, row?.0.get(1..).unwrap_or_default());
+            found = true;
+        }
+        if found {
+            batch.commit()?;
+            drop(commit);
+            self.recent_sightings().record(*event);
+            self.db.compact(Cf::Sighting, prefix.as_ref());
+        }
+        Ok(found)
+    }
+
     /// Forgets every sighting.
     ///
     /// # Errors

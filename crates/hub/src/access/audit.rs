@@ -12,7 +12,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub(super) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
             Self::Published => "published",

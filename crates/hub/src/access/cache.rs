@@ -67,6 +67,7 @@ impl ProfileCache {
 
     pub(super) fn remove(&self, object: &ObjectUuid) {
         self.0.invalidate(&(*object, false));
+        self.0.invalidate(&(*object, true));
     }
 
     /// Also frees what was removed or evicted.

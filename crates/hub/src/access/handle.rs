@@ -36,6 +36,11 @@ impl From<ObjectRecord> for ObjectHandle {
 }
 
 impl ObjectHandle {
+    /// Whether the destroy-by time of any of its units has come.
+    pub fn has_expired(&self, now: UnixSeconds) -> bool {
+        self.record.as_ref().and_then(|record| record.retain_until).is_some_and(|time| time <= now)
+    }
+
     pub(super) fn is_draft(&self) -> bool {
         self.record.is_none()
     }

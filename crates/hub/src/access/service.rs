@@ -16,7 +16,7 @@ use super::audit::AccessRecord;
 use super::cache::{Profile, ProfileCache};
 use super::default_pap::DefaultPap;
 use super::handle::ObjectHandle;
-use crate::catalog::{Catalog, ChangeKind, Cursor, Summary};
+use crate::catalog::{Catalog, ChangeKind, Cursor, Follower, Summary};
 use crate::log::LocalLog;
 use crate::log::anchoring::Confirmations;
 use crate::policy::Policy;
@@ -109,6 +109,12 @@ impl Access {
             is_withdrawn: false,
             record: None,
         }
+    }
+
+    /// A durable position in the change feed, for a gateway that keeps anything derived from objects. It reports hidden objects too, and
+    /// nothing of it may be served.
+    pub fn follower(&self, name: &str) -> Follower {
+        Follower::new(self.catalog.clone(), name)
     }
 
     /// Drops withdrawn and erased objects from the cache, so that their titles do not stay in memory. Reads never rely on it. Runs until

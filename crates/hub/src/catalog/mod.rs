@@ -2,6 +2,7 @@
 //!
 //! The catalog applies no policy. Gateways read through [`crate::access`].
 
+mod follower;
 mod indexing;
 pub mod ownership;
 pub mod stored_view;
@@ -24,6 +25,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::watch;
 
+pub use follower::{Follower, Removal};
 use stored_view::StoredViewError;
 pub use summary::{Classification, Summary, SummaryTag, source_name, title};
 use terms::Hasher;

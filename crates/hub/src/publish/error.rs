@@ -36,6 +36,9 @@ pub enum PublishError {
     /// It contains something that this network does not carry.
     #[error(transparent)]
     Detector(#[from] DetectorError),
+    /// A retention class that cannot be applied.
+    #[error("{0}")]
+    Retention(String),
     /// No plan.
     #[error(transparent)]
     Plan(#[from] PlanError),

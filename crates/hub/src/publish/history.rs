@@ -86,7 +86,7 @@ fn no_record() -> ServiceError {
 
 impl Release {
     /// Reads the decision at the leaf of an own copy. `None` if that record is lost.
-    fn read(service: &Publisher, object: &ObjectRef) -> Result<Option<Self>, ServiceError> {
+    pub(crate) fn read(service: &Publisher, object: &ObjectRef) -> Result<Option<Self>, ServiceError> {
         let at = object.index.0;
         let entry = service.store.entries(&object.log, at..at + 1)?.pop();
         let audit = service.store.audit_part(&object.log, object.index)?;

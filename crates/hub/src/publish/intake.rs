@@ -19,7 +19,7 @@ use crate::order::{Amended, Amendments};
 /// Largest document, unpacked.
 pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
 /// Between versions that the hub numbers itself: one number stays free for the notice to hubs that do not get the later one.
-const VERSION_STEP: u64 = 2;
+pub(super) const VERSION_STEP: u64 = 2;
 const SECRET_KEY: &str = "intake/secret";
 
 /// `--label` and `--distribution`.
@@ -73,7 +73,8 @@ pub fn take_in(
         };
         let stated_version = stated.filter(|stated| *stated != version);
         let overrides = is_overridden.then_some(Overrides { stated_version, user, ..wanted });
-        amendments.insert((uuid, version), Amended { overrides, warning: unapplied(&event, options) });
+        amendments
+            .insert((uuid, version), Amended { overrides, warning: unapplied(&event, options), destroy_by: None });
         edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
     }
     Ok((format.amend(normalised.document, &edits)?, amendments))

@@ -2,6 +2,7 @@
 
 mod again;
 pub mod approvals;
+mod destroy_by;
 pub mod embargo;
 mod error;
 pub mod file;
@@ -15,11 +16,13 @@ pub mod report;
 pub mod request;
 mod respelled;
 pub mod response;
+pub(crate) mod revise;
 mod rounds;
 pub mod submit;
 mod supersede;
 mod under_way;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_interop::{Format, ParseError, Parsed, Warning};
@@ -34,6 +37,7 @@ use cresset_provenance::{AppendAnswer, Store};
 
 use self::hold::Holds;
 use crate::catalog::Catalog;
+use crate::config::Period;
 use crate::log::LocalLog;
 use crate::membership::first_contact::FirstContact;
 use crate::membership::{Membership, Snapshot};
@@ -78,6 +82,8 @@ pub struct Publisher {
     pub checks: Checks,
     /// Publishes on hold.
     pub holds: Holds,
+    /// `[publish.retention]`.
+    pub(crate) retention_classes: BTreeMap<String, Period>,
     /// Objects that are being published right now.
     pub(crate) under_way: UnderWay,
 }
@@ -99,6 +105,7 @@ impl Publisher {
             membership: log.membership.clone(),
             holds: Holds::default(),
             under_way: UnderWay::default(),
+            retention_classes: BTreeMap::new(),
             log,
             policy,
             catalog,
@@ -251,7 +258,9 @@ fn plan_document(
     order: &PublishOrder,
 ) -> Result<Vec<Planned>, PublishError> {
     let format = service.format(order.media_type.as_deref());
-    let mut plans = plan_under(service, snapshot, engine, read(service, engine, format, native)?, order)?;
+    let mut objects = read(service, engine, format, native)?;
+    objects.iter_mut().try_for_each(|parsed| destroy_by::apply(service, &mut parsed.object, order))?;
+    let mut plans = plan_under(service, snapshot, engine, objects, order)?;
     let schema = format.schema();
     parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut Planned| {
         planned.quality = service.checks.examine(schema, &planned.parsed.object, &planned.plan);

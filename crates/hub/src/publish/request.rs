@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/publish?media_type=&format=&title=&group=&to=&only=&label=&distribution=&lane=&hold_s=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishQuery {
@@ -36,6 +36,12 @@ pub struct PublishQuery {
     /// Seconds until release. If absent, the configured hold window, which does not apply to the URGENT lane.
     #[serde(default)]
     pub hold_s: Option<u64>,
+    /// When every holder has to destroy it: an RFC 3339 time, or a date.
+    #[serde(default)]
+    pub destroy_by: Option<String>,
+    /// The same by a retention class: a name in `[publish.retention]`, or a period such as `90d`.
+    #[serde(default)]
+    pub retention: Option<String>,
     /// Decide and explain, release nothing.
     #[serde(default)]
     pub dry_run: bool,

@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{DiskTrouble, StoreError};
 use data_encoding::BASE64;
 
-use super::Publisher;
+use super::{Publisher, destroy_by};
 use crate::error::ServiceError;
 use crate::membership::Snapshot;
 use crate::order::PublishOrder;
@@ -76,6 +76,9 @@ impl Publisher {
             }
             Some(_) if query.is_addressed() || query.dry_run || options != Options::default() => {
                 return Err(ServiceError::usage("a plan says itself to whom and how urgently it is released"));
+            }
+            Some(_) if query.destroy_by.is_some() || query.retention.is_some() => {
+                return Err(ServiceError::usage("a plan has its own destroy-by time"));
             }
             Some(length) => {
                 let plan = self.approved(user, &take_front(&mut body, length)?)?;
@@ -154,9 +157,6 @@ impl Publisher {
 
     /// Publishes a document now, or puts it on hold.
     pub async fn release(self: &Arc<Self>, request: Request) -> Result<PublishAnswer, ServiceError> {
-        self.first_contact.check(self.log.now())?;
-        self.log.leaving.check()?;
-        self.disk_takes_writes()?;
         let service = self.clone();
         blocking(move || release(&service, &request)).await
     }
@@ -178,7 +178,12 @@ impl Publisher {
             addressing.groups.insert(group.id);
         }
         let media_type = query.media_type.clone();
-        Ok(PublishOrder { addressing, urgent: query.lane == Lane::Urgent, media_type, ..PublishOrder::default() })
+        let time = |text| destroy_by::parse_time(text, self.log.now());
+        let period = |class| destroy_by::period_of(&self.retention_classes, class);
+        let (destroy_by, retain_s) =
+            (query.destroy_by.as_deref().map(time).transpose()?, query.retention.as_deref().map(period).transpose()?);
+        let urgent = query.lane == Lane::Urgent;
+        Ok(PublishOrder { addressing, urgent, media_type, destroy_by, retain_s, ..PublishOrder::default() })
     }
 
     /// Fails at once if the disk is full, and not after a timeout.
@@ -244,7 +249,10 @@ impl Draft {
     }
 }
 
-fn release(service: &Publisher, request: &Request) -> Result<PublishAnswer, ServiceError> {
+pub(super) fn release(service: &Publisher, request: &Request) -> Result<PublishAnswer, ServiceError> {
+    service.first_contact.check(service.log.now())?;
+    service.log.leaving.check()?;
+    service.disk_takes_writes()?;
     carry_out(service, request, Draft::of(service, request)?)
 }
 

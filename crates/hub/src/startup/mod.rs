@@ -27,6 +27,7 @@ use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::catalog::{Catalog, unreadable};
+use crate::cleanup;
 use crate::config::HubConfig;
 use crate::ingest::{self, Ingest};
 use crate::lifecycle::{Lifecycle, current_log, leaving, own_envelopes, pull, renewal, repair, republish, succession};
@@ -38,11 +39,13 @@ use crate::membership::first_contact::FirstContact;
 use crate::membership::{Membership, MembershipError};
 use crate::policy::{self, Policy};
 use crate::publish::{Publisher, embargo, hold};
+use crate::retention::Retention;
 use crate::review::quality::Checks;
 use crate::review::{Drafts, ReviewQueue, ReviewTerms};
 use crate::sightings::{self, Sightings};
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use crate::subject::{Ledger, Subjects};
 use crate::supervisor::Supervisor;
 use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::replicate::{Replication, ReplicationStatus};
@@ -95,6 +98,8 @@ pub struct Services {
     pub publisher: Arc<Publisher>,
     /// Withdrawals, destruction and legal holds.
     pub withdrawals: Arc<Withdrawals>,
+    /// Requests of data subjects.
+    pub subjects: Arc<Subjects>,
     /// Sightings.
     pub sightings: Arc<Sightings>,
     /// Receiving.
@@ -151,7 +156,7 @@ impl Services {
         let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
         let terms = ReviewTerms { due_s: config.review.due, units_max: config.review.units_max };
         let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
-        let publisher = Arc::new(Publisher::new(
+        let publisher = Publisher::new(
             log.clone(),
             policy.clone(),
             catalog.clone(),
@@ -159,8 +164,11 @@ impl Services {
             first_contact.clone(),
             detectors,
             checks,
-        ));
+        );
+        let publisher = Arc::new(Publisher { retention_classes: config.publish.retention.clone(), ..publisher });
+        let ledger = Arc::new(Ledger::open(&config.fence_dir())?);
         let recalls = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
+        let subjects = Arc::new(Subjects::new(publisher.clone(), recalls.clone(), ledger));
         let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));
         let retention_s = u64::from(config.storage.relay_retention_days) * DAY_S;
         let ingest = Arc::new(Ingest::new(log.clone(), policy.clone(), catalog.clone(), review.clone(), retention_s));
@@ -178,6 +186,7 @@ impl Services {
 
         log.state.begin(log.now());
         erasures::apply(&log)?;
+        subjects.apply_ledger();
         ingest::resume_deferred(&ingest)?;
         DataKeys::after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
         server.attach(sync.clone());
@@ -201,6 +210,10 @@ impl Services {
         tasks.restarting("withdrawals", on(&sync, withdrawals::follow));
         tasks.restarting("receipts", on(&sync, withdrawals::collect_receipts));
         tasks.restarting("destruction", on(&recalls, withdrawal::destroy_when_due));
+        tasks.restarting("clean-up", on(&publisher, cleanup::run));
+        tasks
+            .restarting("retention", on(&Arc::new(Retention::new(publisher.clone(), recalls.clone())), Retention::run));
+        tasks.restarting("erasures", on(&subjects, Subjects::enforce));
         tasks.restarting("stricter versions", on(&recalls, withdrawal::withdraw_too_wide));
         tasks.restarting("embargoes", on(&publisher, embargo::run));
         tasks.restarting("sightings", on(&sightings, sightings::run));
@@ -229,6 +242,7 @@ impl Services {
             review,
             publisher,
             withdrawals: recalls,
+            subjects,
             sightings,
             ingest,
             sync,

@@ -50,6 +50,10 @@ impl Condition {
         if predicate == "information" && matches!(value, "telemetry" | "victim-notification") {
             return Self::None;
         }
+        // The publishing hub turns a retention class into a destroy-by time, and refuses one that it does not know.
+        if predicate == "retention" && term(value).is_some() {
+            return Self::None;
+        }
         handling(predicate, value)
             .and_then(|handling| Marking::stated(handling).ok())
             .map_or(Self::Invalid, Self::Stated)

@@ -1,0 +1,98 @@
+//! Durable positions in the change feed, for work that must see every change once: also after a crash or a restore.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+
+use super::{Catalog, Change, ChangeKind, Cursor};
+use crate::error::{ErrorKind, ServiceError};
+
+/// Changes that are handled at a time.
+const PAGE: usize = 1_024;
+/// Lets a burst of changes gather into one page.
+const GATHER_PAUSE: Duration = Duration::from_millis(200);
+/// Pauses before a page is tried again.
+const BUSY_PAUSE: Duration = Duration::from_secs(1);
+const ERROR_PAUSE: Duration = Duration::from_secs(30);
+
+/// A named position in the change feed. It is stored in the database, so it goes back with a restore, and it advances only after its
+/// changes were handled: a handler must cope with seeing one twice.
+pub struct Follower {
+    catalog: Arc<Catalog>,
+    key: String,
+}
+
+/// A version that was withdrawn or erased.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Removal {
+    /// The object.
+    pub uuid: ObjectUuid,
+    /// The version.
+    pub version: ObjectVersion,
+    /// The hub that published it.
+    pub origin: HubId,
+    /// Whether its content was destroyed, and not only withdrawn.
+    pub is_erased: bool,
+    /// When the version that is live now was stored; `None` if there is none.
+    pub live_since: Option<UnixSeconds>,
+}
+
+impl Follower {
+    /// The follower with this name. A new one starts at the first change.
+    pub fn new(catalog: Arc<Catalog>, name: &str) -> Self {
+        Self { catalog, key: format!("follower/{name}") }
+    }
+
+    /// Passes the next page of changes to `handle`, and returns whether there are more.
+    pub(crate) fn advance(
+        &self,
+        handle: impl FnOnce(&[Change]) -> Result<(), ServiceError>,
+    ) -> Result<bool, ServiceError> {
+        let stored = self.catalog.store.cursor(&self.key)?.and_then(|text| String::from_utf8(text).ok());
+        let after = stored.map_or(Ok(None), |text| self.catalog.decode_cursor(&text))?.unwrap_or(Cursor::START);
+        let page = self.catalog.changes(after, PAGE)?;
+        if page.next != after {
+            handle(&page.items)?;
+            self.catalog.store.set_cursor(&self.key, self.catalog.encode_cursor(page.next)?.as_bytes())?;
+        }
+        Ok(page.more)
+    }
+
+    /// Passes every change to `handle`, which may block, until this is dropped. A page that fails is tried again.
+    pub(crate) async fn changes(&self, handle: impl Fn(&[Change]) -> Result<(), ServiceError>) {
+        let mut changed = self.catalog.subscribe();
+        loop {
+            match tokio::task::block_in_place(|| self.advance(&handle)) {
+                Ok(true) => tokio::task::yield_now().await,
+                Ok(false) => {
+                    // The catalog, which sends, lives as long as this follower.
+                    let _ = changed.changed().await;
+                    tokio::time::sleep(GATHER_PAUSE).await;
+                }
+                Err(error) if error.kind == ErrorKind::Busy => tokio::time::sleep(BUSY_PAUSE).await,
+                Err(error) => {
+                    tracing::warn!(task = self.key, %error, "cannot follow the change feed; trying again");
+                    tokio::time::sleep(ERROR_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Passes every withdrawal and erasure to `handle`, which may block, until this is dropped. After an error, the same ones are passed
+    /// again.
+    pub async fn removals(&self, handle: impl Fn(&[Removal]) -> Result<(), ServiceError>) {
+        let removal = |change: &Change| {
+            let (object, origin) = (change.record.object, change.record.origin);
+            let live_since = self.catalog.current(&object.uuid)?.live().map(|record| record.stored);
+            let is_erased = change.kind == ChangeKind::Erased;
+            Ok::<_, ServiceError>(Removal { uuid: object.uuid, version: object.version, origin, is_erased, live_since })
+        };
+        let handle = |changes: &[Change]| {
+            let removed = changes.iter().filter(|change| change.kind != ChangeKind::Stored);
+            let removals = removed.map(removal).collect::<Result<Vec<_>, _>>()?;
+            if removals.is_empty() { Ok(()) } else { handle(&removals) }
+        };
+        self.changes(handle).await;
+    }
+}

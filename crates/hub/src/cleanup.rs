@@ -1,0 +1,54 @@
+//! When a version is erased, removes what else the hub keeps of it: review cases, publishes on hold, and sightings. Gateways do the same
+//! for their own state with a [`Follower`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::desk::Desk;
+use cresset_provenance::objects::ObjectRecord;
+
+use crate::catalog::{Change, ChangeKind, Current, Follower};
+use crate::error::ServiceError;
+use crate::publish::Publisher;
+use crate::publish::hold::{self, HoldError};
+use crate::review::{self, Case};
+
+/// Follows the change feed.
+pub(crate) async fn run(publisher: Arc<Publisher>) {
+    Follower::new(publisher.catalog.clone(), "cleanup").changes(|changes| clear(&publisher, changes)).await;
+}
+
+fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> {
+    let erased = changes.iter().filter(|change| change.kind == ChangeKind::Erased);
+    let erased: Vec<&ObjectRecord> = erased.map(|change| &change.record).collect();
+    if erased.is_empty() {
+        return Ok(());
+    }
+    // A later version is another document, with a fate of its own.
+    let covers_own = |(uuid, version): &(ObjectUuid, ObjectVersion)| {
+        let mut own = erased.iter().filter(|record| record.origin == publisher.me);
+        own.any(|record| record.object.uuid == *uuid && record.object.version >= *version)
+    };
+    for (number, _) in hold::list(publisher)?.into_iter().filter(|(_, held)| held.objects.iter().any(covers_own)) {
+        match hold::undo(publisher, number) {
+            Ok(_) => tracing::warn!(number = number.0, "a publish on hold is cancelled: an object in it was destroyed"),
+            Err(HoldError::Gone(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    // The case of a received object goes when that is hidden.
+    let is_over = |case: &Case| matches!(case, Case::Own(_)) && covers_own(&case.object());
+    let cases = review::cases(&publisher.review)?.into_iter().filter(|(_, case)| is_over(case));
+    let cases: Vec<_> = cases.map(|(number, _)| number).collect();
+    if !cases.is_empty() {
+        publisher.store.clear_desk(Desk::Review, &cases)?;
+    }
+    for uuid in erased.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>() {
+        if !matches!(publisher.catalog.current(&uuid)?, Current::Live(_)) {
+            publisher.store.remove_event_sightings(&uuid)?;
+        }
+    }
+    // Also if nothing was found: cases that were closed earlier may still be in a table file.
+    Ok(publisher.store.purge_deleted_rows()?)
+}

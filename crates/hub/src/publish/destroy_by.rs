@@ -1,0 +1,91 @@
+//! Gives an object its destroy-by time from the publisher's options or from a retention class. The time becomes part of the marking, so
+//! every holder enforces it without knowing the class.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::fields::labels;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};
+use cresset_protocol::object::schema::FieldRoles;
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use super::{PublishError, Publisher};
+use crate::catalog::ownership::{own_versions, release_table};
+use crate::config::Period;
+use crate::error::ServiceError;
+use crate::order::{PublishOrder, destroy_by_of};
+
+/// The seconds of a retention class: one that the configuration names, or a period such as `90d`.
+pub(super) fn period_of(classes: &BTreeMap<String, Period>, class: &str) -> Result<u64, PublishError> {
+    let named = classes.iter().find(|(name, _)| name.eq_ignore_ascii_case(class)).map(|(_, period)| *period);
+    let period = named.or_else(|| Period::try_from(class.to_owned()).ok());
+    period.map(|period| period.0).ok_or_else(|| {
+        let mut known: Vec<&str> = classes.keys().map(String::as_str).collect();
+        known.push("a period such as 90d");
+        let class = class.escape_debug();
+        PublishError::Retention(format!("unknown retention class `{class}`; use {}", known.join(", or ")))
+    })
+}
+
+/// Reads `--destroy-by`: an RFC 3339 time, or a date, which means its start in UTC.
+pub(super) fn parse_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, ServiceError> {
+    let start_of_day = || Some(Date::strptime("%Y-%m-%d", text).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let time = text.parse::<Timestamp>().ok().or_else(start_of_day).ok_or_else(|| {
+        ServiceError::usage("invalid destroy-by time").hint("use a form like 2027-06-30 or 2027-06-30T12:00:00Z")
+    })?;
+    let time = u64::try_from(time.as_second()).ok().filter(|time| *time > now.0);
+    time.map(UnixSeconds).ok_or_else(|| ServiceError::usage("the destroy-by time has passed already"))
+}
+
+/// Marks all of an object with the earliest time that its order, its saved plan and its retention tags give.
+pub(super) fn apply(service: &Publisher, object: &mut CtiObject, order: &PublishOrder) -> Result<(), PublishError> {
+    let by_class = match tagged_period(service, object)?.into_iter().chain(order.retain_s).min() {
+        // A version has one marking, so publishing it to further hubs does not start the period again.
+        Some(seconds) => {
+            published_time(service, object)?.or(Some(UnixSeconds(service.log.now().0.saturating_add(seconds))))
+        }
+        None => None,
+    };
+    let planned = order.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
+    let destroy_by = [by_class, planned, order.destroy_by].into_iter().flatten().min();
+    if destroy_by.is_some_and(|time| object.marking.destroy_by.is_none_or(|stated| time < stated)) {
+        let limit = Marking::stated(Handling { destroy_by, pap: Pap::Clear, ..Handling::new(Tlp::Clear) });
+        let limit = limit.map_err(|error| PublishError::Parse(error.into()))?;
+        object.marking = object.marking.merge(&limit);
+        object.units.change(|unit| unit.marking = unit.marking.merge(&limit));
+    }
+    Ok(())
+}
+
+/// The shortest period among the object's `cresset:retention` tags.
+fn tagged_period(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
+    let classes = |role| -> Vec<String> {
+        let tags = labels(service.catalog.formats.schema(&object.media_type), &object.units, role);
+        tags.iter().filter_map(|tag| class_in(tag)).map(str::to_owned).collect()
+    };
+    let all = classes(FieldRoles::LABEL);
+    if !all.is_empty() && classes(FieldRoles::OBJECT_LABEL).len() < all.len() {
+        let message = "a retention class applies to a whole object; tag a part of it with `cresset:destroy-by` instead";
+        return Err(PublishError::Retention(message.to_owned()));
+    }
+    let periods = all.iter().map(|class| period_of(&service.retention_classes, class));
+    Ok(periods.collect::<Result<Vec<_>, _>>()?.into_iter().min())
+}
+
+/// The class in `cresset:retention="CLASS"`. As in the other tags, letter case, quotes and spaces do not matter.
+fn class_in(tag: &str) -> Option<&str> {
+    let (namespace, rest) = tag.split_once(':')?;
+    let (predicate, class) = rest.split_once('=').unwrap_or((rest, ""));
+    let is_class =
+        namespace.trim().eq_ignore_ascii_case("cresset") && predicate.trim().eq_ignore_ascii_case("retention");
+    is_class.then(|| class.trim().trim_matches('"').trim())
+}
+
+fn published_time(service: &Publisher, object: &CtiObject) -> Result<Option<UnixSeconds>, PublishError> {
+    let versions = own_versions(&service.catalog, &object.uuid)?;
+    let Some(record) = versions.iter().find(|record| record.object.version == object.version) else { return Ok(None) };
+    Ok(release_table(&service.catalog, record)?.and_then(|table| destroy_by_of(&table)))
+}

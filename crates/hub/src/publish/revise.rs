@@ -1,0 +1,180 @@
+//! The next version of an own object, made by the hub itself with some units changed or removed. It works on any format through its
+//! schema, and goes to the hubs and groups that the current version was addressed to.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use cresset_crypto::random_bytes;
+use cresset_interop::fields::text;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::suite::Suite;
+use jiff::Timestamp;
+
+use super::history::Published;
+use super::intake::{self, Options, VERSION_STEP};
+use super::submit::{self, Request, Terms};
+use super::{PublishError, Publisher};
+use crate::error::ServiceError;
+use crate::order::PublishOrder;
+
+/// What becomes of a unit.
+pub(crate) enum Edit {
+    Keep,
+    /// It goes, with everything inside its element.
+    Remove,
+    /// It gets these fields.
+    Replace(Vec<Attribute>),
+}
+
+/// A document that is ready to be published.
+pub(crate) struct Revised {
+    pub(crate) document: Vec<u8>,
+    order: PublishOrder,
+}
+
+/// What was done to an object's units.
+#[derive(Default)]
+struct Edited {
+    changed: BTreeSet<usize>,
+    removed: BTreeSet<usize>,
+    /// Elements that go with all that is in them.
+    elements: BTreeSet<[u8; 16]>,
+    has_lost_tag: bool,
+}
+
+/// Applies `edit` to each unit of the current version. Fails if the result would be marked more weakly where nothing changed.
+pub(crate) fn prepare(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    edit: impl Fn(&dyn Schema, &Unit) -> Edit,
+) -> Result<Revised, ServiceError> {
+    let (mut object, order) = current(service, uuid)?;
+    let (format, version) = (service.format(Some(&object.media_type)), object.version);
+    let edited = apply(format.schema(), &mut object, edit, service.log.now())?;
+
+    let hasher = RandomState::new();
+    let mut markings = HashMap::<u64, Marking>::new();
+    for (number, unit) in object.units.iter().enumerate() {
+        // A unit that was restricted for the text that it no longer has may be released. One that lost a label may not.
+        if edited.has_lost_tag || !edited.changed.contains(&number) {
+            markings.extend(unit.attributes.first().map(|field| (hasher.hash_one(&field.path), unit.marking.clone())));
+        }
+    }
+    // An excerpt is rebuilt with the version of its share.
+    object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
+    let seed = AttributeSeed::new(random_bytes().map_err(PublishError::from)?);
+    let view = VerifiedView::of_own(object, Suite::Hybrid2026, seed).map_err(PublishError::from)?;
+    let view = view.only(|number, _, field| {
+        let is_gone = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if edited.elements.contains(uuid));
+        !edited.removed.contains(&number) && !field.path.iter().any(is_gone)
+    });
+    let document = format.rebuild(&view).map_err(|error| ServiceError::usage(error.to_string()))?;
+    drop(view);
+
+    let (document, amendments) = intake::take_in(service, format, document, Options::default(), None)?;
+    let order = PublishOrder { amendments, ..order };
+    for planned in super::plan(service, &document, &order)? {
+        let next = &planned.parsed.object;
+        if next.uuid == *uuid && next.version <= version {
+            return Err(ServiceError::usage("this hub cannot number a new version of this format"));
+        }
+        let before = |field: &Attribute| markings.get(&hasher.hash_one(&field.path));
+        let is_weaker = |unit: &Unit| {
+            unit.attributes.iter().filter_map(before).any(|before| !unit.marking.at_least_as_strict_as(before))
+        };
+        if next.units.iter().any(|unit| is_weaker(&unit)) {
+            return Err(ServiceError::usage("other parts of it would be released more widely than before"));
+        }
+        super::check_second_person(service, &planned)?;
+    }
+    Ok(Revised { document, order })
+}
+
+impl Revised {
+    /// Publishes it at once, and returns its UUID and version. A format that derives the UUID from the content gives it a new one.
+    pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<(String, u64), ServiceError> {
+        let (native, terms) = (Arc::new(self.document), Terms::Order(self.order));
+        let request = Request { native, terms, publisher: user, hold_s: Some(0), keep_at_home: true };
+        let published = submit::release(service, &request)?.objects.into_iter().next();
+        let published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
+        published.refused.map_or(Ok((published.uuid, published.version)), |reason| Err(ServiceError::usage(reason)))
+    }
+}
+
+/// The current version with its released markings, and an order to everybody whom any of its releases named.
+fn current(service: &Publisher, uuid: &ObjectUuid) -> Result<(CtiObject, PublishOrder), ServiceError> {
+    if service.catalog.current(uuid)?.live().is_none() {
+        return Err(ServiceError::usage("it is withdrawn"));
+    }
+    let published = Published::find(service, uuid)?;
+    let (parsed, PublishOrder { mut addressing, urgent, .. }) = published.again()?;
+    for release in &published.releases {
+        addressing.to.extend(&release.table.named);
+        addressing.groups.extend(&release.table.situation.addressed_groups);
+        addressing.only &= release.table.situation.only;
+    }
+    let (media_type, destroy_by) = (Some(parsed.object.media_type.clone()), parsed.object.marking.destroy_by);
+    Ok((parsed.object, PublishOrder { addressing, urgent, media_type, destroy_by, ..PublishOrder::default() }))
+}
+
+/// Changes units in place, and notes those to be removed: a format rebuilds a valid document from an excerpt, not from any units.
+fn apply(
+    schema: &dyn Schema,
+    object: &mut CtiObject,
+    edit: impl Fn(&dyn Schema, &Unit) -> Edit,
+    now: UnixSeconds,
+) -> Result<Edited, ServiceError> {
+    let (mut edited, mut number, version) = (Edited::default(), 0, object.version);
+    let (mut is_dated, mut is_empty) = (false, false);
+    object.units.change(|unit| {
+        let edit = edit(schema, unit);
+        match &edit {
+            Edit::Keep => {}
+            Edit::Remove => {
+                edited.removed.insert(number);
+                edited.elements.extend(unit.uuid.filter(|_| unit.kind == UnitKind::Attribute).map(|uuid| uuid.0));
+                edited.has_lost_tag |= unit.kind == UnitKind::Tag;
+                is_empty |= unit.kind == UnitKind::Container;
+            }
+            Edit::Replace(fields) => {
+                edited.changed.insert(number);
+                edited.has_lost_tag |= unit.kind == UnitKind::Tag;
+                unit.attributes.clone_from(fields);
+            }
+        }
+        // If the container has no time, the first unit with one carries the new version.
+        if matches!(edit, Edit::Replace(_)) || (!is_dated && matches!(edit, Edit::Keep)) {
+            is_dated |= advance_times(schema, unit, version, now);
+        }
+        number += 1;
+    });
+    if is_empty { Err(ServiceError::usage("nothing is left of it")) } else { Ok(edited) }
+}
+
+/// Moves the modification times of a unit past the version; returns whether it has any.
+fn advance_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, now: UnixSeconds) -> bool {
+    let later = |field: &Attribute| {
+        let time = text(field).filter(|_| schema.roles(unit, field).has(FieldRoles::MODIFIED))?;
+        // The smallest step, so that the next change at the source is still newer.
+        if let Ok(seconds) = time.parse::<u64>() {
+            let later = seconds.max(version.0).saturating_add(VERSION_STEP);
+            return Some(if field.value.starts_with('"') { format!("\"{later}\"") } else { later.to_string() });
+        }
+        let seconds = u64::try_from(time.parse::<Timestamp>().ok()?.as_second()).ok()? + VERSION_STEP;
+        Some(format!("\"{:.3}\"", Timestamp::from_second(seconds.max(now.0).try_into().ok()?).ok()?))
+    };
+    let times: Vec<_> = unit.attributes.iter().map(later).collect();
+    let has_any = times.iter().any(Option::is_some);
+    for (field, time) in unit.attributes.iter_mut().zip(times) {
+        if let Some(time) = time {
+            field.value = time;
+        }
+    }
+    has_any
+}

@@ -1,0 +1,198 @@
+//! Destroys own and received versions when their destroy-by time has come.
+//!
+//! Policy stops serving an expired unit by itself. This task follows the change feed to keep a schedule in the store, so its work grows
+//! with what is due, not with what is stored.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::log::public::EraseCause;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use crate::catalog::ownership::own_versions;
+use crate::catalog::{Change, ChangeKind, Follower};
+use crate::error::{ErrorKind, ServiceError};
+use crate::publish::Publisher;
+use crate::publish::revise::{self, Edit};
+use crate::review::{self, Case};
+use crate::withdrawal::{Class, Destruction, Order, Withdrawals};
+
+/// Names of the schedule's rows: this prefix, the time in 20 digits, a slash and the UUID.
+const DUE: &str = "retention/due/";
+/// Objects that are destroyed together.
+const BATCH: usize = 256;
+/// Pause before an object is tried again, because of a legal hold or an error.
+const RETRY_S: u64 = 60;
+/// How often new versions and the schedule are looked at. With nothing to do, that reads three rows.
+const TICK: Duration = Duration::from_secs(1);
+
+/// Enforces destroy-by times.
+pub struct Retention {
+    publisher: Arc<Publisher>,
+    withdrawals: Arc<Withdrawals>,
+    follower: Follower,
+    /// When objects under review, which are not in the change feed, were last looked at.
+    reviewed: parking_lot::Mutex<Option<UnixSeconds>>,
+}
+
+impl Retention {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
+        let follower = Follower::new(publisher.catalog.clone(), "retention");
+        Self { publisher, withdrawals, follower, reviewed: parking_lot::Mutex::default() }
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            match tokio::task::block_in_place(|| self.pass()) {
+                Ok(true) => tokio::task::yield_now().await,
+                Ok(false) => tokio::time::sleep(TICK).await,
+                Err(error) => {
+                    tracing::error!(%error, "destroy-by times cannot be enforced at the moment");
+                    tokio::time::sleep(Duration::from_secs(RETRY_S)).await;
+                }
+            }
+        }
+    }
+
+    /// Schedules new versions and destroys what is due; returns whether there is more to do.
+    fn pass(&self) -> Result<bool, ServiceError> {
+        let (store, now) = (&self.publisher.store, self.publisher.log.now());
+        let has_more = self.follower.advance(|changes| Ok(self.schedule_stored(changes)?))?;
+        self.schedule_reviewed(now)?;
+        let due = |limit| {
+            let names = store.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
+            Ok::<Vec<_>, StoreError>(names.filter(|name| parse(name).is_none_or(|(time, _)| time <= now)).collect())
+        };
+        if due(1)?.is_empty() {
+            return Ok(has_more);
+        }
+        let due = due(BATCH)?;
+        let objects: BTreeSet<ObjectUuid> = due.iter().filter_map(|name| Some(parse(name)?.1)).collect();
+        let again = self.destroy_expired(&objects, now).unwrap_or_else(|error| {
+            tracing::error!(%error, objects = objects.len(), "expired objects are not destroyed yet");
+            objects
+        });
+        for uuid in again {
+            // Spread out, so that one object that always fails does not keep the same others waiting.
+            let spread = uuid.0.last().map_or(0, |byte| u64::from(*byte) % 16);
+            self.schedule(&uuid, UnixSeconds(now.0 + RETRY_S - spread))?;
+        }
+        store.change_cursors(due.iter().map(|name| (format!("{DUE}{name}"), None)))?;
+        Ok(true)
+    }
+
+    fn schedule(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
+        self.publisher.store.set_cursor(&format!("{DUE}{:020}/{}", time.0, uuid.hyphenated()), &[])
+    }
+
+    fn schedule_record(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+        let time = record.retain_until.filter(|_| record.data_key.is_some());
+        time.map_or(Ok(()), |time| self.schedule(&record.object.uuid, time))
+    }
+
+    fn schedule_stored(&self, changes: &[Change]) -> Result<(), StoreError> {
+        // A version may enter the feed as withdrawn, and still have its content.
+        let mut kept = changes.iter().filter(|change| change.kind != ChangeKind::Erased);
+        kept.try_for_each(|change| self.schedule_record(&change.record))
+    }
+
+    fn schedule_reviewed(&self, now: UnixSeconds) -> Result<(), StoreError> {
+        let mut reviewed = self.reviewed.lock();
+        if reviewed.is_some_and(|last| now.0.abs_diff(last.0) < RETRY_S) {
+            return Ok(());
+        }
+        for (_, case) in review::cases(&self.publisher.review)? {
+            if let Case::Received(case) = case {
+                let records = self.publisher.store.object_records(&case.object.uuid)?;
+                records.iter().try_for_each(|record| self.schedule_record(record))?;
+            }
+        }
+        *reviewed = Some(now);
+        Ok(())
+    }
+
+    /// Returns the objects that have to be tried again, such as those that a legal hold keeps.
+    fn destroy_expired(
+        &self,
+        objects: &BTreeSet<ObjectUuid>,
+        now: UnixSeconds,
+    ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+        let (mut expired, mut again) = (Vec::new(), BTreeSet::new());
+        for uuid in objects {
+            let mut records = self.publisher.store.object_records(uuid)?;
+            let with_earlier = match self.end_own(uuid, now) {
+                Ok(with_earlier) => with_earlier,
+                Err(error) => {
+                    tracing::warn!(object = uuid.hyphenated(), %error, "an expired object is not destroyed yet");
+                    again.insert(*uuid);
+                    continue;
+                }
+            };
+            records.retain(|record| {
+                let is_covered = with_earlier && record.origin == self.publisher.me;
+                record.data_key.is_some() && (is_covered || is_expired(record, now))
+            });
+            expired.extend(records);
+        }
+        // First, because an own copy is destroyed only once the log has taken that.
+        expired.iter().try_for_each(|record| self.withdrawals.hide(record))?;
+        let outcomes = self.withdrawals.destroy(&expired, EraseCause::Retention)?;
+        let held = expired.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, Destruction::Held(_)));
+        again.extend(held.map(|(record, _)| record.object.uuid));
+        Ok(again)
+    }
+
+    /// What the owner does when the current version of its object expires. Returns whether its earlier versions go too.
+    ///
+    /// If only some units have expired, the rest is published again. Otherwise earlier versions with a later time, or none, are withdrawn:
+    /// holders destroy a version only by its own marking, or one empty version could wipe an object without the limit on withdrawals.
+    fn end_own(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
+        let publisher = &*self.publisher;
+        let current = publisher.catalog.current(uuid)?.live();
+        let Some(current) = current.filter(|record| record.origin == publisher.me && is_expired(record, now)) else {
+            return Ok(false);
+        };
+        let has_passed = |time: Option<UnixSeconds>| time.is_some_and(|time| time <= now);
+        let Some(summary) = publisher.catalog.summary(&current)? else { return Ok(false) };
+        if !has_passed(summary.classes.get(summary.container).and_then(|class| class.destroy_by)) {
+            let rest = revise::prepare(publisher, uuid, |_, unit| match has_passed(unit.marking.destroy_by) {
+                true => Edit::Remove,
+                false => Edit::Keep,
+            });
+            if let Err(error) = rest.and_then(|rest| rest.publish(publisher, None)) {
+                // It is the only copy of the rest, and policy hides the expired units meanwhile.
+                if error.kind != ErrorKind::Invalid {
+                    return Err(error);
+                }
+                let object = uuid.hyphenated();
+                tracing::warn!(object, %error, "a part of an object has expired, and the rest cannot be published again");
+            }
+            return Ok(false);
+        }
+        let outlives = |record: &ObjectRecord| record.data_key.is_some() && !is_expired(record, now);
+        if !own_versions(&publisher.catalog, uuid)?.iter().any(outlives) {
+            return Ok(false);
+        }
+        let (reason, by) = ("its destroy-by time has passed".to_owned(), "retention".to_owned());
+        let order = Order { uuid: *uuid, class: Class::SourceProtection, reason, by };
+        self.withdrawals.withdraw_up_to(&order, current.object.version)?;
+        Ok(true)
+    }
+}
+
+fn is_expired(record: &ObjectRecord, now: UnixSeconds) -> bool {
+    record.retain_until.is_some_and(|time| time <= now)
+}
+
+fn parse(name: &str) -> Option<(UnixSeconds, ObjectUuid)> {
+    let (time, uuid) = name.split_once('/')?;
+    Some((UnixSeconds(time.parse().ok()?), ObjectUuid::parse_hyphenated(uuid).ok()?))
+}

@@ -1,0 +1,156 @@
+//! Searches every stored version. The index cannot: it knows values, not names in prose, nor attachments.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::objects::ObjectRecord;
+
+use super::{FindRequest, Findings, FoundObject, Needle, Recipient, Rest, Subjects};
+use crate::access::{AccessRecord, Action};
+use crate::error::ServiceError;
+use crate::publish::history::Release;
+
+/// A step ends after this time, so that the caller can show progress and stop.
+const STEP_TIME: Duration = Duration::from_secs(2);
+/// Entries of the access log that are read at a time.
+const ACCESS_PAGE: usize = 10_000;
+
+const UNSEEN: [&str; 6] = [
+    "accounts that searched, exported or polled it: only reads of TLP:RED and synchronising MISP servers are recorded",
+    "the constituents of other hubs, and whoever a recipient passed it on to",
+    "the MISP server or file that it came from, which publishes the value again with its next change",
+    "backups, audit bundles and downloads that were made before",
+    "pictures, compressed or encrypted attachments, other spellings, and envelopes that this hub cannot open",
+    "names of accounts, emergency contacts, reasons that people typed, and uploads that are not published or queued yet",
+];
+
+/// A stored copy of a version that has the value.
+pub(super) struct Hit {
+    pub(super) record: ObjectRecord,
+    /// Positions of the units that have it.
+    units: BTreeSet<u32>,
+    places: BTreeSet<String>,
+}
+
+impl Subjects {
+    /// One step of a search; continue at its `next`.
+    pub fn find(&self, request: &FindRequest) -> Result<Findings, ServiceError> {
+        let (needle, store, started) = (Needle::new(&request.value)?, &self.publisher.store, Instant::now());
+        request.rest.check(&needle)?;
+        let mut findings = Findings::default();
+        let from = match &request.from {
+            Some(from) => ObjectUuid::parse_hyphenated(from).map_err(|_| ServiceError::usage("invalid position"))?,
+            None => {
+                findings.total = Some(store.object_count(usize::MAX)?);
+                ObjectUuid([0; 16])
+            }
+        };
+        let mut last = None;
+        for record in store.objects_from(&from) {
+            let uuid = record?.object.uuid;
+            if last != Some(uuid) {
+                if last.is_some() && started.elapsed() >= STEP_TIME {
+                    findings.next = Some(uuid.hyphenated());
+                    break;
+                }
+                let hits = self.hits(&uuid, &needle, &mut findings.unreadable)?;
+                findings.objects.extend(self.describe(&hits, &needle, &request.rest)?);
+                last = Some(uuid);
+            }
+            findings.searched += 1;
+        }
+        self.add_readers(&mut findings.objects)?;
+        if findings.next.is_none() {
+            self.search_items(&needle, &mut |item| {
+                findings.items.push(item);
+                Ok(false)
+            })?;
+            findings.unseen = UNSEEN.map(str::to_owned).into();
+        }
+        Ok(findings)
+    }
+
+    /// The copies of an object that have the value, whatever their standing.
+    pub(super) fn hits(
+        &self,
+        uuid: &ObjectUuid,
+        needle: &Needle,
+        unreadable: &mut u64,
+    ) -> Result<Vec<Hit>, ServiceError> {
+        let mut hits = Vec::new();
+        for record in self.publisher.store.object_records(uuid)?.into_iter().filter(|one| one.data_key.is_some()) {
+            let Some(view) = self.publisher.catalog.open_if_readable(&record.object)? else {
+                *unreadable += 1;
+                continue;
+            };
+            let found = (0u32..).zip(view.units().iter()).filter(|(_, unit)| needle.is_in_unit(unit));
+            let (units, places): (BTreeSet<_>, _) = found.map(|(at, unit)| (at, unit.type_name.clone())).unzip();
+            hits.extend((!units.is_empty()).then_some(Hit { record, units, places }));
+        }
+        Ok(hits)
+    }
+
+    /// Whether the version that is being served is among the hits.
+    pub(super) fn is_served(&self, uuid: &ObjectUuid, hits: &[Hit]) -> Result<bool, ServiceError> {
+        let current = self.publisher.catalog.current(uuid)?.live();
+        Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
+    }
+
+    fn describe(&self, hits: &[Hit], needle: &Needle, rest: &Rest) -> Result<Option<FoundObject>, ServiceError> {
+        let publisher = &*self.publisher;
+        let own = || hits.iter().filter(|hit| hit.record.origin == publisher.me);
+        let Some(Hit { record, .. }) = own().next().or(hits.first()) else { return Ok(None) };
+        let (uuid, snapshot) = (record.object.uuid, publisher.membership.snapshot());
+        let name = |id: &HubId| {
+            snapshot.roster.hub(id).map_or_else(|| id.to_string(), |hub| format!("{} {}", hub.country, hub.domain))
+        };
+        let mut found = FoundObject {
+            uuid: uuid.hyphenated(),
+            format: record.format.clone(),
+            origin: name(&record.origin),
+            own: record.origin == publisher.me,
+            versions: hits.iter().map(|hit| hit.record.object.version.0).collect(),
+            served: self.is_served(&uuid, hits)?,
+            places: hits.iter().flat_map(|hit| hit.places.iter().cloned()).collect(),
+            legal_hold: self.withdrawals.legal_hold(&uuid)?.map(|hold| hold.ground),
+            ..FoundObject::default()
+        };
+        for hit in own() {
+            let hubs = match Release::read(publisher, &hit.record.object)? {
+                Some(release) => {
+                    let recipients = release.table.recipients.iter().enumerate();
+                    let given = recipients.filter(|(number, _)| !release.given(*number).is_disjoint(&hit.units));
+                    given.map(|(_, recipient)| recipient.hub).collect()
+                }
+                // Without the record of who got which unit, name too many rather than too few.
+                None => self.withdrawals.recipients(&uuid)?,
+            };
+            found.hubs.extend(hubs.iter().map(name));
+        }
+        for gateway in &self.gateways {
+            found.accounts.extend(gateway.recipients(&uuid)?);
+        }
+        if found.own && found.served {
+            found.obstacle = self.revise(&uuid, needle, rest).err().map(|error| error.message);
+        }
+        Ok(Some(found))
+    }
+
+    /// Adds the accounts whose reads are in the access log, by their pseudonyms.
+    fn add_readers(&self, objects: &mut [FoundObject]) -> Result<(), ServiceError> {
+        let mut by_uuid: BTreeMap<_, _> = objects.iter_mut().map(|object| (object.uuid.clone(), object)).collect();
+        let mut next = (!by_uuid.is_empty()).then_some(0);
+        while let Some(from) = next {
+            let entries = self.publisher.store.accesses(from, ACCESS_PAGE)?;
+            next = entries.last().map(|(number, _)| number + 1);
+            let records = entries.iter().filter_map(|(_, entry)| serde_json::from_slice::<AccessRecord>(entry).ok());
+            for record in records.filter(|record| record.action == Action::Read.name()) {
+                if let Some(object) = by_uuid.get_mut(&record.object) {
+                    object.accounts.insert(Recipient { name: record.account, how: record.action });
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! Requests of data subjects: finds a value in everything that the hub keeps, says who got it, and erases or corrects it.
+//!
+//! The value is held in memory for one request, and written nowhere.
+
+mod erase;
+mod find;
+mod ledger;
+mod needle;
+mod queues;
+mod report;
+
+use std::sync::Arc;
+
+use cresset_protocol::ids::ObjectUuid;
+
+pub(crate) use ledger::Ledger;
+pub use needle::Needle;
+pub use report::{EraseRequest, ErasedObject, Erasure, FindRequest, Findings, FoundObject, Item, Recipient, Rest};
+
+use crate::error::ServiceError;
+use crate::publish::Publisher;
+use crate::withdrawal::Withdrawals;
+
+/// Is shown each item that has the value, and says whether to remove it.
+pub type Visit<'a> = &'a mut dyn FnMut(Item) -> Result<bool, ServiceError>;
+
+/// What a gateway keeps beside the stored objects. All calls block.
+pub trait GatewayData: Send + Sync {
+    /// Visits everything that has the value.
+    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError>;
+
+    /// Who is recorded as having got an object through this gateway.
+    fn recipients(&self, _object: &ObjectUuid) -> Result<Vec<Recipient>, ServiceError> {
+        Ok(Vec::new())
+    }
+}
+
+/// Answers requests of data subjects. All calls block.
+#[derive(Clone)]
+pub struct Subjects {
+    publisher: Arc<Publisher>,
+    withdrawals: Arc<Withdrawals>,
+    ledger: Arc<Ledger>,
+    gateways: Vec<Arc<dyn GatewayData>>,
+}
+
+impl Subjects {
+    /// Builds the service from its dependencies.
+    pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>, ledger: Arc<Ledger>) -> Self {
+        Self { publisher, withdrawals, ledger, gateways: Vec::new() }
+    }
+
+    /// The same service, which also looks at what these gateways keep.
+    pub fn with_gateways(&self, gateways: Vec<Arc<dyn GatewayData>>) -> Self {
+        Self { gateways, ..self.clone() }
+    }
+
+    /// Visits everything but stored objects.
+    fn search_items(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        queues::search(&self.publisher, needle, visit)?;
+        self.gateways.iter().try_for_each(|gateway| gateway.search(needle, visit))
+    }
+}
