@@ -64,11 +64,15 @@ def works(plan, here):
     assert there.attributes[0].comment == "sinkhole", there.to_json()
     foreign(stranger, event, is_visible=True)
 
-    assert "What is out stays out" in fine(here.unpublish(event))["message"]
-    assert here.get_event(event, pythonify=True).published is False
-    assert elsewhere.event_exists(event.uuid)
-    assert "What is out stays out" in fine(here.delete_event(event))["message"]
-    refused(here.delete_event(event), 403)
+    mistake = new_event("Shared by mistake (fictional)")
+    mistake.published = True
+    mistake = fine(here.add_event(mistake, pythonify=True))
+    assert "Every hub stops serving it" in fine(here.unpublish(mistake))["message"]
+    assert here.get_event(mistake, pythonify=True).published is False
+    fine(here.publish(mistake))
+    arrival(elsewhere, mistake.uuid, lambda there: there.info == mistake.info)
+    assert "Every hub stops serving it" in fine(here.delete_event(mistake))["message"]
+    assert not here.event_exists(mistake)
     draft = fine(here.add_event(new_event("Never to be shared (fictional)"), pythonify=True))
     fine(here.delete_event(draft))
     assert not here.event_exists(draft)

@@ -13,7 +13,6 @@ use tower_http::decompression::RequestDecompressionLayer;
 use tower_http::timeout::TimeoutLayer;
 use utoipa::openapi::OpenApi;
 
-use crate::accounts::AccountAdmin;
 use crate::auth::{AnonymousLimits, Authenticator, RouteScopes, authenticate, close_connection, limit_anonymous};
 use crate::body::drain_body;
 use crate::error::{ErrorFormats, HttpError, render_errors};
@@ -37,7 +36,7 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
     let (public, public_descriptions): (Vec<Router>, Vec<OpenApi>) =
         gateways.iter().map(|gateway| gateway.clone().public_routes().split_for_parts()).unzip();
-    let (gateways, descriptions): (Vec<Router>, Vec<OpenApi>) =
+    let (protected, descriptions): (Vec<Router>, Vec<OpenApi>) =
         gateways.iter().map(|gateway| gateway.clone().routes().split_for_parts()).unzip();
     let description = describe(descriptions.into_iter().chain(public_descriptions));
     let scopes = RouteScopes::of(&description);
@@ -47,8 +46,8 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         .fold(Router::new(), Router::merge)
         .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous))
         .layer(from_fn_with_state(errors.clone(), render_errors));
-    let state = Arc::new(BuiltIn::new(AccountAdmin::new(accounts.clone(), hub.clone()), access.clone(), description));
-    let authenticated = gateways
+    let state = Arc::new(BuiltIn::new(context, gateways.to_vec(), description));
+    let authenticated = protected
         .into_iter()
         .fold(Router::from(routes::authenticated()).with_state(state), Router::merge)
         .fallback(no_such_route)

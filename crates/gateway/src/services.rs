@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use cresset_hub::access::{Access, DefaultPap};
+use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::Sightings;
+use cresset_hub::subject::Subjects;
 use cresset_hub::withdrawal::Withdrawals;
+use cresset_protocol::ids::ObjectUuid;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::accounts::Accounts;
+use crate::accounts::{Account, Accounts};
 use crate::error::ErrorFormat;
 use crate::hub_info::HubInfo;
 use crate::storage::Storage;
@@ -32,6 +35,11 @@ pub trait Gateway: Send + Sync {
         None
     }
 
+    /// Whether an account may withdraw an object, because its organisation published that through this gateway. It blocks.
+    fn may_withdraw(&self, _account: &Account, _object: &ObjectUuid) -> Result<bool, ServiceError> {
+        Ok(false)
+    }
+
     /// Its background work; ends when `stop` is cancelled. It also runs on a hub without an HTTPS listener.
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()>;
 }
@@ -47,6 +55,8 @@ pub struct GatewayContext {
     pub publisher: Arc<Publisher>,
     /// Withdraws objects of this hub.
     pub withdrawals: Arc<Withdrawals>,
+    /// Answers requests of data subjects; for the operator only.
+    pub subjects: Arc<Subjects>,
     /// Reads and reports sightings.
     pub sightings: Arc<Sightings>,
     /// Who may call.
@@ -72,6 +82,7 @@ impl GatewayContext {
             )),
             publisher: hub.publisher.clone(),
             withdrawals: hub.withdrawals.clone(),
+            subjects: hub.subjects.clone(),
             sightings: hub.sightings.clone(),
             accounts,
             submissions: Arc::new(SubmissionQueue::new(hub)),

@@ -54,6 +54,11 @@ impl Storage {
         DocumentQueue { prefix: [&[NAMED], name.as_bytes(), &[NAMED]].concat(), ..self.contributions() }
     }
 
+    /// Takes deleted and replaced entries and encrypted values off the disk. It is slow: call it once after an erasure.
+    pub fn purge(&self) -> Result<(), StoreError> {
+        self.0.purge_deleted_rows()
+    }
+
     /// The hub's numeric ids.
     pub fn ids(&self) -> IdRegistry {
         IdRegistry(self.0.clone())

@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cresset_hub::access::AccountId;
+use cresset_hub::access::{AccountId, Follower, Removal};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
 use cresset_hub::startup::Services;
+use cresset_hub::subject::{GatewayData, Item, Needle, Visit};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -157,6 +158,24 @@ impl SubmissionQueue {
         Ok(self.owners.get(&object.hyphenated())?.and_then(|bytes| bytes.try_into().ok()).map(ObjectUuid))
     }
 
+    /// Records that an organisation has published an object, so that it may withdraw that.
+    pub fn record_owner(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
+        self.owners.set(&object.hyphenated(), &organisation.0)
+    }
+
+    /// Destroys the submissions that are copies of an erased version. Runs until it is dropped.
+    pub async fn discard_erased(self: Arc<Self>, follower: Follower) {
+        let discard = |removals: &[Removal]| {
+            let is_copy = |one: &Submission| {
+                removals.iter().any(|gone| gone.is_erased && gone.uuid == one.object && gone.version >= one.version)
+            };
+            let copies: Vec<_> = self.waiting()?.into_iter().filter(|(_, one)| is_copy(one)).collect();
+            copies.iter().try_for_each(|(number, _)| self.remove(*number))?;
+            if copies.is_empty() { Ok(()) } else { Ok(self.publisher.store.purge_deleted_rows()?) }
+        };
+        follower.removals(discard).await;
+    }
+
     /// Publishes one like any other document: policy, second person and hold window apply. It leaves the queue, and its object is
     /// returned, if it was stored or put on hold.
     pub async fn publish(
@@ -177,7 +196,7 @@ impl SubmissionQueue {
         if answer.hold.is_none() && answer.objects.iter().all(|object| object.release.is_none()) {
             return Ok((answer, None));
         }
-        self.owners.set(&submission.object.hyphenated(), &submission.organisation.0)?;
+        self.record_owner(&submission.object, &submission.organisation)?;
         tokio::task::block_in_place(|| self.remove(number))?;
         Ok((answer, Some(submission.object)))
     }
@@ -216,6 +235,19 @@ impl SubmissionQueue {
             Some((number, codec::decode(&bytes, ENTRY_BYTES_MAX).inspect_err(log).ok()?))
         };
         Ok(self.stored.entries()?.into_iter().filter_map(decode).collect())
+    }
+}
+
+impl GatewayData for SubmissionQueue {
+    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        for (number, one) in self.waiting()? {
+            let is_found = needle.is_in(&one.title)
+                || self.stored.document(number)?.is_some_and(|document| needle.is_in_document(&document));
+            if is_found && visit(Item::new("contribution", number.0, Some(&one.object)))? {
+                self.remove(number)?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -3,8 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use cresset_gateway::accounts::Account;
 use cresset_gateway::limits::KeyedSemaphore;
+use cresset_gateway::storage::Storage;
 use cresset_gateway::{Gateway, GatewayContext};
+use cresset_hub::access::Follower;
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
+use cresset_interop::misp::server::EventName;
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
 use futures::future::BoxFuture;
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -18,7 +26,7 @@ use crate::contributions::Contributions;
 use crate::local_tags::{LocalTags, LocalTagsError};
 use crate::reader::Events;
 use crate::taxonomies::TaxonomyError;
-use crate::{api, taxonomies};
+use crate::{api, erasure, taxonomies};
 
 /// Events that are taken in at a time, by the API and the connectors together: each is wholly in memory.
 pub const UPLOADS_MAX: usize = 2;
@@ -27,6 +35,8 @@ pub const UPLOADS_MAX: usize = 2;
 pub struct MispGateway {
     api: Arc<ApiState>,
     connectors: Connectors,
+    follower: Follower,
+    storage: Storage,
 }
 
 /// Why the gateway does not open.
@@ -62,7 +72,8 @@ impl MispGateway {
             uploads,
             arriving: KeyedSemaphore::new(1),
         };
-        Ok(Self { api: Arc::new(api), connectors })
+        let (follower, storage) = (context.access.follower("misp"), context.storage.clone());
+        Ok(Self { api: Arc::new(api), connectors, follower, storage })
     }
 
     /// The description of its routes, without a running hub.
@@ -81,14 +92,43 @@ impl MispGateway {
     }
 }
 
+impl GatewayData for MispGateway {
+    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        erasure::search(self.events(), needle, visit)?;
+        self.connectors.all().try_for_each(|connector| connector.search(needle, visit))
+    }
+
+    fn recipients(&self, object: &ObjectUuid) -> Result<Vec<Recipient>, ServiceError> {
+        let pulled = self.events().pulled_by(object)?.into_iter();
+        let mut recipients: Vec<_> = pulled.map(|name| Recipient { name, how: "pulled".to_owned() }).collect();
+        for connector in self.connectors.all() {
+            recipients.extend(connector.as_recipient(object)?);
+        }
+        Ok(recipients)
+    }
+}
+
 impl Gateway for MispGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         api::routes().with_state(self.api.clone())
     }
 
+    fn may_withdraw(&self, account: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {
+        let (contributions, request) = (&self.api.contributions, Arc::new(()));
+        let reader = self.events().reader(account, Surface::Misp, Arc::downgrade(&request)).for_event(object);
+        let Some(entry) = reader.own_contribution(EventName::Uuid(*object))? else { return Ok(false) };
+        let own = &entry.contribution;
+        if own.published.is_none() || contributions.is_of_others(object, &own.organisation)? {
+            return Ok(false);
+        }
+        // A colleague's hidden event is like an absent one. Nobody sees a withdrawn one, whose class may have to be raised.
+        Ok(own.account == account.id || own.authors().contains(&account.id) || reader.sees(object)?)
+    }
+
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            stop.run_until_cancelled(self.connectors.run()).await;
+            let clearing = self.follower.removals(|removals| erasure::clear(self.events(), &self.storage, removals));
+            stop.run_until_cancelled(futures::future::join(self.connectors.run(), clearing)).await;
         })
     }
 }

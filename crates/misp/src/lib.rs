@@ -11,6 +11,7 @@
 mod api;
 pub mod connector;
 pub mod contributions;
+mod erasure;
 mod gateway;
 mod ids;
 mod local_tags;

@@ -99,6 +99,25 @@ impl LocalTags {
         })
     }
 
+    /// Every tag, with its organisation and event.
+    pub(crate) fn all(&self) -> Vec<(ObjectUuid, ObjectUuid, String)> {
+        let all = self.tags.read();
+        let rows = all.iter().flat_map(|(organisation, own)| rows(organisation, own));
+        rows.flat_map(|(of, event, tags)| tags.into_iter().map(move |tag| (of, event, tag))).collect()
+    }
+
+    /// Removes the tags of every organisation from these events.
+    pub(crate) fn remove_events(&self, events: &BTreeSet<ObjectUuid>) -> Result<(), LocalTagsError> {
+        let all = self.tags.read().clone();
+        for (organisation, _) in all.iter().filter(|(_, own)| events.iter().any(|event| own.contains_key(event))) {
+            self.change(*organisation, |own| {
+                own.retain(|event, _| !events.contains(event));
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
     /// Writes the file first, so that no change takes effect without being durable.
     fn change<T>(
         &self,

@@ -53,6 +53,18 @@ impl PushedClusters {
         }
     }
 
+    /// Drops all clusters of an organisation. Its server pushes again those that it needs.
+    pub(crate) fn forget_all(&self, organisation: &ObjectUuid) {
+        self.0.lock().remove(organisation);
+    }
+
+    /// The organisations that have a cluster which `accepts`.
+    pub(crate) fn holders(&self, accepts: impl Fn(&CustomCluster) -> bool) -> Vec<ObjectUuid> {
+        let caches = self.0.lock();
+        let holders = caches.iter().filter(|(_, cache)| cache.by_tag.values().any(|(_, cluster)| accepts(cluster)));
+        holders.map(|(organisation, _)| *organisation).collect()
+    }
+
     /// The cluster that a tag stands for in an organisation's events.
     pub(crate) fn get(&self, organisation: &ObjectUuid, tag: &str) -> Option<Arc<CustomCluster>> {
         Some(self.0.lock().get(organisation)?.by_tag.get(tag)?.1.clone())

@@ -3,6 +3,7 @@
 mod access_log;
 mod accounts;
 mod incomplete;
+mod withdrawals;
 
 use std::sync::Arc;
 
@@ -11,13 +12,17 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::Access;
+use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::ids::ObjectUuid;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::accounts::AccountAdmin;
+use crate::hub_info::HubInfo;
 use crate::limits::RateLimit;
+use crate::services::{Gateway, GatewayContext};
+use crate::submissions::SubmissionQueue;
 
 pub use accounts::ACCOUNT_CHANGES_BURST;
 pub use incomplete::RESULT_COUNT;
@@ -29,12 +34,18 @@ pub(crate) struct BuiltIn {
     /// By organisation: each change is written to disk at once.
     account_changes: RateLimit<ObjectUuid>,
     access: Arc<Access>,
+    hub: HubInfo,
+    withdrawals: Arc<Withdrawals>,
+    submissions: Arc<SubmissionQueue>,
+    gateways: Vec<Arc<dyn Gateway>>,
     description: OpenApi,
 }
 
 impl BuiltIn {
-    pub(crate) fn new(admin: AccountAdmin, access: Arc<Access>, description: OpenApi) -> Self {
-        Self { admin, account_changes: RateLimit::new(accounts::CHANGES), access, description }
+    pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn Gateway>>, description: OpenApi) -> Self {
+        let GatewayContext { hub, access, accounts, withdrawals, submissions, .. } = context.clone();
+        let (admin, account_changes) = (AccountAdmin::new(accounts, hub.clone()), RateLimit::new(accounts::CHANGES));
+        Self { admin, account_changes, access, hub, withdrawals, submissions, gateways, description }
     }
 }
 
@@ -48,6 +59,7 @@ pub(crate) fn authenticated() -> OpenApiRouter<Arc<BuiltIn>> {
         .routes(routes!(accounts::key))
         .routes(routes!(accounts::disable))
         .routes(routes!(access_log::list))
+        .routes(routes!(withdrawals::add))
         .routes(routes!(description))
 }
 

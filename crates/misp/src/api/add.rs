@@ -15,12 +15,14 @@ use super::read::with_reader;
 use super::saving::{NOT_SAVED, respond, run_to_completion, save};
 use super::upload::Upload;
 use super::{ApiState, schemas};
-use crate::contributions::Status;
+use crate::contributions::{Entry, Status};
 use crate::organisations::organisation_of;
 use crate::reader::EventReader;
 
 /// An event up to this size releases its upload permit at once: it mostly waits for a signature, which many can share.
 const SMALL_BYTES_MAX: usize = 64 << 10;
+
+const WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, and add it with a later timestamp.";
 
 /// Adds an event: as a draft or, if it is marked as published, to be shared.
 #[utoipa::path(
@@ -65,7 +67,19 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
         }
         // A hidden event of another organisation does not block its UUID: an error would reveal that it exists.
         let known = reader.own_contribution(EventName::Uuid(uuid))?;
-        let is_colleagues = match known {
+        let withdrawn = known.as_ref().map_or(Ok(None), |entry| shared.contributions.withdrawn_version(entry))?;
+        let before = match (&known, withdrawn) {
+            (Some(Entry { contribution: own, .. }), Some(withdrawn)) if own.state == Status::Published => {
+                // A server would push the same version again by itself.
+                if version <= withdrawn {
+                    let is_known = own.account == account.id;
+                    return Err(forbidden(if is_known { WITHDRAWN } else { NOT_SAVED }));
+                }
+                Some(crate::contributions::Contribution { replaces: Some(withdrawn), ..own.clone() })
+            }
+            _ => None,
+        };
+        let is_colleagues = match known.filter(|_| before.is_none()) {
             Some(entry) => entry.contribution.state != Status::Published || shared.contributions.is_taken(&uuid)?,
             None => false,
         };
@@ -82,7 +96,7 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
             title,
             is_published,
             document,
-            before: None,
+            before,
             authors,
             source_version: None,
             _lock: lock,

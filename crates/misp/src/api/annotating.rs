@@ -5,10 +5,11 @@ use cresset_interop::misp::server::{
     Annotation, AnnotationError, ElementKind, EventName, NewAnnotation, Revision, Target, annotation_event_uuid,
     new_annotation_event,
 };
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::editing::{PendingVersion, begin_edit, lock_event};
 use super::error::ApiError;
+use crate::contributions::{Contribution, Entry, Status};
 use crate::organisations::organisation_of;
 use crate::reader::{EventReader, Listing};
 
@@ -79,12 +80,20 @@ impl<'r, 'a> Annotating<'r, 'a> {
                 false => subject.revise(reader.events(), self.revision).map(Some),
             };
         }
-        if reader.own_contribution(name)?.is_some() {
+        // Annotations that were withdrawn are no base: the organisation starts again.
+        let withdrawn = |entry: &Entry| match entry.contribution.state {
+            Status::Published => reader.contributions().withdrawn_version(entry),
+            _ => Ok(None),
+        };
+        let known = reader.own_contribution(name)?;
+        let replaces = known.as_ref().map_or(Ok(None), withdrawn)?;
+        if known.is_some() && replaces.is_none() {
             let pending = begin_edit(&reader, name)?.amend(reader.events(), self.revision)?;
             return Ok(pending.map(|pending| PendingVersion { is_published: true, ..pending }));
         }
         let (lock, account, now) = (lock_event(&reader, self.holder)?, reader.account(), reader.now());
-        if reader.own_contribution(name)?.is_some() {
+        let now = UnixSeconds(now.0.max(replaces.map_or(0, |version| version.0.saturating_add(1))));
+        if reader.own_contribution(name)? != known {
             // A colleague has just created it.
             drop(lock);
             return self.finish(is_push);
@@ -96,7 +105,7 @@ impl<'r, 'a> Annotating<'r, 'a> {
             title,
             is_published: true,
             document: self.revision.apply(&empty)?,
-            before: None,
+            before: known.map(|entry| Contribution { replaces, ..entry.contribution }),
             authors: vec![account.id],
             source_version: None,
             _lock: lock,

@@ -6,13 +6,14 @@ use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::response::Response;
 use cresset_gateway::Caller;
+use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::misp::server::{EventName, Revision};
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::{PendingVersion, begin_edit_in_portions, own_event};
-use super::error::{ApiError, forbidden};
+use super::error::ApiError;
 use super::read::with_reader;
 use super::saving::{Saved, respond, run_to_completion, save};
 use super::upload::Upload;
@@ -20,7 +21,9 @@ use super::{ApiState, schemas};
 use crate::contributions::{Contribution, Status};
 use crate::reader::EventReader;
 
-const STAYS_OUT: &str = "What is out stays out: this takes nothing back from others.";
+const DRAFT_DELETED: &str = "Draft of the next version deleted. What is out stays out: delete it again to withdraw it.";
+const WITHDRAWN: &str =
+    "Every hub stops serving it, and keeps a hidden copy; `POST /withdrawals` can have those destroyed.";
 
 /// Changes an event, or makes the next version of a published one. Elements are matched by UUID and the newer wins; omitted ones stay.
 #[utoipa::path(
@@ -137,13 +140,11 @@ async fn at(api: &Arc<ApiState>, caller: &Caller, name: EventName) -> Result<Nex
     with_reader(api.clone(), caller.clone(), Surface::Misp, work).await
 }
 
-/// Makes an event a draft. A published version stays published.
+/// Makes an event a draft, and withdraws its published versions as an error. Publish the draft to share it again.
 #[utoipa::path(
-    post,
-    path = "/events/unpublish/{event}",
-    tag = "Events",
+    post, path = "/events/unpublish/{event}", tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "There is a draft.", body = schemas::Done))
+    responses((status = 200, description = "There is a draft, and no hub serves the event.", body = schemas::Done))
 )]
 pub(super) async fn unpublish(
     State(api): State<Arc<ApiState>>,
@@ -151,24 +152,30 @@ pub(super) async fn unpublish(
     upload: Upload,
 ) -> Result<Json<Value>, ApiError> {
     let work = async move {
-        let pending = change(&api, &upload.writer, upload.name()?, false, b"{}".to_vec()).await?;
-        let saved = save(&api, &upload.writer, pending).await?;
-        Ok(success(
-            uri.path(),
-            api.events.ids.number_of(&saved.event),
-            &format!("Event unpublished: it is a draft now. {STAYS_OUT}"),
-        ))
+        let name = upload.name()?;
+        let draft = move |reader: &EventReader<'_>| {
+            let edit = begin_edit_in_portions(reader, name)?.after_tombstone();
+            let is_live = reader.contributions().is_live(&edit.entry)?;
+            Ok((edit.merge(reader.events(), b"{}".to_vec(), false, Revision::default())?, is_live))
+        };
+        let (pending, is_live) = with_reader(api.clone(), upload.writer.clone(), Surface::Misp, draft).await?;
+        // The draft first: a withdrawn version can no longer be its base.
+        let event = save(&api, &upload.writer, pending).await?.event;
+        let mut text = "Event unpublished: it is a draft now.".to_owned();
+        if is_live {
+            withdraw(&api, &upload.writer, event, "unpublished by its organisation").await?;
+            text = format!("{text} {WITHDRAWN}");
+        }
+        Ok(success(uri.path(), api.events.ids.number_of(&event), &text))
     };
     run_to_completion(work).await
 }
 
-/// Deletes a draft. A published version stays published.
+/// Deletes an event's draft. An event without one is withdrawn as an error.
 #[utoipa::path(
-    post,
-    path = "/events/delete/{event}",
-    tag = "Events",
+    post, path = "/events/delete/{event}", tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The draft is gone.", body = schemas::Done))
+    responses((status = 200, description = "The draft is gone, or the event is withdrawn.", body = schemas::Done))
 )]
 pub(super) async fn delete(
     State(api): State<Arc<ApiState>>,
@@ -176,36 +183,45 @@ pub(super) async fn delete(
     upload: Upload,
 ) -> Result<Json<Value>, ApiError> {
     let work = async move {
-        let (name, shared) = (upload.name()?, api.clone());
-        let delete = move |reader: &EventReader<'_>| {
-            let subject = own_event(reader, name)?;
-            let (contributions, event) = (&shared.contributions, subject.entry.contribution.event);
+        let name = upload.name()?;
+        let delete_draft = move |reader: &EventReader<'_>| {
+            let (contributions, subject) = (reader.contributions(), own_event(reader, name)?);
+            let event = subject.entry.contribution.event;
             if subject.entry.contribution.state == Status::OnHold {
                 contributions.cancel_hold(&subject.entry.contribution)?;
             }
             // It may just have been released.
-            let entry = reader.own_contribution(EventName::Uuid(event))?;
-            let entry = entry.ok_or_else(ApiError::event_not_found)?;
+            let entry = reader.own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
             if entry.contribution.state == Status::Published {
-                return Err(forbidden(format!("Event not deleted: it was published. {STAYS_OUT}")));
+                return Ok((event, None));
             }
             let Some(out) = contributions.published_by(&entry)? else {
-                contributions.queue.remove(&entry)?;
-                return Ok((event, "Event deleted.".to_owned()));
+                match contributions.withdrawn_version(&entry)? {
+                    Some(_) => contributions.discard(&entry)?,
+                    None => drop(contributions.queue.remove(&entry)?),
+                }
+                return Ok((event, Some("Event deleted.")));
             };
-            let authors = entry
-                .contribution
-                .published_authors
-                .clone()
-                .filter(|_| entry.contribution.published == Some(out.version));
-            let before = Contribution { version: out.version, authors, source_version: None, ..entry.contribution };
-            contributions.queue.close(before)?;
-            Ok((event, format!("Draft of the next version deleted. {STAYS_OUT}")))
+            let draft = entry.contribution;
+            let authors = draft.published_authors.clone().filter(|_| draft.published == Some(out.version));
+            contributions.queue.close(Contribution { version: out.version, authors, source_version: None, ..draft })?;
+            Ok((event, Some(DRAFT_DELETED)))
         };
-        let (event, text) = with_reader(api.clone(), upload.writer.clone(), Surface::Misp, delete).await?;
+        let (event, text) = with_reader(api.clone(), upload.writer.clone(), Surface::Misp, delete_draft).await?;
+        if text.is_none() {
+            withdraw(&api, &upload.writer, event, "deleted by its organisation").await?;
+        }
+        let text = text.map_or_else(|| format!("Event deleted. {WITHDRAWN}"), str::to_owned);
         Ok(success(uri.path(), api.events.ids.number_of(&event), &text))
     };
     run_to_completion(work).await
+}
+
+async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<(), ApiError> {
+    let order = Order { uuid, class: Class::Error, reason: reason.to_owned(), by: format!("account {}", caller.id) };
+    let withdrawals = api.events.withdrawals.clone();
+    tokio::task::spawn_blocking(move || withdrawals.withdraw(&order)).await.map_err(|_| ApiError::interrupted())??;
+    Ok(())
 }
 
 /// The same at the event's URL.
@@ -214,7 +230,7 @@ pub(super) async fn delete(
     path = "/events/{event}",
     tag = "Events",
     params(("event" = String, Path, description = "UUID or number")),
-    responses((status = 200, description = "The draft is gone.", body = schemas::Done))
+    responses((status = 200, description = "The draft is gone, or the event is withdrawn.", body = schemas::Done))
 )]
 pub(super) async fn delete_in_place(
     api: State<Arc<ApiState>>,

@@ -84,6 +84,8 @@ pub(super) fn own_event(reader: &EventReader<'_>, name: EventName) -> Result<Eve
         reader.own_contribution(EventName::Uuid(known.contribution.event))?.ok_or_else(ApiError::event_not_found)?;
     let out = contributions.published_by(&entry)?;
     let after = out.as_ref().map(|out| out.version);
+    let tombstone = contributions.withdrawn_version(&entry)?.map(|version| ObjectVersion(version.0.saturating_add(1)));
+    let after = after.or(tombstone);
     let (after, document, shown) = match entry.contribution.state {
         Status::Published => {
             let native = out.ok_or_else(ApiError::event_not_found)?.native;
@@ -176,6 +178,11 @@ impl<S> EventEdit<S> {
     /// Whether any version of it has left its organisation, or is about to.
     pub(super) fn is_out(&self) -> bool {
         self.after.is_some()
+    }
+
+    /// Leaves the next version number to the tombstone of a withdrawal: a server that has that one takes only a later version.
+    pub(super) fn after_tombstone(self) -> Self {
+        Self { after: self.after.map(|after| ObjectVersion(after.0.saturating_add(1))), ..self }
     }
 
     fn replace_shown<T>(self, with: T) -> (EventEdit<T>, S) {

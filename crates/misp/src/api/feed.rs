@@ -44,7 +44,7 @@ pub(super) async fn manifest(
 
 /// Visible events by UUID, then tombstones. Written as text at once: as JSON values it would take ten times the memory.
 fn build_manifest(reader: &EventReader<'_>) -> Result<String, ApiError> {
-    let (mut body, mut retired) = ("{".to_owned(), Vec::new());
+    let (mut body, mut retired) = ("{".to_owned(), reader.retired_after_fetch()?);
     let mut add = |uuid: &ObjectUuid, event: &Fields| {
         let separator = if body.len() > 1 { "," } else { "" };
         body.push_str(&format!("{separator}\"{}\":{}", portable_uuid(uuid).hyphenated(), line(event)));

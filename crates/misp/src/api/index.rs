@@ -83,7 +83,8 @@ impl IndexRequest {
                 _ => {}
             }
         }
-        if self.is_pull && !selection.is_everything() {
+        // The scan has no withdrawn events, and may have skipped hidden ones.
+        if self.is_pull {
             retired.extend(reader.retired_after_fetch()?);
         }
         for event in retired {

@@ -172,6 +172,7 @@ fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state
         authors: Some(pending.authors.clone()),
         source_version: pending.source_version,
         published_authors: pending.before.as_ref().and_then(|before| before.published_authors.clone()),
+        replaces: pending.before.as_ref().and_then(|before| before.replaces),
     }
 }
 

@@ -40,6 +40,9 @@ pub struct ServerConfig {
     /// Push what this hub's own organisation may see.
     #[serde(default = "on")]
     pub push: bool,
+    /// Withdraw the events that are deleted or unpublished there.
+    #[serde(default = "on")]
+    pub withdraw: bool,
     /// Seconds between runs; 0 for by command only.
     #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
     pub every: u64,
@@ -104,6 +107,8 @@ pub struct ConnectorConfig {
     pub pull: bool,
     /// Whether to push events to it.
     pub push: bool,
+    /// Whether to withdraw the events that are deleted or unpublished there.
+    pub withdraw: bool,
     /// Seconds between runs; 0 for by command only.
     pub every: u64,
     /// Further organisations whose events this hub publishes.
@@ -112,10 +117,22 @@ pub struct ConnectorConfig {
 
 impl From<&ServerConfig> for ConnectorConfig {
     fn from(server: &ServerConfig) -> Self {
-        let ServerConfig { name, id, url, key_file, ca, networks, proxy, pull, push, every, organisations } =
+        let ServerConfig { name, id, url, key_file, ca, networks, proxy, pull, push, withdraw, every, organisations } =
             server.clone();
         let (egress, id) = (Egress { ca, allow_list: AllowList(networks), proxy }, id.unwrap_or_else(|| name.clone()));
-        Self { kind: Kind::Server, name, id, url, key_file: Some(key_file), egress, pull, push, every, organisations }
+        Self {
+            kind: Kind::Server,
+            name,
+            id,
+            url,
+            key_file: Some(key_file),
+            egress,
+            pull,
+            push,
+            withdraw,
+            every,
+            organisations,
+        }
     }
 }
 
@@ -132,6 +149,7 @@ impl From<&FeedConfig> for ConnectorConfig {
             egress,
             pull: true,
             push: false,
+            withdraw: false,
             every,
             organisations: Vec::new(),
         }

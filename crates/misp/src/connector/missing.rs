@@ -1,23 +1,27 @@
-//! Events that this hub published for a server, and that the server no longer lists: they are being edited there, or were deleted.
+//! Events that this hub published for a server, and that the server no longer lists.
 //!
-//! Only a person can decide whether the other hubs should lose a deleted event. The connector reports such events, and
-//! [`Connector::withdraw`] withdraws one.
+//! One that is being edited stays shared. One that was deleted or unpublished is withdrawn, unless many vanish at once: then the connector
+//! reports them, and a person calls [`Connector::withdraw`].
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{EarlierVersion, PublishAnswer};
+use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::misp::server::{Contribution, Creator, forget_all};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::failures::FailureCounter;
-use super::server::Listed;
+use super::server::{Listed, Server};
 use super::source::Source;
 use super::{CommandError, Connector, ConnectorError, Entry, Outcome, SyncState};
 use crate::organisations::host;
 
 /// Events that are checked in one run. If more are missing, the key has probably lost access to them.
 const CHECKS_MAX: usize = 1_000;
+/// One run withdraws a hundredth of the server's events at most, within these bounds.
+const WITHDRAWALS_MAX: RangeInclusive<usize> = 10..=100;
 
 /// Records which events are missing from the server's index.
 pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<(), ConnectorError> {
@@ -30,7 +34,7 @@ pub(super) fn record(state: &mut SyncState, listed: &[Listed]) -> Result<(), Con
     Ok(())
 }
 
-/// Asks the server whether each of them still exists.
+/// Asks the server what became of each of them, and withdraws those that are gone.
 pub(super) async fn check(
     connector: &Connector,
     source: &Source,
@@ -38,21 +42,90 @@ pub(super) async fn check(
     failures: &mut FailureCounter,
 ) -> Result<(), ConnectorError> {
     let Source::Server(server) = source else { return Ok(()) };
+    let waiting = record_withdrawn(connector, state)?;
+    let mut gone = Vec::new();
     for (event, entry) in state.with(&[Outcome::Unlisted]).into_iter().take(CHECKS_MAX) {
-        match server.has(&event).await {
-            // Not published at the moment.
-            Ok(true) => failures.record_success(),
-            Ok(false) => {
-                let (name, uuid) = (&connector.config.name, event.hyphenated());
-                let detail =
-                    format!("the other hubs still have it: `cresset misp withdraw {name} {uuid}` empties it there");
-                state.record(vec![(event, Entry { outcome: Outcome::Deleted, detail, ..entry })])?;
-                failures.record_success();
+        match fate(server, &event, &entry).await {
+            Ok(Outcome::Unlisted) if entry.is_edited => {}
+            Ok(Outcome::Unlisted) => drop(state.record(vec![(event, Entry { is_edited: true, ..entry })])?),
+            Ok(outcome) => gone.push((event, Entry { outcome, ..entry })),
+            Err(error) => {
+                failures.record_failure(error)?;
+                continue;
             }
-            Err(error) => failures.record_failure(error)?,
         }
+        failures.record_success();
+    }
+    let listed = state.entries().filter(|(_, entry)| entry.is_theirs && entry.outcome.is_out()).count();
+    let is_mass_loss = is_mass_loss(gone.len(), listed, waiting);
+    if is_mass_loss {
+        let (server, events) = (&connector.config.name, gone.len());
+        tracing::warn!(server, events, "many events have vanished from a MISP server at once: none is withdrawn");
+    }
+    for (event, entry) in gone {
+        let entry = if connector.config.withdraw && !is_mass_loss {
+            withdraw(connector, event, entry).await?
+        } else {
+            let (name, uuid) = (&connector.config.name, event.hyphenated());
+            let why = if is_mass_loss { "many events vanished at once, check the key; " } else { "" };
+            let detail =
+                format!("{why}the other hubs still have it: `cresset misp withdraw {name} {uuid}` empties it there");
+            Entry { detail, ..entry }
+        };
+        state.record(vec![(event, entry)])?;
     }
     Ok(())
+}
+
+async fn fate(server: &Server, event: &ObjectUuid, entry: &Entry) -> Result<Outcome, ConnectorError> {
+    Ok(match server.has(event).await? {
+        false => Outcome::Deleted,
+        true if !entry.is_edited && server.is_unpublished(event, entry.version).await? => Outcome::Unpublished,
+        true => Outcome::Unlisted,
+    })
+}
+
+/// A key that has lost its access, or a server that was restored or emptied, looks like deletions. `listed` events are still there, and
+/// `waiting` ones vanished earlier.
+fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
+    let allowed = (listed / 100).clamp(*WITHDRAWALS_MAX.start(), *WITHDRAWALS_MAX.end());
+    // The last case is the remainder of a loss that took several runs to check.
+    gone > allowed || (gone > 1 && listed == 0) || (gone > 0 && waiting >= CHECKS_MAX)
+}
+
+/// Notes the events that an operator has withdrawn by command, and returns how many others still wait for one.
+fn record_withdrawn(connector: &Connector, state: &mut SyncState) -> Result<usize, ConnectorError> {
+    let (mut withdrawn, mut waiting) = (Vec::new(), 0);
+    for (event, entry) in state.with(&[Outcome::Deleted, Outcome::Unpublished]) {
+        match connector.publisher.known_versions(&event)?.last() {
+            Some(newest) if !newest.is_live_local() => {
+                withdrawn.push((event, Entry { outcome: Outcome::Withdrawn, detail: String::new(), ..entry }));
+            }
+            _ => waiting += 1,
+        }
+    }
+    state.record(withdrawn)?;
+    Ok(waiting)
+}
+
+/// Withdraws an event as an error, so that holders keep a hidden copy and nothing is lost.
+async fn withdraw(connector: &Connector, event: ObjectUuid, entry: Entry) -> Result<Entry, ConnectorError> {
+    let detail = format!("{} on the server", entry.outcome.code());
+    let (order, publisher) = (connector.order(event, &detail), connector.publisher.clone());
+    let withdrawals = connector.events.withdrawals.clone();
+    let work = move || {
+        for (number, _) in publisher.held()?.iter().filter(|(_, held)| held.objects.iter().all(|one| one.0 == event)) {
+            publisher.cancel_hold(*number)?;
+        }
+        // What an operator has withdrawn keeps its class, and does not come back with the server's next publish.
+        match publisher.known_versions(&event)?.last() {
+            Some(newest) if newest.is_live_local() => withdrawals.withdraw(&order).map(|_| true),
+            _ => Ok(false),
+        }
+    };
+    let may_return = tokio::task::spawn_blocking(work).await.map_err(|_| ConnectorError::Stopped)?;
+    let may_return = may_return.map_err(|error| ConnectorError::Paused(error.message))?;
+    Ok(Entry { outcome: Outcome::Withdrawn, detail, may_return, ..entry })
 }
 
 /// Says what becomes of the `earlier` versions at other hubs when a new one goes to nobody.
@@ -70,13 +143,19 @@ pub(super) fn kept_elsewhere(
 }
 
 impl Connector {
+    fn order(&self, uuid: ObjectUuid, reason: &str) -> Order {
+        Order { uuid, class: Class::Error, reason: reason.to_owned(), by: format!("connector {}", self.config.name) }
+    }
+
     /// Publishes an empty last version of an event that was deleted on the server or may no longer be shared, so that every holder deletes
-    /// its content.
+    /// its content, and withdraws the versions before it.
     pub async fn withdraw(&self, event: &str) -> Result<PublishAnswer, CommandError> {
         let uuid = ObjectUuid::parse_hyphenated(event).map_err(|_| CommandError::InvalidUuid(event.to_owned()))?;
         let mut guard = self.state.lock().await;
         let state = self.open_state(&mut guard)?;
-        let is_over = |entry: &&Entry| entry.is_theirs && matches!(entry.outcome, Outcome::Deleted | Outcome::Refused);
+        let is_over = |entry: &&Entry| {
+            entry.is_theirs && matches!(entry.outcome, Outcome::Deleted | Outcome::Unpublished | Outcome::Refused)
+        };
         let entry = state.get(&uuid).filter(is_over).cloned();
         let entry = entry.ok_or_else(|| CommandError::NotWithdrawable {
             event: event.to_owned(),
@@ -84,15 +163,37 @@ impl Connector {
         })?;
         let (contributions, now) = (&self.events.contributions, self.hub.now());
         let _lock = contributions.try_lock(uuid).ok_or(CommandError::Locked)?;
-        let document =
-            contributions.published(&uuid)?.and_then(|published| published.native).ok_or(CommandError::NoDocument)?;
+        let published = contributions.published(&uuid)?.ok_or(CommandError::NoDocument)?;
+        let (version, document) = (published.version, published.native.ok_or(CommandError::NoDocument)?);
+        // No hold window: what follows would cancel it.
+        let at_once = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
         let last = Contribution::read(forget_all(&document, now)?, Creator::IfUnnamed(&host(&self.hub)), uuid, now)?;
-        let report = self.publisher.publish(None, last.document, PublishQuery::default()).await?;
+        let report = self.publisher.publish(None, last.document, at_once).await?;
         if report.objects.iter().all(|object| object.refused.is_none()) {
-            state.record(vec![(uuid, Entry { outcome: Outcome::Withdrawn, detail: String::new(), ..entry })])?;
+            let order = self.order(uuid, "deleted or restricted on the server");
+            tokio::task::block_in_place(|| self.events.withdrawals.withdraw_up_to(&order, version))?;
+            state.record(vec![(
+                uuid,
+                Entry { outcome: Outcome::Withdrawn, detail: String::new(), may_return: true, ..entry },
+            )])?;
             // Keep it out of the next run's report.
             state.take_changed();
         }
         Ok(report)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mass_loss_is_told_from_ordinary_deletions() {
+        for (gone, listed, waiting) in [(0, 0, 5_000), (1, 0, 0), (10, 1, 50), (50, 5_000, 0), (100, 500_000, 0)] {
+            assert!(!is_mass_loss(gone, listed, waiting), "{gone} of {listed}");
+        }
+        for (gone, listed, waiting) in [(2, 0, 0), (11, 500, 0), (51, 5_000, 0), (101, 500_000, 0), (1, 9, 1_000)] {
+            assert!(is_mass_loss(gone, listed, waiting), "{gone} of {listed}");
+        }
     }
 }

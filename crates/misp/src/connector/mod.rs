@@ -7,6 +7,7 @@
 
 mod backlog;
 mod config;
+mod erasure;
 mod error;
 mod failures;
 mod feed;
@@ -31,12 +32,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::accounts::{Account, Organisation};
-use cresset_gateway::storage::KeyValues;
+use cresset_gateway::storage::{KeyValues, Storage};
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
+use cresset_hub::access::Follower;
 use cresset_hub::publish::Publisher;
 use cresset_policy::Surface;
 use cresset_provenance::StoreError;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio::task::JoinSet;
 
 use self::source::Source;
@@ -63,7 +65,11 @@ pub struct Connector {
     publisher: Arc<Publisher>,
     /// Shared with the API.
     uploads: Arc<Semaphore>,
+    storage: Storage,
     stored: KeyValues,
+    follower: Follower,
+    /// Notified when an event was withdrawn or erased.
+    removed: Notify,
     /// What policy sees as the reader of pushed events: a system of the hub's own organisation.
     account: Arc<Account>,
     /// Loaded on first use, and locked during a run.
@@ -90,9 +96,14 @@ impl Connectors {
     /// Runs each connector on its schedule, until this is dropped.
     pub(crate) async fn run(&self) {
         let mut connectors: JoinSet<()> = self.0.values().map(|connector| connector.clone().poll()).collect();
+        self.all().for_each(|connector| drop(connectors.spawn(connector.clone().follow())));
         while connectors.join_next().await.is_some() {}
-        // No connector has a schedule.
+        // There is no connector.
         std::future::pending().await
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Connector>> {
+        self.0.values()
     }
 
     /// All connectors.
@@ -118,13 +129,17 @@ impl Connector {
         let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
         let account = Arc::new(Account::of_connector(&config.id, organisation));
         let stored = SyncState::location(&context.storage, &config.id);
+        let follower = context.access.follower(&format!("misp/{}", config.id));
         Self {
             config,
             hub,
             events,
             publisher,
             uploads,
+            storage: context.storage.clone(),
             stored,
+            follower,
+            removed: Notify::new(),
             account,
             state: Mutex::default(),
             last: parking_lot::Mutex::default(),
@@ -139,7 +154,19 @@ impl Connector {
         let mut rounds = tokio::time::interval(Duration::from_secs(self.config.every));
         rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            rounds.tick().await;
+            tokio::select! {
+                biased;
+                _ = rounds.tick() => {}
+                // A withdrawal does not wait for the next round.
+                () = self.removed.notified(), if self.config.kind == Kind::Server => {
+                    let last = self.last.lock().clone();
+                    let run = self.scheduled_sync(Direction::Update).await;
+                    if run.events.is_empty() && run.error.is_none() {
+                        self.remember(last);
+                    }
+                    continue;
+                }
+            }
             // Pull first, so that the server's own events are known before anything is pushed.
             let pulled = if self.config.pull { Some(self.scheduled_sync(Direction::Pull).await) } else { None };
             let has_failed = pulled.as_ref().is_some_and(|run| run.error.is_some());

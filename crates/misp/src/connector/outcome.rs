@@ -57,12 +57,15 @@ pub enum Outcome {
     /// This hub published it for the server, where it was deleted since.
     #[n(16)]
     Deleted,
-    /// It was deleted there, and this hub withdrew it from the other hubs.
+    /// It was deleted or unpublished there, and this hub withdrew it from the other hubs.
     #[n(17)]
     Withdrawn,
     /// The server accepted it, and dropped a part.
     #[n(18)]
     Incomplete,
+    /// This hub published it for the server, where it was unpublished since, without a change.
+    #[n(19)]
+    Unpublished,
 }
 
 impl Outcome {
@@ -88,6 +91,7 @@ impl Outcome {
             Self::Deleted => "deleted",
             Self::Withdrawn => "withdrawn",
             Self::Incomplete => "incomplete",
+            Self::Unpublished => "unpublished",
         }
     }
 
@@ -117,7 +121,7 @@ impl Outcome {
 
     /// Whether it has disappeared from the server's index.
     pub(super) const fn is_missing(self) -> bool {
-        matches!(self, Self::Unlisted | Self::Deleted | Self::Withdrawn)
+        matches!(self, Self::Unlisted | Self::Deleted | Self::Unpublished | Self::Withdrawn)
     }
 
     /// Whether both sides have the event, so that its sightings are synced.
@@ -140,6 +144,7 @@ impl Outcome {
                 | Self::Failed
                 | Self::StillThere
                 | Self::Deleted
+                | Self::Unpublished
                 | Self::Incomplete
         )
     }

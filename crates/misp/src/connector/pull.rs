@@ -9,9 +9,10 @@ use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::PublishError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishAnswer;
-use cresset_interop::misp::server::{Contribution, Creator, forget_deleted, is_misp_uuid, portable_uuid};
+use cresset_hub::withdrawal::Class;
+use cresset_interop::misp::server::{Contribution, Creator, Revision, forget_deleted, is_misp_uuid, portable_uuid};
 use cresset_protocol::domain;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use data_encoding::HEXLOWER;
 
 use super::failures::FailureCounter;
@@ -128,7 +129,8 @@ fn record_ended_holds(connector: &Connector, state: &mut SyncState) -> Result<()
 
 fn waiting(version: u64, before: Option<&Entry>) -> Entry {
     let is_theirs = before.is_some_and(|before| before.is_theirs);
-    Entry { is_theirs, ..Entry::new(version, Outcome::Waiting, "") }
+    let may_return = before.is_some_and(|before| before.may_return);
+    Entry { is_theirs, may_return, ..Entry::new(version, Outcome::Waiting, "") }
 }
 
 /// Whether a version has not been processed yet. An event that was offered to the server is never published for it.
@@ -196,8 +198,14 @@ async fn process(
     }
     // Recorded first: after a crash in between, the next version would look like a change to somebody else's event.
     state.record(vec![(*event, Entry { is_theirs: true, ..waiting.clone() })])?;
+    let mut document = contribution.document;
+    if let Some(version) = returning_version(connector, event, waiting)?.filter(|next| *next > contribution.version) {
+        let mut revision = Revision::default();
+        revision.set_version(version);
+        document = revision.apply(&document).map_err(|_| ConnectorError::Unreadable("events/view"))?;
+    }
     // Without a Unix user, because a server cannot approve anything.
-    let published = connector.publisher.publish(None, contribution.document, PublishQuery::default()).await;
+    let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
     let ((outcome, detail), earlier) = match &published {
         Ok(report) => (resolution(report), report.objects.first().map(|object| object.earlier.as_slice())),
         Err(error) if error.kind == ErrorKind::Invalid => {
@@ -222,6 +230,9 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
         let owner = snapshot.roster.hub(&foreign.origin()).map(|hub| hub.country.to_string()).unwrap_or_default();
         return Ok(Some((Outcome::NotOurs, format!("the hub of {owner} shares it"))));
     }
+    if returning_version(connector, event, waiting)?.is_some() {
+        return Ok(None);
+    }
     // A version that was kept local is tried again: other rules may release it.
     if let Some(newest) = versions.last().filter(|known| known.version().0 >= waiting.version)
         && (newest.version().0 > waiting.version
@@ -239,6 +250,20 @@ fn settled(connector: &Connector, event: &ObjectUuid, waiting: &Entry) -> Result
         return Ok(Some((Outcome::NotOurs, "somebody else published it through this hub, and changes it".to_owned())));
     }
     Ok(None)
+}
+
+/// The lowest version under which an event that the connector withdrew is shared again: MISP publishes it with its old timestamp, and the
+/// next number is that of the tombstone. `None` if it was not withdrawn, or if an operator has since given a graver reason.
+fn returning_version(
+    connector: &Connector,
+    event: &ObjectUuid,
+    waiting: &Entry,
+) -> Result<Option<ObjectVersion>, ConnectorError> {
+    if !waiting.may_return || connector.events.withdrawals.class_of(event)? != Some(Class::Error) {
+        return Ok(None);
+    }
+    let newest = connector.publisher.known_versions(event)?.pop();
+    Ok(newest.map(|newest| ObjectVersion(newest.version().0.saturating_add(2))))
 }
 
 /// Who gets it, or why nobody does.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_gateway::body::BoundedBuffer;
-use cresset_interop::misp::server::{DocumentWriter, EventName, Fields, ServedEvent};
+use cresset_interop::misp::server::{DocumentWriter, Fields, ServedEvent};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::StoreError;
@@ -270,13 +270,13 @@ fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> E
 
 /// What the server may have of an event, to be compared with its copy.
 fn document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
-    let whole = reader.event(EventName::Uuid(event))?.and_then(|event| event.whole());
+    let whole = reader.for_push(&event)?.and_then(|event| event.whole());
     Ok(whole.map(|event| for_server(event).into_document()))
 }
 
 /// The same as text, rendered portion by portion.
 fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
-    Ok(reader.event(EventName::Uuid(event))?.and_then(|event| {
+    Ok(reader.for_push(&event)?.and_then(|event| {
         let mut text = BoundedBuffer::with_limit(OBJECT_BYTES_MAX as usize);
         let mut document = DocumentWriter::new(&mut text).ok()?;
         for portion in event.portions() {

@@ -183,6 +183,28 @@ impl Server {
         check_status("events/view", response).map(|_| true)
     }
 
+    /// Whether an event is unpublished and still has this timestamp. MISP also unpublishes an event whenever somebody edits it, but then
+    /// advances its timestamp.
+    pub(super) async fn is_unpublished(&self, uuid: &ObjectUuid, saved: u64) -> Result<bool, ConnectorError> {
+        #[derive(Deserialize)]
+        struct Found<'a> {
+            #[serde(borrow, rename = "Event")]
+            event: State<'a>,
+        }
+        #[derive(Deserialize)]
+        struct State<'a> {
+            #[serde(borrow, default)]
+            published: Option<&'a RawValue>,
+            #[serde(borrow, default)]
+            timestamp: Option<&'a RawValue>,
+        }
+        let Some(body) = self.event(uuid).await? else { return Ok(false) };
+        Ok(serde_json::from_slice(&body).is_ok_and(|Found { event }| {
+            let is_unpublished = event.published.is_some_and(|flag| flag.get() == "false");
+            (is_unpublished || number(event.published) == Some(0)) && number(event.timestamp) == Some(saved)
+        }))
+    }
+
     /// An event as the server has it, to be compared with what it should have.
     pub(super) async fn copy(&self, uuid: &ObjectUuid) -> Result<Option<RemoteCopy>, ConnectorError> {
         let Some(body) = self.event(uuid).await? else { return Ok(None) };

@@ -45,6 +45,12 @@ pub struct Entry {
     /// Sync progress; `None` keeps what is recorded already.
     #[n(5)]
     pub marks: Option<Marks>,
+    /// Whether it is unlisted because somebody edits it, so that it need not be downloaded again.
+    #[cbor(n(6), skip_if = "Not::not")]
+    pub is_edited: bool,
+    /// Whether the connector withdrew it, and so shares it again when the server does.
+    #[cbor(n(7), skip_if = "Not::not")]
+    pub may_return: bool,
 }
 
 /// Sync progress of an event that both sides have.
@@ -91,7 +97,16 @@ fn is_zero(count: &u32) -> bool {
 impl Entry {
     /// Without failures or marks.
     pub fn new(version: u64, outcome: Outcome, detail: impl Into<String>) -> Self {
-        Self { version, outcome, detail: detail.into(), is_theirs: false, failures: 0, marks: None }
+        Self {
+            version,
+            outcome,
+            detail: detail.into(),
+            is_theirs: false,
+            failures: 0,
+            marks: None,
+            is_edited: false,
+            may_return: false,
+        }
     }
 
     pub(super) fn marks(&self) -> Marks {
@@ -229,6 +244,25 @@ impl SyncState {
             }
         }
         self.save(&touched)
+    }
+
+    /// Removes the details of these events.
+    pub(super) fn clear_details(&mut self, events: &[ObjectUuid]) -> Result<(), StoreError> {
+        let mut touched = BTreeSet::new();
+        for event in events {
+            let entry = self.shards.get_mut(shard_of(event)).and_then(|shard| shard.get_mut(event));
+            if entry.is_some_and(|entry| !std::mem::take(&mut entry.detail).is_empty()) {
+                touched.insert(shard_of(event));
+            }
+        }
+        self.save(&touched)
+    }
+
+    /// Whether any version of an event was pushed, without loading the other shards.
+    pub(super) fn was_pushed(stored: &KeyValues, event: &ObjectUuid) -> Result<bool, StoreError> {
+        let shard = stored.get(&shard_name(shard_of(event)))?.unwrap_or_default();
+        let entries: Vec<(ObjectUuid, Entry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
+        Ok(entries.iter().any(|(uuid, entry)| uuid == event && entry.marks().was_pushed))
     }
 
     /// Details may quote a value, so they are encrypted. The rest is not: retractions depend on it even after the data keys are lost.

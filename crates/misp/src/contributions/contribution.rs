@@ -49,6 +49,9 @@ pub struct Contribution {
     /// The authors of the published version, for when the draft of the next one is deleted.
     #[n(11)]
     pub published_authors: Option<Vec<AccountId>>,
+    /// The withdrawn version after which the event was submitted anew. The document is no copy of that one, and outlives its erasure.
+    #[n(12)]
+    pub replaces: Option<ObjectVersion>,
 }
 
 /// The status of a contribution.

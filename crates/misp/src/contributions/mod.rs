@@ -9,6 +9,7 @@ mod lifecycle;
 mod lock;
 mod lookup;
 mod queue;
+mod removal;
 mod review;
 
 pub use contribution::{Contribution, ContributionError, Entry, Status};

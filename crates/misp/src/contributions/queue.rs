@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_gateway::storage::DocumentQueue;
+use cresset_interop::misp::server::annotation_events;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -49,6 +50,13 @@ impl ContributionQueue {
     /// The entries of all organisations for an event.
     pub fn about(&self, event: &ObjectUuid) -> Result<Vec<Entry>, ContributionError> {
         let all = (*event, ObjectUuid([0; 16]))..=(*event, ObjectUuid([u8::MAX; 16]));
+        self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
+    }
+
+    /// The entries among which the annotation events about an event are.
+    pub(crate) fn about_annotations(&self, event: &ObjectUuid) -> Result<Vec<Entry>, ContributionError> {
+        let (first, last) = annotation_events(Some(event)).into_inner();
+        let all = (first, ObjectUuid([0; 16]))..=(last, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
@@ -265,6 +273,7 @@ mod tests {
             authors: None,
             source_version: None,
             published_authors: None,
+            replaces: None,
         }
     }
 

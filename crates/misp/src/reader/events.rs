@@ -7,6 +7,7 @@ use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
 use cresset_hub::access::{Access, Action, Reader};
 use cresset_hub::sightings::Sightings;
+use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{PORTABLE_PREFIX_BYTES, is_annotation_event, portable_uuid};
 use cresset_policy::Surface;
@@ -16,6 +17,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::etags::EtagCache;
 use super::history::RetiredCache;
+use super::outlines::Outlines;
 use crate::contributions::Contributions;
 use crate::ids::NumericIds;
 use crate::local_tags::{LocalTags, OwnTags};
@@ -33,6 +35,8 @@ pub struct Events {
     pub(crate) clusters: PushedClusters,
     /// The versions that each account has pulled.
     pub(super) pulled: KeyValues,
+    pub(super) outlines: Outlines,
+    pub(crate) withdrawals: Arc<Withdrawals>,
     pub(super) retired: RetiredCache,
     pub(super) etags: EtagCache,
 }
@@ -50,7 +54,7 @@ pub struct EventReader<'a> {
 
 impl Events {
     pub(crate) fn new(context: &GatewayContext, contributions: Arc<Contributions>, local_tags: LocalTags) -> Self {
-        let GatewayContext { hub, access, sightings, accounts, storage, .. } = context.clone();
+        let GatewayContext { hub, access, sightings, accounts, storage, withdrawals, .. } = context.clone();
         Self {
             hub,
             access,
@@ -61,6 +65,8 @@ impl Events {
             ids: NumericIds::new(storage.ids()),
             clusters: PushedClusters::default(),
             pulled: storage.key_values("pulled/"),
+            outlines: Outlines::new(storage.key_values("outlines/")),
+            withdrawals,
             retired: RetiredCache::default(),
             etags: EtagCache::default(),
         }

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::access::{AccountId, Checkpoint, Grant, ObjectHandle, Visibility};
-use cresset_interop::misp::server::{EventName, History, ServedEvent, Shelf};
+use cresset_interop::misp::server::{EventName, History, Outline, ServedEvent, Shelf};
 use cresset_policy::Surface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 
-use super::{EventReader, EventView};
+use super::{EventReader, EventView, Events};
 use crate::organisations::host;
 
 /// Units of earlier versions that are replayed for one response, newest first: ten versions of the largest event, or thousands of a usual one.
@@ -79,35 +79,84 @@ impl EventReader<'_> {
         };
         let Some(uuid) = uuid.filter(|uuid| self.covers(uuid)) else { return Ok(None) };
         let mut versions = self.objects.versions(&uuid)?;
-        let Some(newest) = versions.pop().filter(|handle| !handle.is_withdrawn) else { return Ok(None) };
+        let Some(newest) = versions.last().cloned() else { return Ok(None) };
+        let (is_feed, fetched) = (self.objects.surface() == Surface::Feed, self.fetched(&uuid)?);
+        if newest.is_withdrawn {
+            if fetched.is_empty() {
+                return Ok(None);
+            }
+            // Tombstones of tags would repeat their names.
+            let (event, history) = (self.stand_in(&newest).into(), self.replay(&uuid, &versions, &[])?);
+            return Ok(Some(Pulled { event, has_groups: false, is_feed, history }));
+        }
+        versions.pop();
         let grant = match self.objects.visibility(&newest)? {
             Visibility::Visible(grant) => Some(grant),
             Visibility::Hidden if self.was_visible(&newest)? => None,
             Visibility::Hidden | Visibility::Unreadable => return Ok(None),
         };
-        let (is_feed, fetched) = (self.objects.surface() == Surface::Feed, self.fetched(&uuid)?);
-        let mut history = History::default();
-        for handle in replayed(&versions) {
-            let (version, earlier) = (handle.object.version, self.earlier(handle)?);
-            let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
-            history.add(version, fetched.contains(&version), portions.flatten());
-        }
+        let mut history = self.replay(&uuid, &versions, &fetched)?;
         let event = match grant {
             Some(_) => self.content(&newest)?,
             None => Some(self.stand_in(&newest).into()),
         };
         let Some(event) = event else { return Ok(None) };
-        let has_groups = grant.is_some_and(|grant| self.gets_groups(&newest, &grant));
+        let has_groups = grant.as_ref().is_some_and(|grant| self.gets_groups(&newest, grant));
         if !versions.is_empty() {
             history.add(newest.object.version, false, prepared(&event, has_groups, is_feed).flatten());
         }
         self.record_fetch(&newest.object, fetched);
+        if let Some(grant) = &grant {
+            self.record_outline(&newest, grant, || Outline::of(prepared(&event, has_groups, is_feed).flatten()));
+        }
         Ok(Some(Pulled { event, has_groups, is_feed, history }))
     }
 
-    /// An empty stand-in for an event that the account could see in an earlier version and cannot now.
-    pub(crate) fn tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
+    /// The visible part of an event that a connector is about to push. Records its outline.
+    pub(crate) fn for_push(&self, event: &ObjectUuid) -> Result<Option<EventView>, StoreError> {
         let Some(handle) = self.handle(event)? else { return Ok(None) };
+        let Some((grant, event)) = self.visibility(&handle)?.grant().zip(self.content(&handle)?) else {
+            return Ok(None);
+        };
+        self.record_outline(&handle, &grant, || Outline::of(prepared(&event, false, false).flatten()));
+        Ok(Some(event))
+    }
+
+    /// What the account could see in these versions. A withdrawal counts as an empty version after the withdrawn one.
+    fn replay(
+        &self,
+        event: &ObjectUuid,
+        versions: &[ObjectHandle],
+        fetched: &[ObjectVersion],
+    ) -> Result<History, StoreError> {
+        let (mut history, is_feed) = (History::default(), self.objects.surface() == Surface::Feed);
+        let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
+        let outlines = if has_withdrawn { self.outlines(event)? } else { Vec::new() };
+        let mut versions = replayed(versions).iter().peekable();
+        while let Some(handle) = versions.next() {
+            let version = handle.object.version;
+            if let Some((_, outline)) = outlines.iter().find(|(of, _)| handle.is_withdrawn && *of == version) {
+                history.add_outline(version, outline);
+            } else {
+                let earlier = self.earlier(handle)?;
+                let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
+                history.add(version, !handle.is_withdrawn && fetched.contains(&version), portions.flatten());
+            }
+            if handle.is_withdrawn && versions.peek().is_none_or(|next| !next.is_withdrawn) {
+                history.add(served_version(handle), false, std::iter::empty());
+            }
+        }
+        Ok(history)
+    }
+
+    /// An empty stand-in for an event that the account could see in an earlier version and cannot now, or has fetched before it was
+    /// withdrawn.
+    pub(crate) fn tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
+        let Some(handle) = self.handle(event)? else {
+            let is_held = self.covers(event) && self.has_fetched(event)?;
+            let withdrawn = if is_held { self.objects.versions(event)?.pop() } else { None };
+            return Ok(withdrawn.filter(|handle| handle.is_withdrawn).map(|handle| self.stand_in(&handle)));
+        };
         let is_retired =
             matches!(self.objects.visibility(&handle)?, Visibility::Hidden) && self.was_visible(&handle)?;
         Ok(is_retired.then(|| self.stand_in(&handle)))
@@ -144,7 +193,7 @@ impl EventReader<'_> {
     fn stand_in(&self, handle: &ObjectHandle) -> ServedEvent {
         let host = host(&self.events.hub);
         let context = Shelf { host: &host, creator: &host, published: handle.stored };
-        ServedEvent::retired(handle.object.uuid, handle.object.version, context)
+        ServedEvent::retired(handle.object.uuid, served_version(handle), context)
     }
 
     /// Whether the account can see a version before this one.
@@ -152,7 +201,10 @@ impl EventReader<'_> {
         let mut versions = self.objects.versions(&newest.object.uuid)?;
         versions.retain(|handle| handle.object.version < newest.object.version);
         for handle in replayed(&versions).iter().rev() {
-            if self.objects.superseded_grant(handle)?.is_some() {
+            // Nothing says who could see an erased version.
+            if self.objects.superseded_grant(handle)?.is_some()
+                || (handle.is_withdrawn && self.fetched(&handle.object.uuid)?.contains(&handle.object.version))
+            {
                 return Ok(true);
             }
         }
@@ -177,13 +229,9 @@ impl EventReader<'_> {
             && self.objects.is_from_group_member(handle, grant)
     }
 
-    fn fetched_key(&self, event: &ObjectUuid) -> String {
-        format!("{}/{}", self.account.id, event.hyphenated())
-    }
-
     /// The versions of an event that this account has fetched.
     fn fetched(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
-        let bytes = self.events.pulled.get(&self.fetched_key(event))?.unwrap_or_default();
+        let bytes = self.events.pulled.get(&fetched_key(&self.account.id, event))?.unwrap_or_default();
         Ok(bytes.as_chunks().0.iter().map(|version| ObjectVersion(u64::from_be_bytes(*version))).collect())
     }
 
@@ -194,11 +242,31 @@ impl EventReader<'_> {
         fetched.push(object.version);
         let kept = fetched.iter().skip(fetched.len().saturating_sub(FETCHED_MAX));
         let bytes: Vec<u8> = kept.flat_map(|version| version.0.to_be_bytes()).collect();
-        if let Err(error) = self.events.pulled.set(&self.fetched_key(&object.uuid), &bytes) {
+        if let Err(error) = self.events.pulled.set(&fetched_key(&self.account.id, &object.uuid), &bytes) {
             // A full disk must not stop reads.
             tracing::warn!(%error, "cannot record a pull: tags that are removed from this version will stay on the server");
         }
     }
+}
+
+impl Events {
+    /// The names of the accounts whose MISP server has pulled an event.
+    pub(crate) fn pulled_by(&self, event: &ObjectUuid) -> Result<Vec<String>, StoreError> {
+        let mut names = Vec::new();
+        for account in self.accounts.snapshot().all() {
+            names.extend(self.pulled.get(&fetched_key(&account.id, event))?.map(|_| account.name.clone()));
+        }
+        Ok(names)
+    }
+}
+
+fn fetched_key(account: &AccountId, event: &ObjectUuid) -> String {
+    format!("{account}/{}", event.hyphenated())
+}
+
+/// A server takes the tombstone of a withdrawn version only if that is newer.
+fn served_version(handle: &ObjectHandle) -> ObjectVersion {
+    ObjectVersion(handle.object.version.0.saturating_add(handle.is_withdrawn.into()))
 }
 
 /// The newest of these versions, up to [`REPLAYED_UNITS_MAX`].

@@ -9,6 +9,7 @@ mod etags;
 mod events;
 mod history;
 mod listing;
+mod outlines;
 mod published;
 mod query;
 mod sightings;

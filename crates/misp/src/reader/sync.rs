@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_hub::access::{Checkpoint, Grant, ObjectHandle, Query, Unavailable, UnitHistory};
+use cresset_hub::withdrawal::Class;
 use cresset_interop::misp::server::portable_uuid;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -76,15 +77,28 @@ impl EventReader<'_> {
         self.objects.changed_since(earlier)
     }
 
-    /// See [`Reader::unavailable`](cresset_hub::access::Reader::unavailable).
+    /// See [`Reader::unavailable`](cresset_hub::access::Reader::unavailable). An event that was withdrawn as an error or has expired is
+    /// often published again, so it counts as temporarily unavailable.
     pub(crate) fn unavailable(&self, event: &ObjectUuid) -> Result<Option<Unavailable>, StoreError> {
-        self.objects.unavailable(event)
+        let why = self.objects.unavailable(event)?;
+        if why != Some(Unavailable::Permanently) {
+            return Ok(why);
+        }
+        let may_return = match self.events.withdrawals.class_of(event)? {
+            Some(class) => class == Class::Error,
+            None => self.objects.versions(event)?.last().is_some_and(|newest| newest.has_expired(self.now())),
+        };
+        Ok(if may_return { Some(Unavailable::Temporarily) } else { why })
     }
 
     /// Includes hidden elements: for comparing with a server's copy, never to be served.
     pub(crate) fn known_elements(&self, event: &ObjectUuid) -> Result<KnownElements, StoreError> {
         let UnitHistory { units, tags, has_gaps } = self.objects.unit_history(event)?;
         let tags = tags.into_iter().map(|(owner, tag)| (portable_uuid(&owner), tag)).collect();
-        Ok(KnownElements { elements: units.iter().map(portable_uuid).collect(), tags, has_gaps })
+        let mut elements: BTreeSet<ObjectUuid> = units.iter().map(portable_uuid).collect();
+        if has_gaps {
+            self.outlines(event)?.iter().for_each(|(_, outline)| elements.extend(outline.uuids()));
+        }
+        Ok(KnownElements { elements, tags, has_gaps })
     }
 }

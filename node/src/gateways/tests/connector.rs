@@ -256,6 +256,7 @@ impl Bench {
             egress: server.egress(),
             pull: true,
             push: true,
+            withdraw: true,
             every: 1,
             organisations: Vec::new(),
         };

@@ -83,6 +83,11 @@ pub enum ClusterError {
 }
 
 impl CustomCluster {
+    /// All that it says, as JSON.
+    pub fn to_json(&self) -> String {
+        serde_json::json!([self.tag, self.galaxy, self.fields]).to_string()
+    }
+
     /// Reads one member of the list that a server pushes; `sender` is its creator if it names none. `is_lowered` says that the
     /// sender has lowered "connected communities" to "this community", as MISP does before it pushes.
     ///

@@ -15,11 +15,12 @@ use serde_json::{Value, json};
 use super::deleted::{TEMPLATE, nothing_said};
 use super::element::uuid_of;
 use super::for_server::unstamp_attributes;
+use super::outline::{Outline, Outlined};
 use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut};
 use crate::misp::portions::CONTENT;
 
 /// The lists of an object.
-const IN_OBJECT: [&str; 2] = ["Attribute", "ObjectReference"];
+pub(super) const IN_OBJECT: [&str; 2] = ["Attribute", "ObjectReference"];
 /// Distribution of a tombstone. Servers behind the reader may still be entitled to the element, and would delete it if they heard of this.
 const OWN_ORGANISATION: &str = "0";
 
@@ -72,6 +73,34 @@ impl History {
                 members(&portion.fields, list).for_each(|element| self.add_element(list, None, element, was_fetched));
             }
         }
+        self.note_removals(version);
+    }
+
+    /// Adds the next version by its outline, because its content is withdrawn. MISP completes an object that it has from its own copy.
+    pub fn add_outline(&mut self, version: ObjectVersion, outline: &Outline) {
+        self.versions += 1;
+        let mut object = None;
+        for Outlined { uuid, list, is_inner, timestamp } in outline.elements() {
+            let parent = object.filter(|_| is_inner);
+            object = parent.or(Some(uuid));
+            let before = self.elements.get(&uuid);
+            let element = Element {
+                list,
+                parent,
+                timestamp: before.map_or(timestamp, |before| timestamp.max(before.timestamp.saturating_add(1))),
+                // Whatever a later version says of it counts as a change.
+                content: Some(0),
+                seen_in: self.versions,
+                was_deleted: before.is_some_and(|before| before.was_deleted),
+                tags: Vec::new(),
+                template: None,
+            };
+            self.elements.insert(uuid, element);
+        }
+        self.note_removals(version);
+    }
+
+    fn note_removals(&mut self, version: ObjectVersion) {
         self.removed.clear();
         for (uuid, element) in self.elements.iter_mut().filter(|(_, element)| element.seen_in < self.versions) {
             if element.content.take().is_some() {
@@ -193,7 +222,7 @@ impl History {
     }
 }
 
-fn timestamp_of(element: &Fields) -> u64 {
+pub(super) fn timestamp_of(element: &Fields) -> u64 {
     element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok())).unwrap_or_default()
 }
 

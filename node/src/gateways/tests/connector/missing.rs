@@ -43,7 +43,8 @@ async fn an_attribute_that_was_deleted_there_says_nothing_in_the_next_version() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it_back() {
-    let bench = Bench::open(Kind::Server).await;
+    let mut bench = Bench::open(Kind::Server).await;
+    bench.connector = bench.reopen(ConnectorConfig { withdraw: false, ..bench.config.clone() });
     for number in [1, 2] {
         bench.list(number, 1_790_000_000, &with_attribute(number).to_string());
     }
@@ -68,6 +69,38 @@ async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it
     // What is published there again in the same version is no news for the others.
     bench.list(2, 1_790_000_000, &with_attribute(2).to_string());
     assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "unchanged".to_owned())].into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_deleted_or_unpublished_there_is_withdrawn_but_not_what_is_being_edited() {
+    let bench = Bench::open(Kind::Server).await;
+    let is_live = |number| {
+        let event = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
+        bench.alone.node.contributions.published(&event).unwrap().is_some()
+    };
+    (1..=4).for_each(|number| bench.list(number, 1_790_000_000, &with_attribute(number).to_string()));
+    assert_eq!(bench.exchange(Direction::Pull).await.len(), 4);
+    bench.unlist(1, true);
+    // MISP advances the timestamp with an edit, and not when somebody unpublishes.
+    for (number, saved) in [(2, 1_790_000_000), (3, 1_790_000_009)] {
+        bench.list(number, saved, &with_attribute(number).to_string().replace("true", "false"));
+        bench.unlist(number, false);
+    }
+    let expected = [(1, "withdrawn"), (2, "withdrawn"), (3, "unlisted")];
+    assert_eq!(bench.exchange(Direction::Pull).await, expected.map(|(at, outcome)| (uuid(at), outcome.into())).into());
+    assert_eq!([1, 2, 3, 4].map(is_live), [false, false, true, true]);
+    bench.content().viewed.clear();
+    assert!(bench.exchange(Direction::Pull).await.is_empty() && bench.content().viewed.is_empty());
+
+    bench.list(2, 1_790_000_000, &with_attribute(2).to_string());
+    assert_eq!(bench.exchange(Direction::Pull).await, [(uuid(2), "published".to_owned())].into());
+    assert!(bench.out(2).contains("secret"));
+
+    // A key that has lost its access sees nothing any more.
+    [2, 3, 4].into_iter().for_each(|number| bench.unlist(number, true));
+    assert!(bench.exchange(Direction::Pull).await.values().eq(["deleted"; 3]));
+    assert_eq!([2, 3, 4].map(is_live), [true; 3]);
+    assert!(bench.connector.status().unwrap().events[0].detail.contains("check the key"));
 }
 
 /// It was a mistake, and is TLP:RED now.

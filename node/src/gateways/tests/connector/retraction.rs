@@ -1,5 +1,7 @@
 //! What a server was given and may not have any more.
 
+use cresset_hub::withdrawal::{Class, Order};
+
 use super::*;
 use crate::control::policy::AdoptRequest;
 
@@ -59,6 +61,34 @@ async fn what_a_later_version_marks_more_strictly_leaves_the_server() {
     bench.publish(&labelled(1_790_000_019, "tlp:amber", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
     assert!(bench.held()["Event"]["Attribute"][1]["deleted"] == false && bench.held().to_string().contains("secret1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_is_emptied_there_and_personal_data_is_deleted() {
+    let bench = Bench::open(Kind::Server).await;
+    bench.content().deletes = true;
+    let (services, event) = (&bench.alone.node.services, ObjectUuid::parse_hyphenated(&uuid(1)).unwrap());
+    let withdraw = |class| {
+        let order = Order { uuid: event, class, reason: "a test".into(), by: "user 1".into() };
+        tokio::task::block_in_place(|| services.withdrawals.withdraw(&order)).unwrap();
+    };
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    withdraw(Class::Error);
+    assert_eq!(bench.push().await, "taken-back");
+    assert!(!bench.held().to_string().contains("secret"));
+    bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:green", "tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.held().to_string().contains("secret1"));
+
+    // The versions with the second attribute are gone before the server hears of the one without it.
+    bench.erase();
+    bench.publish(&labelled(1_790_000_019, "tlp:green", &["tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.held().to_string().contains("secret0") && !bench.held().to_string().contains("secret1"));
+    withdraw(Class::PersonalData);
+    assert_eq!(bench.push().await, "taken-back");
+    assert!(bench.content().events.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

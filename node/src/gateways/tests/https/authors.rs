@@ -106,7 +106,7 @@ async fn searches_and_sightings_include_the_drafts_of_the_own_organisation() {
 
     // A draft of the next version takes the place of the published one, unless that is asked for.
     bench.done(&author, &format!("/events/publish/{LAYERED}"), Value::Null).await;
-    bench.done(&author, &format!("/events/unpublish/{LAYERED}"), Value::Null).await;
+    bench.done(&author, &format!("/events/edit/{LAYERED}"), json!({})).await;
     for asked in [json!({}), json!({ "published": 1 }), json!({ "published": 0 }), json!({ "returnFormat": "text" })] {
         assert_eq!(finds(&author, "attributes", asked.clone()).await, 1, "{asked}");
     }

@@ -173,16 +173,14 @@ async fn an_event_goes_from_draft_to_draft_and_others_see_what_is_published() {
     assert_eq!(values(&bench.view(&reader).await.unwrap()).len(), 2);
     let deleted = bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
     assert!(deleted["message"].as_str().unwrap().contains("What is out stays out"), "{deleted}");
-    let (status, refused) = bench.call(&writer, "POST", &format!("/events/delete/{DRAFT}"), Value::Null).await;
-    assert_eq!(status, StatusCode::FORBIDDEN, "{refused}");
     let third =
         bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Third", "published": true })).await;
     assert_eq!((&third["Event"]["published"], &third["Event"]["info"]), (&json!(true), &json!("Third")));
     assert_eq!(bench.view(&reader).await.unwrap()["info"], "Third");
     let unpublished = bench.done(&writer, &format!("/events/unpublish/{DRAFT}"), Value::Null).await;
-    assert!(unpublished["message"].as_str().unwrap().contains("What is out stays out"), "{unpublished}");
+    assert!(unpublished["message"].as_str().unwrap().contains("Every hub stops serving it"), "{unpublished}");
     assert_eq!(bench.view(&writer).await.unwrap()["published"], false);
-    assert_eq!(bench.view(&reader).await.unwrap()["published"], true);
+    assert!(bench.view(&reader).await.is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]

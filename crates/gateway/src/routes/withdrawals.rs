@@ -1,0 +1,98 @@
+//! An account withdraws an object that its organisation published, whatever the format.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use cresset_hub::withdrawal::{Order, class_name, parse_class};
+use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use utoipa::ToSchema;
+
+use super::BuiltIn;
+use crate::caller::Caller;
+use crate::error::HttpError;
+use crate::limits::pad_latency;
+
+const REQUEST_BYTES_MAX: usize = 16 << 10;
+
+/// What to withdraw, and why.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewWithdrawal {
+    /// UUID of the object. All its versions are withdrawn.
+    uuid: String,
+    /// `error` (holders keep a hidden copy), `personal-data` or `source-protection` (they destroy it), or `legal-order` (they review it).
+    class: String,
+    /// Recorded for good, for this hub's auditors: do not repeat personal data in it.
+    reason: String,
+}
+
+/// A withdrawal that is in the log.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Withdrawal {
+    /// UUID of the object.
+    uuid: String,
+    /// The class.
+    class: &'static str,
+    /// Versions that are withdrawn.
+    versions: usize,
+    /// Country and domain of the hubs that had one.
+    hubs: Vec<String>,
+    /// Whether it is signed. Otherwise other hubs learn of it as soon as this hub can sign again.
+    signed: bool,
+}
+
+/// Withdraws an object of the caller's organisation: every hub stops serving it.
+#[utoipa::path(
+    post, path = "/withdrawals", tag = "Withdrawals", request_body = NewWithdrawal,
+    responses((status = 200, description = "It is withdrawn. Repeating the request changes nothing.", body = Withdrawal))
+)]
+pub(super) async fn add(
+    State(state): State<Arc<BuiltIn>>,
+    caller: Caller,
+    body: Body,
+) -> Result<Json<Withdrawal>, HttpError> {
+    let started = Instant::now();
+    if !caller.may_write() {
+        return Err(HttpError::forbidden("This account reads. The hub's operator can let it contribute or publish."));
+    }
+    let body = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await;
+    let body = body.map_err(|_| HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "The request is too long."))?;
+    let NewWithdrawal { uuid, class, reason } = serde_json::from_slice(&body)
+        .map_err(|error| HttpError::bad_request(format!("Send `uuid`, `class` and `reason` as JSON: {error}.")))?;
+    let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
+    let class = parse_class(&class).map_err(HttpError::bad_request)?;
+    let order = Order { uuid, class, reason, by: format!("account {}", caller.id) };
+    let permit = state.access.permit().await.map_err(|error| HttpError::internal(&error))?;
+    let withdraw = move || {
+        let mut is_owner = state.submissions.owner(&order.uuid)? == Some(caller.organisation.uuid);
+        for gateway in &state.gateways {
+            is_owner = is_owner || gateway.may_withdraw(&caller, &order.uuid)?;
+        }
+        drop(permit);
+        if !is_owner {
+            return Ok(None);
+        }
+        let withdrawn = state.withdrawals.withdraw(&order)?;
+        let hubs = withdrawn.hubs.iter().filter_map(|hub| state.hub.name_of(hub)).collect();
+        let (uuid, class) = (order.uuid.hyphenated(), class_name(order.class));
+        Ok::<_, HttpError>(Some(Withdrawal {
+            uuid,
+            class,
+            versions: withdrawn.versions,
+            hubs,
+            signed: withdrawn.is_signed,
+        }))
+    };
+    let withdrawal = tokio::task::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))??;
+    let Some(withdrawal) = withdrawal else {
+        // The same for an object that is absent, hidden or somebody else's.
+        pad_latency(started).await;
+        return Err(HttpError::new(StatusCode::NOT_FOUND, "Your organisation has published no such object here."));
+    };
+    Ok(Json(withdrawal))
+}

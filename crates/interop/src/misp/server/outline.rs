@@ -1,0 +1,77 @@
+//! What a MISP server has to be told in order to delete an event's elements, kept for when the event itself is destroyed.
+
+use cresset_protocol::ids::ObjectUuid;
+
+use super::element::uuid_of;
+use super::history::{IN_OBJECT, timestamp_of};
+use super::{DELETABLE, Fields, ServedEvent, members};
+
+/// The lists that elements can be in, by the number that is stored.
+const LISTS: [&str; 4] = ["Attribute", "Object", "EventReport", "ObjectReference"];
+/// Added to that number for an element inside the object before it.
+const INNER: u8 = 0x80;
+/// One element: the number of its list, its UUID and its timestamp.
+const ELEMENT_BYTES: usize = 1 + 16 + 8;
+
+/// The kind, UUID and timestamp of each element of an event, and none of its content.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outline(Vec<u8>);
+
+/// One element of an [`Outline`].
+pub(super) struct Outlined {
+    pub(super) uuid: ObjectUuid,
+    pub(super) list: &'static str,
+    pub(super) is_inner: bool,
+    pub(super) timestamp: u64,
+}
+
+impl Outline {
+    /// The outline of an event whose portions are [prepared for a server](ServedEvent::prepare_for_server).
+    pub fn of(portions: impl Iterator<Item = ServedEvent>) -> Self {
+        let mut outline = Self::default();
+        for portion in portions {
+            for list in DELETABLE {
+                for element in members(&portion.fields, list).filter(|element| uuid_of(element).is_some()) {
+                    outline.push(list, 0, element);
+                    for inner in IN_OBJECT.into_iter().filter(|_| list == "Object") {
+                        members(element, inner).for_each(|element| outline.push(inner, INNER, element));
+                    }
+                }
+            }
+        }
+        outline
+    }
+
+    /// Reads what [`Self::as_bytes`] gave.
+    pub fn from_bytes(bytes: Vec<u8>) -> Self {
+        Self(bytes)
+    }
+
+    /// Its stored form.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// The UUIDs of its elements.
+    pub fn uuids(&self) -> impl Iterator<Item = ObjectUuid> {
+        self.elements().map(|element| element.uuid)
+    }
+
+    fn push(&mut self, list: &str, level: u8, element: &Fields) {
+        let number = (0u8..).zip(LISTS).find(|(_, known)| *known == list);
+        if let Some((uuid, (number, _))) = uuid_of(element).zip(number) {
+            self.0.extend([number | level].into_iter().chain(uuid.0).chain(timestamp_of(element).to_be_bytes()));
+        }
+    }
+
+    pub(super) fn elements(&self) -> impl Iterator<Item = Outlined> {
+        self.0.as_chunks::<ELEMENT_BYTES>().0.iter().filter_map(|[number, rest @ ..]| {
+            Some(Outlined {
+                uuid: ObjectUuid(*rest.first_chunk()?),
+                list: LISTS.get(usize::from(number & !INNER))?,
+                is_inner: number & INNER != 0,
+                timestamp: u64::from_be_bytes(*rest.last_chunk()?),
+            })
+        })
+    }
+}

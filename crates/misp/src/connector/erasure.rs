@@ -1,0 +1,57 @@
+//! A connector's part in withdrawals and erasures: it tells its server at once, and forgets what it noted about destroyed events.
+
+use std::sync::Arc;
+
+use cresset_hub::access::Removal;
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{Item, Needle, Recipient, Visit};
+use cresset_protocol::ids::ObjectUuid;
+
+use super::{Connector, SyncState};
+
+impl Connector {
+    /// Follows the change feed until it is dropped.
+    pub(super) async fn follow(self: Arc<Self>) {
+        let handle = |removals: &[Removal]| {
+            let erased = removals.iter().filter(|removal| removal.is_erased && removal.live_since.is_none());
+            self.clear_details(&erased.map(|removal| removal.uuid).collect::<Vec<_>>())?;
+            self.removed.notify_one();
+            Ok(())
+        };
+        self.follower.removals(handle).await;
+    }
+
+    /// Visits the events whose details quote a value.
+    pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        // Read from the store: a run locks the copy in memory.
+        let (state, mut chosen) = (SyncState::open(self.stored.clone(), &self.config.id)?, Vec::new());
+        for (event, _) in state.entries().filter(|(_, entry)| needle.is_in(&entry.detail)) {
+            chosen.extend(visit(Item::new("status of connector", &self.config.name, Some(event)))?.then_some(*event));
+        }
+        self.clear_details(&chosen)
+    }
+
+    /// Its server, if an event was pushed to that.
+    pub(crate) fn as_recipient(&self, event: &ObjectUuid) -> Result<Option<Recipient>, ServiceError> {
+        let recipient = || Recipient { name: self.config.name.clone(), how: "pushed".to_owned() };
+        Ok(SyncState::was_pushed(&self.stored, event)?.then(recipient))
+    }
+
+    fn clear_details(&self, events: &[ObjectUuid]) -> Result<(), ServiceError> {
+        if events.is_empty() {
+            return Ok(());
+        }
+        let mut guard = self.state.try_lock().map_err(|_| {
+            ServiceError::not_yet(format!("`{}` is synchronising", self.config.name)).hint("try again in a moment")
+        })?;
+        self.open_state(&mut guard)?.clear_details(events)?;
+        let uuids: Vec<String> = events.iter().map(ObjectUuid::hyphenated).collect();
+        for event in self.last.lock().iter_mut().flat_map(|run| &mut run.events) {
+            if uuids.contains(&event.uuid) {
+                event.detail.clear();
+            }
+        }
+        drop(guard);
+        Ok(self.storage.purge()?)
+    }
+}

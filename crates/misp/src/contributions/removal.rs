@@ -1,0 +1,68 @@
+//! What withdrawal and erasure mean for contributions.
+
+use cresset_hub::access::Removal;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+
+use super::{Contribution, ContributionError, Contributions, Entry, Status};
+
+impl Contributions {
+    /// Whether an entry's organisation has published its event, and that is not withdrawn.
+    pub(crate) fn is_live(&self, entry: &Entry) -> Result<bool, ContributionError> {
+        let newest = self.publisher.known_versions(&entry.contribution.event)?.pop();
+        Ok(entry.contribution.published.is_some() && newest.is_some_and(|newest| newest.is_live_local()))
+    }
+
+    /// The newest version of an entry's event, if its organisation has published it and it is withdrawn.
+    pub(crate) fn withdrawn_version(&self, entry: &Entry) -> Result<Option<ObjectVersion>, ContributionError> {
+        let Contribution { event, organisation, published, .. } = &entry.contribution;
+        let newest = self.publisher.known_versions(event)?.pop().filter(|newest| !newest.is_live_local());
+        let is_theirs = newest.is_some() && published.is_some() && !self.is_of_others(event, organisation)?;
+        Ok(newest.filter(|_| is_theirs).map(|newest| newest.version()))
+    }
+
+    /// Destroys the document and title of an entry, and cancels its hold. A published event keeps its owner. Hold the event's lock.
+    pub(crate) fn discard(&self, entry: &Entry) -> Result<(), ContributionError> {
+        let open = &entry.contribution;
+        if open.state == Status::OnHold {
+            self.cancel_hold(open)?;
+        }
+        let Some(version) = open.published else { return self.queue.remove(entry).map(drop) };
+        let authors = open.published_authors.clone().or_else(|| open.authors.clone());
+        let closed = Contribution { version, title: String::new(), authors, source_version: None, ..open.clone() };
+        self.queue.close(closed).map(drop)
+    }
+
+    /// Discards the drafts and titles that are copies of a removed version. Returns the entries as they were.
+    pub(crate) fn discard_copies(&self, removal: &Removal) -> Result<Vec<Entry>, ServiceError> {
+        let is_copy = |Entry { contribution: one, .. }: &Entry| {
+            // What was saved after the live version arrived is based on that one.
+            let is_older = removal.live_since.is_none_or(|live| one.since <= live);
+            match one.published {
+                Some(published) if one.state == Status::Published => {
+                    published <= removal.version && !one.title.is_empty()
+                }
+                Some(published) => is_older && published <= removal.version && one.replaces < Some(published),
+                // A MISP server has pushed back what it got from elsewhere.
+                None => one.version <= removal.version,
+            }
+        };
+        self.discard_where(&removal.uuid, is_copy)
+    }
+
+    /// Discards those entries of an event that `is_chosen` accepts, and returns them.
+    pub(crate) fn discard_where(
+        &self,
+        event: &ObjectUuid,
+        is_chosen: impl Fn(&Entry) -> bool,
+    ) -> Result<Vec<Entry>, ServiceError> {
+        if !self.queue.about(event)?.iter().any(&is_chosen) {
+            return Ok(Vec::new());
+        }
+        let _lock = self.try_lock(*event).ok_or_else(|| ServiceError::not_yet("somebody is changing this event"))?;
+        let mut entries = self.queue.about(event)?;
+        entries.retain(is_chosen);
+        entries.iter().try_for_each(|entry| self.discard(entry))?;
+        Ok(entries)
+    }
+}

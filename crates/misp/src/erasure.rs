@@ -1,0 +1,95 @@
+//! Removes what this gateway keeps of an event once that is destroyed, and finds a data subject's value in the same places.
+
+use std::collections::BTreeSet;
+
+use cresset_gateway::storage::Storage;
+use cresset_hub::access::Removal;
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{Item, Needle, Visit};
+use cresset_hub::withdrawal::{Class, Order, Selection};
+use cresset_interop::misp::server::annotation_event_uuid;
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::contributions::Entry;
+use crate::local_tags::LocalTagsError;
+use crate::reader::Events;
+
+/// Handles a part of the change feed.
+pub(crate) fn clear(events: &Events, storage: &Storage, removals: &[Removal]) -> Result<(), ServiceError> {
+    let mut gone = BTreeSet::new();
+    for removal in removals {
+        let class = events.withdrawals.class_of(&removal.uuid)?;
+        // The draft of a next version would go on serving the content until the erasure.
+        let is_doomed = matches!(class, Some(Class::PersonalData | Class::SourceProtection))
+            && removal.origin == events.hub.id()
+            && events.withdrawals.legal_hold(&removal.uuid)?.is_none();
+        if removal.is_erased || is_doomed {
+            for entry in events.contributions.discard_copies(removal)? {
+                events.clusters.forget_all(&entry.contribution.organisation);
+            }
+        }
+        if removal.is_erased && removal.live_since.is_none() && gone.insert(removal.uuid) {
+            class.map_or(Ok(()), |class| withdraw_annotations(events, &removal.uuid, class))?;
+        }
+    }
+    events.local_tags.remove_events(&gone).map_err(not_saved)?;
+    if removals.iter().any(|removal| removal.is_erased) {
+        storage.purge()?;
+    }
+    Ok(())
+}
+
+/// Notes and proposals of this hub's accounts are objects of their own, and quote the event that they are about.
+fn withdraw_annotations(events: &Events, event: &ObjectUuid, class: Class) -> Result<(), ServiceError> {
+    let (contributions, hub) = (&events.contributions, ObjectUuid(events.hub.id().0));
+    for entry in contributions.queue.about_annotations(event)? {
+        let uuid = entry.contribution.event;
+        if uuid != annotation_event_uuid(event, &hub, &entry.contribution.organisation)
+            || events.withdrawals.legal_hold(&uuid)?.is_some()
+        {
+            continue;
+        }
+        if entry.contribution.published.is_some()
+            && contributions.is_taken(&uuid)?
+            && !contributions.is_of_others(&uuid, &entry.contribution.organisation)?
+        {
+            let reason = format!("it annotates {}, which was destroyed", event.hyphenated());
+            events.withdrawals.withdraw(&Order { uuid, class, reason, by: "erasure".to_owned() })?;
+            events.withdrawals.confirm(Selection::Object(uuid))?;
+        }
+        contributions.discard_where(&uuid, |_| true)?;
+    }
+    Ok(())
+}
+
+/// Visits the drafts, local tags and pushed clusters that have a value.
+pub(crate) fn search(events: &Events, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+    let contributions = &events.contributions;
+    for entry in contributions.queue.list(|_| true)? {
+        let Entry { number, contribution } = &entry;
+        let is_found = needle.is_in(&contribution.title)
+            || (contribution.bytes > 0
+                && contributions.queue.document(&entry)?.is_some_and(|document| needle.is_in_document(&document)));
+        if is_found && visit(Item::new("contribution", number.0, Some(&contribution.event)))? {
+            contributions.discard_where(&contribution.event, |current| current.number == *number)?;
+        }
+    }
+    for (organisation, event, tag) in events.local_tags.all().into_iter().filter(|(.., tag)| needle.is_in(tag)) {
+        if visit(Item::new("local tag of organisation", organisation.hyphenated(), Some(&event)))? {
+            events.local_tags.remove(organisation, event, &tag).map_err(not_saved)?;
+        }
+    }
+    for organisation in events.clusters.holders(|cluster| needle.is_in_document(cluster.to_json().as_bytes())) {
+        if visit(Item::new("pushed cluster of organisation", organisation.hyphenated(), None))? {
+            events.clusters.forget_all(&organisation);
+        }
+    }
+    Ok(())
+}
+
+fn not_saved(error: LocalTagsError) -> ServiceError {
+    ServiceError::internal(error.to_string())
+}
+
+#[cfg(test)]
+mod tests;

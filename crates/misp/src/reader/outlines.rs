@@ -1,0 +1,99 @@
+//! Remembers which elements each MISP server was given, so that it can be told to delete them after their event is destroyed.
+//!
+//! Rows hold UUIDs and timestamps only. Accounts that saw the same of a version share one outline.
+
+use std::collections::BTreeSet;
+
+use cresset_gateway::storage::KeyValues;
+use cresset_hub::access::{Grant, ObjectHandle};
+use cresset_interop::misp::server::Outline;
+use cresset_policy::Surface;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+
+use super::EventReader;
+
+/// A version, and a digest of what was shown of it.
+type Held = (u64, u64);
+
+/// `EVENT/account/ACCOUNT` lists the copies that an account may hold, and `EVENT/copy/VERSION-DIGEST` is the outline of one.
+pub(super) struct Outlines {
+    stored: KeyValues,
+    /// Held while outlines are added or removed.
+    writing: parking_lot::Mutex<()>,
+}
+
+impl Outlines {
+    pub(super) fn new(stored: KeyValues) -> Self {
+        Self { stored, writing: parking_lot::Mutex::default() }
+    }
+
+    fn copies(&self, row: &str) -> Result<Vec<Held>, StoreError> {
+        let bytes = self.stored.get(row)?.unwrap_or_default();
+        let pairs = bytes.as_chunks::<8>().0.as_chunks::<2>().0.iter();
+        Ok(pairs.map(|[version, digest]| (u64::from_be_bytes(*version), u64::from_be_bytes(*digest))).collect())
+    }
+
+    /// Removes those of an event's outlines that no account holds any more.
+    fn release(&self, event: &ObjectUuid, mut unused: BTreeSet<Held>) -> Result<(), StoreError> {
+        let accounts = format!("{}/account/", event.hyphenated());
+        for account in self.stored.names(&accounts)? {
+            for copy in self.copies(&format!("{accounts}{account}"))? {
+                unused.remove(&copy);
+            }
+        }
+        self.stored.apply(unused.iter().map(|copy| (copy_row(event, copy), None)))
+    }
+}
+
+fn copy_row(event: &ObjectUuid, (version, digest): &Held) -> String {
+    format!("{}/copy/{version}-{digest:x}", event.hyphenated())
+}
+
+impl EventReader<'_> {
+    /// Records that the account's server gets this version. `outline` is called only if nobody got the same before.
+    pub(super) fn record_outline(&self, handle: &ObjectHandle, grant: &Grant, outline: impl FnOnce() -> Outline) {
+        // A feed leaves out deleted elements.
+        let copy = (handle.object.version.0, grant.digest() ^ u64::from(self.objects.surface() == Surface::Feed));
+        if let Err(error) = self.add_copy(&handle.object.uuid, copy, outline) {
+            // A full disk must not stop reads.
+            tracing::warn!(%error, "cannot record what a MISP server got: it may keep elements of a destroyed event");
+        }
+    }
+
+    fn add_copy(&self, event: &ObjectUuid, copy: Held, outline: impl FnOnce() -> Outline) -> Result<(), StoreError> {
+        let (outlines, row) = (&self.events.outlines, self.account_row(event));
+        if outlines.copies(&row)?.contains(&copy) {
+            return Ok(());
+        }
+        let new = outlines.stored.get(&copy_row(event, &copy))?.is_none().then(outline);
+        let versions = self.objects.versions(event)?;
+        // A new version comes with tombstones for earlier ones. Those of a withdrawn version have no other source, if that pull fails.
+        let is_needed = |(version, _): &Held| {
+            *version == copy.0 || versions.iter().any(|one| one.is_withdrawn && one.object.version.0 == *version)
+        };
+        let _writing = outlines.writing.lock();
+        new.map_or(Ok(()), |outline| outlines.stored.set(&copy_row(event, &copy), outline.as_bytes()))?;
+        let (kept, unused): (BTreeSet<Held>, _) = outlines.copies(&row)?.into_iter().chain([copy]).partition(is_needed);
+        let numbers = kept.into_iter().flat_map(|(version, digest)| [version, digest]);
+        outlines.stored.set(&row, &numbers.flat_map(u64::to_be_bytes).collect::<Vec<u8>>())?;
+        if unused.is_empty() { Ok(()) } else { outlines.release(event, unused) }
+    }
+
+    /// The outlines of what the account's server got of an event, by version.
+    pub(super) fn outlines(&self, event: &ObjectUuid) -> Result<Vec<(ObjectVersion, Outline)>, StoreError> {
+        let (outlines, mut found) = (&self.events.outlines, Vec::<(ObjectVersion, Vec<u8>)>::new());
+        for copy in outlines.copies(&self.account_row(event))? {
+            let Some(bytes) = outlines.stored.get(&copy_row(event, &copy))? else { continue };
+            match found.last_mut().filter(|(version, _)| version.0 == copy.0) {
+                Some((_, same_version)) => same_version.extend(bytes),
+                None => found.push((ObjectVersion(copy.0), bytes)),
+            }
+        }
+        Ok(found.into_iter().map(|(version, bytes)| (version, Outline::from_bytes(bytes))).collect())
+    }
+
+    fn account_row(&self, event: &ObjectUuid) -> String {
+        format!("{}/account/{}", event.hyphenated(), self.account.id)
+    }
+}
