@@ -41,6 +41,7 @@ mod run;
 mod search;
 mod signer;
 mod static_log;
+mod subject;
 mod taxii;
 mod version;
 mod withdraw;
@@ -185,6 +186,9 @@ pub(crate) enum Command {
     /// Stop or resume all sharing (emergency stop).
     #[command(subcommand)]
     Release(ReleaseCommand),
+    /// Find, erase or correct a person's data, and list who received it.
+    #[command(subcommand)]
+    Subject(subject::SubjectCommand),
     /// Summarise what a hub received from you, for example after a breach.
     Impact(ImpactArguments),
     /// Show or set the emergency contacts of the hubs.
@@ -275,6 +279,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Peers => query::peers(&client(config)?, output),
         Command::Peer(command) => orders::peer(&client(config)?, command, output),
         Command::Release(command) => orders::release(&client(config)?, command, output),
+        Command::Subject(command) => subject::run(&client(config)?, command, output),
         Command::Impact(arguments) => impact::run(&client(config)?, arguments, output),
         Command::Contacts(arguments) => contacts::run(&client(config)?, arguments, output),
         Command::Leave(arguments) => leaving::run(&client(config)?, arguments, output),

@@ -53,6 +53,12 @@ pub(crate) struct PublishArguments {
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
     pub(crate) hold: Option<u64>,
+    /// Every holder destroys it at this time (2027-06-30, 2027-06-30T12:00:00Z), and so does this hub.
+    #[arg(long, value_name = "TIME", conflicts_with = "plan")]
+    pub(crate) destroy_by: Option<String>,
+    /// The same after a period (90d, 12h), or by a retention class of the configuration.
+    #[arg(long, value_name = "CLASS", conflicts_with = "plan")]
+    pub(crate) retention: Option<String>,
     /// Send only if the result still matches this plan file.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
     pub(crate) plan: Option<PathBuf>,
@@ -252,6 +258,8 @@ impl Sender<'_> {
             .with("only", Some(arguments.only))
             .with("label", arguments.label.as_ref())
             .with("distribution", arguments.distribution.as_ref())
+            .with("destroy_by", arguments.destroy_by.as_ref())
+            .with("retention", arguments.retention.as_ref())
             .with("lane", Some(lane))
             .with("dry_run", Some(dry_run))
     }
@@ -268,6 +276,8 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
             ("--distribution", &arguments.distribution),
             ("--group", &arguments.group),
             ("--to", &arguments.to),
+            ("--destroy-by", &arguments.destroy_by),
+            ("--retention", &arguments.retention),
         ];
         let given = given.into_iter().filter(|(option, _)| !suggested.contains(option));
         words.extend(given.filter_map(|(option, value)| Some(format!("{option} {}", quoted(value.as_ref()?)))));

@@ -162,6 +162,9 @@ async fn live(
     }
     let evicting = gateways.context.access.clone().evict_removed();
     servers.spawn(stop.clone().run_until_cancelled_owned(evicting).map(|_| Ok(())));
+    let discarding =
+        gateways.context.submissions.clone().discard_erased(gateways.context.access.follower("submissions"));
+    servers.spawn(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));
     for gateway in gateways.all() {
         servers.spawn(gateway.run(stop.clone()).map(Ok));
     }

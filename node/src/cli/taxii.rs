@@ -35,7 +35,8 @@ pub(crate) fn run(client: &Client, command: &TaxiiCommand, output: Output) -> Ou
         }
         TaxiiCommand::Poll { name, from_start } => {
             let (path, query) = (format!("/v1/taxii/{}/poll", percent_encode(name)), Query::default());
-            let source: SourceStatus = block_on(client.post(&path, query.with("from_start", Some(from_start)), Vec::new()))?;
+            let source: SourceStatus =
+                block_on(client.post(&path, query.with("from_start", Some(from_start)), Vec::new()))?;
             output.print(&source, text);
             Ok(if source.state.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }

@@ -29,6 +29,7 @@ pub(crate) mod roster;
 pub(crate) mod search;
 pub(crate) mod socket;
 pub(crate) mod status;
+pub(crate) mod subject;
 mod taxii;
 #[cfg(test)]
 mod tests;
@@ -308,6 +309,7 @@ impl Control {
             .merge(plans::routes(self.plans.clone()))
             .merge(renewal::routes(self.renewal.clone()))
             .merge(search::routes(self.search.clone()))
+            .merge(subject::routes(subject::SubjectRequests::new(gateways, self.orders.clone())))
             .merge(accounts::routes(Arc::new(admin)))
             .merge(taxii::routes(gateways.taxii.clone()))
             .merge(connectors::routes(gateways.misp.clone()))

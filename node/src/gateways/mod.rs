@@ -15,6 +15,7 @@ use cresset_gateway::oidc::TokenVerifier;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_gateway::{Gateway, GatewayContext};
 use cresset_hub::startup::Services;
+use cresset_hub::subject::GatewayData;
 use cresset_intelmq::IntelMqGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_misp::contributions::Contributions;
@@ -63,7 +64,18 @@ impl Gateways {
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {
-        vec![self.misp.clone(), self.taxii.clone(), self.csaf.clone(), self.intelmq.clone(), Arc::new(FeedsGateway::new(&self.context))]
+        vec![
+            self.misp.clone(),
+            self.taxii.clone(),
+            self.csaf.clone(),
+            self.intelmq.clone(),
+            Arc::new(FeedsGateway::new(&self.context)),
+        ]
+    }
+
+    /// Those that keep content beside the stored objects, or know who got one.
+    pub(crate) fn data(&self) -> Vec<Arc<dyn GatewayData>> {
+        vec![self.misp.clone(), self.context.submissions.clone()]
     }
 
     /// Everything that the HTTPS listener serves.

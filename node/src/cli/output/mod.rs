@@ -11,6 +11,7 @@ pub(crate) mod publish;
 mod quality;
 pub(crate) mod review;
 pub(crate) mod search;
+pub(crate) mod subject;
 pub(crate) mod table;
 pub(crate) mod views;
 pub(crate) mod withdrawals;

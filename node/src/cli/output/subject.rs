@@ -1,0 +1,102 @@
+//! `cresset subject` for people. Nothing here repeats the value, so the output can be filed.
+
+use cresset_hub::subject::{Erasure, Findings, FoundObject, Item, Rest};
+use cresset_hub::text::clean;
+
+use super::table::Table;
+
+/// Where the value is, and the register of its recipients.
+pub(crate) fn findings(found: &Findings) -> String {
+    let (objects, items) = (found.objects.len(), found.items.len());
+    let mut text =
+        format!("Searched {} versions. Objects with the value: {objects}. Other items: {items}.\n", found.searched);
+    if found.unreadable > 0 {
+        text.push_str(&format!("warning: {} versions cannot be read; run `cresset log fsck`\n", found.unreadable));
+    }
+    for object in &found.objects {
+        let mut table = Table::new(2);
+        table.row(["from", if object.own { "this hub" } else { &object.origin }]);
+        let state = if object.served { "being served" } else { "not served" };
+        table.row(["versions", &format!("{} ({state})", list(&object.versions))]);
+        table.row(["found in", &list(&object.places)]);
+        table.row(["sent to hubs", &if object.own { list(&object.hubs) } else { "its owner knows".to_owned() }]);
+        let accounts = object.accounts.iter().map(|account| format!("{} ({})", account.name, account.how));
+        table.row(["accounts", &list(accounts)]);
+        object.legal_hold.iter().for_each(|ground| table.row(["legal hold", ground]));
+        text.push_str(&format!("\n{}  {}\n{}", object.uuid, clean(&object.format), table.render()));
+    }
+    if items > 0 {
+        text.push_str("\nOther items:\n");
+        text.extend(found.items.iter().map(|one| format!("  {}\n", item(one))));
+    }
+    text.push_str("\nThis hub cannot see:\n");
+    text.extend(found.unseen.iter().map(|place| format!("  - {place}\n")));
+    text
+}
+
+/// What `erase` or `rectify` is about to do.
+pub(crate) fn plan(found: &Findings, rest: &Rest) -> String {
+    let mut table = Table::new(2);
+    found.objects.iter().for_each(|object| table.row([&object.uuid, &action(object, rest)]));
+    if !found.items.is_empty() {
+        let is_correction = matches!(rest, Rest::Replace(_));
+        let action = if is_correction { "no change: edit them, or erase them" } else { "delete each as a whole" };
+        table.row(["other items", action]);
+    }
+    if found.objects.is_empty() && found.items.is_empty() {
+        String::new()
+    } else {
+        format!("\nPlan:\n{}\n", table.render())
+    }
+}
+
+fn action(object: &FoundObject, rest: &Rest) -> String {
+    let destroy = if object.legal_hold.is_some() { "stop serving (legal hold)" } else { "destroy" };
+    let newest = object.versions.last().copied().unwrap_or_default();
+    let withdraw = format!("withdraw from all hubs and {destroy} all versions up to {newest}");
+    match (rest, &object.obstacle) {
+        (Rest::Replace(_), _) if !object.own => format!("no change: ask {} to correct it", object.origin),
+        _ if !object.own => format!("{destroy} these versions here; ask {} to withdraw them", object.origin),
+        (Rest::Replace(_), Some(obstacle)) => format!("no change: {obstacle}; correct it at its source"),
+        (_, Some(obstacle)) => format!("{withdraw}; the rest is LOST here: {obstacle}"),
+        _ if !object.served => withdraw,
+        (Rest::Withdraw, None) => format!("{withdraw}; the rest is lost here unless you add --republish"),
+        (Rest::Republish, None) => format!("publish it again without the value; {withdraw}"),
+        (Rest::Replace(_), None) => format!("publish it corrected; {withdraw}"),
+    }
+}
+
+/// What was done.
+pub(crate) fn erasure(done: &Erasure) -> String {
+    let mut table = Table::new(2);
+    for object in &done.objects {
+        let steps = [
+            object.republished.as_ref().map(|(uuid, version)| match *uuid == object.uuid {
+                true => format!("published as version {version}"),
+                false => format!("published as {uuid}"),
+            }),
+            object.obstacle.as_ref().map(|obstacle| format!("not published again: {obstacle}")),
+            object.withdrawn.then(|| "withdrawn".to_owned()),
+            (!object.destroyed.is_empty()).then(|| format!("destroyed {}", list(&object.destroyed))),
+            object.legal_hold.as_ref().map(|ground| format!("kept, not served: {ground}")),
+        ];
+        table.row([&object.uuid, &list(steps.into_iter().flatten())]);
+    }
+    let mut text = format!("Done:\n{}", table.render());
+    text.extend(done.items.iter().map(|one| format!("  deleted {}\n", item(one))));
+    text.extend(done.held_items.iter().map(|one| format!("  a legal hold keeps {}\n", item(one))));
+    if done.objects.iter().any(|object| object.withdrawn) {
+        text.push_str("`cresset withdrawals UUID` shows which hubs have destroyed their copy.\n");
+    }
+    text
+}
+
+fn item(item: &Item) -> String {
+    let object = item.object.as_ref().map(|uuid| format!(" on {uuid}")).unwrap_or_default();
+    format!("{} {}{object}", item.kind, clean(&item.id))
+}
+
+fn list(members: impl IntoIterator<Item = impl ToString>) -> String {
+    let members: Vec<String> = members.into_iter().map(|member| member.to_string()).collect();
+    if members.is_empty() { "none".to_owned() } else { members.join(", ") }
+}
