@@ -6,6 +6,8 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod blocklist;
+mod files;
+mod rules;
 
 use std::sync::Arc;
 
@@ -36,6 +38,10 @@ fn routes() -> OpenApiRouter<GatewayContext> {
         .routes(routes!(blocklist::text))
         .routes(routes!(blocklist::rpz))
         .routes(routes!(blocklist::suricata))
+        .routes(routes!(rules::sigma))
+        .routes(routes!(rules::yara))
+        .routes(routes!(files::list))
+        .routes(routes!(files::download))
 }
 
 impl Gateway for FeedsGateway {

@@ -14,7 +14,7 @@ use crate::story::Story;
 
 /// Folders and files below `corpus/`, by format. The rest of it is schemas, indexes and the input of IntelMQ's parsers.
 const SETS: [(&str, &[&str]); 5] = [
-    ("stix", &["stix", "stix21/examples", "stix21/attack"]),
+    ("stix", &["stix", "stix21/examples/examples", "stix21/attack"]),
     (
         "csaf",
         &["csaf/examples20/csaf_2.0/examples/csaf", "csaf/suite20-mandatory/mandatory", "csaf/suite21-informative"],
@@ -24,10 +24,19 @@ const SETS: [(&str, &[&str]); 5] = [
     ("yara", &["yara"]),
 ];
 /// Why a file may be refused: words of the error, and what they mean.
-const REFUSALS: [(&str, &str); 2] =
-    [("invalid CSAF", "refused: it fails the schema or a mandatory test"), ("invalid STIX", "refused: invalid STIX")];
+const REFUSALS: [(&str, &str); 5] = [
+    ("invalid CSAF", "refused: it fails the schema or a mandatory test"),
+    ("invalid STIX", "refused: invalid STIX"),
+    ("invalid JSON", "refused: it is not JSON"),
+    ("it is XML", "refused: it is not JSON"),
+    ("with another content", "refused: another file has its id and version"),
+];
 /// The rules of the baseline that may keep units of a file at the publisher.
-const HOLDS: [(&str, &str); 1] = [("unknown-role-review", "in part: a person must say whose address it holds")];
+const HOLDS: [(&str, &str); 3] = [
+    ("unknown-role-review", "units held: a person must say whose address they hold"),
+    ("victim-stays-national", "units held: they name a victim"),
+    ("unknown-label", "units held: their marking definition is missing or unknown"),
+];
 const EQUAL: &str = "equal";
 const REPLACED: &str = "replaced by a later version in the corpus";
 
@@ -39,7 +48,9 @@ pub(super) fn cross(story: &Story, network: &mut Network<'_>) -> Result<()> {
             crate::skip::skip("scenario formats", &format!("the corpus of {format}"), "data")?;
             continue;
         }
-        let files: Vec<PathBuf> = folders.iter().flat_map(|folder| files_under(&corpus.join(folder))).collect();
+        let mut files: Vec<PathBuf> = folders.iter().flat_map(|folder| files_under(&corpus.join(folder))).collect();
+        // The CSAF suite has the expected results beside some advisories.
+        files.retain(|file| !file.to_string_lossy().ends_with(".result.json"));
         // Naming the hub releases unlabelled files as they are; `--label` would write into them.
         let report = publish(network.hub(PUBLISHER), &files, &format!("--to {}", network.hub(RECIPIENT).site.country))?;
         ensure!(report.files.len() == files.len(), "{} of {} files are in the report", report.files.len(), files.len());

@@ -283,3 +283,24 @@ async fn a_red_note_of_an_advisory_is_in_no_export() {
         assert!(text.contains("EXCERT-2026-0042") && !has_canary(&text), "{target}: {text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_red_rule_is_in_no_rule_set_and_no_other_format() {
+    let bench = Bench::open().await;
+    let own = bench.account(AccountKind::Organisation, &["need to know"]);
+    let samples = [
+        ("yara", include_str!("../../../../../testnet/samples/rules.yar")),
+        ("sigma", include_str!("../../../../../testnet/samples/rules.yml")),
+    ];
+    for (format, text) in samples {
+        let published =
+            bench.alone.node.control.publishing.publish(OPERATOR, text.into(), PublishQuery::default()).await;
+        let uuid = published.unwrap().objects.remove(0).uuid;
+        for target in [format!("/feeds/rules/{format}"), format!("/feeds/files/{uuid}"), format!("/events/view/{uuid}")]
+        {
+            let (_, answer) = bench.ask(&own, "GET", &target, &Value::Null).await;
+            let has_green_rule = answer.contains("beacon.loader.example") || target.starts_with("/events/");
+            assert!(has_green_rule && !has_canary(&answer), "{target}: {answer}");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Signed files and single rule files, as they were published.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
+use cresset_hub::access::{Listed, Query, Reader};
+use cresset_interop::files::{FileKind, file_of};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use serde::Serialize;
+use tokio::time::Instant;
+use utoipa::ToSchema;
+
+const KINDS: [FileKind; 3] = [FileKind::File, FileKind::Sigma, FileKind::Yara];
+
+/// A file that the caller sees.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ListedFile {
+    uuid: String,
+    version: u64,
+    /// `file`, `sigma` or `yara`.
+    format: &'static str,
+    /// Shortened; `null` if it is withheld.
+    title: Option<String>,
+}
+
+/// The signed files and rule files.
+#[utoipa::path(get, path = "/feeds/files", tag = "Rules and files", operation_id = "list_files", responses(
+    (status = 200, description = "By format and UUID.", body = Vec<ListedFile>)
+))]
+pub(crate) async fn list(
+    State(context): State<GatewayContext>,
+    caller: Caller,
+) -> Result<Json<Vec<ListedFile>>, HttpError> {
+    let started = Instant::now();
+    let files = read_as(&context.access, caller, Surface::Feed, listed).await;
+    pad_search(started).await;
+    files.map(Json)
+}
+
+fn listed(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {
+    let mut files = Vec::new();
+    for kind in KINDS {
+        for listed in reader.list(&Query { format: Some(kind.media_type().to_owned()), ..Query::default() }) {
+            let Listed { handle, grant } = listed?;
+            let title = reader.describe(&handle, &grant)?.title.map(str::to_owned);
+            let (uuid, version) = (handle.object.uuid.hyphenated(), handle.object.version.0);
+            files.push(ListedFile { uuid, version, format: kind.name(), title });
+        }
+    }
+    Ok(files)
+}
+
+/// One file, byte for byte; a rule file without the rules that the caller may not see.
+///
+/// `X-TLP` has its strictest label.
+#[utoipa::path(get, path = "/feeds/files/{uuid}", tag = "Rules and files", operation_id = "download_file",
+    params(("uuid" = String, Path, description = "The UUID of its object.")),
+    responses(
+        (status = 200, description = "The file.", content_type = "application/octet-stream", body = String),
+        (status = 404, description = "There is no such file that the caller may see.")
+    )
+)]
+pub(crate) async fn download(
+    State(context): State<GatewayContext>,
+    caller: Caller,
+    Path(uuid): Path<String>,
+) -> Result<Response, HttpError> {
+    let started = Instant::now();
+    let found = read_as(&context.access, caller, Surface::Feed, move |reader| open(reader, &uuid)).await?;
+    let Some((file, tlp)) = found else {
+        pad_latency(started).await;
+        return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such file."));
+    };
+    // It may be anything, so no browser must show or run it.
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream"),
+        (CONTENT_DISPOSITION, "attachment"),
+        (CACHE_CONTROL, "private, no-cache"),
+    ];
+    Ok((headers, [("x-tlp", tlp.label())], file).into_response())
+}
+
+fn open(reader: &Reader<'_>, uuid: &str) -> Result<Option<(Vec<u8>, Tlp)>, HttpError> {
+    let Ok(uuid) = ObjectUuid::parse_hyphenated(uuid) else { return Ok(None) };
+    for kind in KINDS {
+        if let Some(authorised) = reader.refreshed().of_format(kind.media_type()).get(&uuid)? {
+            let units = authorised.view().units();
+            return Ok(file_of(kind, units).zip(units.markings().map(|marking| marking.tlp).max()));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,83 @@
+use std::sync::Arc;
+
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::withdrawal::{Class, Order};
+use cresset_protocol::ids::ObjectUuid;
+
+use super::*;
+use crate::FeedsGateway;
+
+const YARA: &str = include_str!("../../../../testnet/samples/rules.yar");
+const SIGMA: &str = include_str!("../../../../testnet/samples/rules.yml");
+
+async fn start() -> TestGateway {
+    let mut hub = TestGateway::start().await;
+    hub.mount(Arc::new(FeedsGateway::new(&hub.context)));
+    hub
+}
+
+/// Publishes a file as the control API does, and gives its UUID.
+async fn publish(hub: &TestGateway, file: &[u8], format: Option<&str>, label: &str) -> String {
+    let (format, label) = (format.map(str::to_owned), Some(label.to_owned()));
+    let query = PublishQuery { format, label, to: Some("LU".to_owned()), hold_s: Some(0), ..PublishQuery::default() };
+    hub.context.publisher.publish_file(None, file.to_vec(), query).await.unwrap().objects.remove(0).uuid
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stricter_rule_and_the_rules_that_use_it_reach_only_who_may_have_them() {
+    let hub = start().await;
+    let (cleared, constituent) =
+        (hub.account(AccountKind::Person, &[Right::Cleared]), hub.account(AccountKind::Constituent, &[]));
+    let has_green_only = async |key: &str, target: &str| {
+        let reply = hub.get(key, target).await;
+        assert!(reply.text().contains("beacon.loader.example") && reply.text().contains("CC0-1.0"), "{}", reply.text());
+        assert!(
+            !["canary", "Second", "one source", "RED", "AMBER"].iter().any(|word| reply.text().contains(word)),
+            "{target}"
+        );
+        assert_eq!(reply.headers["x-tlp"], "TLP:GREEN");
+    };
+    for (route, text) in [("/feeds/rules/yara", YARA), ("/feeds/rules/sigma", SIGMA)] {
+        let file = format!("/feeds/files/{}", publish(&hub, text.as_bytes(), None, "green").await);
+        // TLP:RED is never exported, not even for a person who may read it.
+        has_green_only(&cleared, route).await;
+        has_green_only(&cleared, &file).await;
+
+        let amber = text.replace("\"red\"", "\"amber\"").replace("tlp.red", "tlp.amber");
+        publish(&hub, amber.as_bytes(), None, "green").await;
+        let whole = hub.get(&cleared, route).await;
+        assert!(whole.text().contains("red-canary") && whole.headers["x-tlp"] == "TLP:AMBER", "{}", whole.text());
+        assert_eq!(hub.get(&cleared, &file).await.text(), amber);
+        has_green_only(&cleared, &format!("{route}?tlp=green")).await;
+        has_green_only(&constituent, route).await;
+        has_green_only(&constituent, &file).await;
+    }
+    assert_eq!(hub.get(&cleared, "/feeds/rules/yara?tlp=purple").await.status, StatusCode::BAD_REQUEST);
+    assert!(hub.files_containing("red-canary").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hidden_or_withdrawn_file_is_absent() {
+    let hub = start().await;
+    let (cleared, constituent) =
+        (hub.account(AccountKind::Person, &[Right::Cleared]), hub.account(AccountKind::Constituent, &[]));
+    let bytes = b"\x1f\x8b\x00\xff not gzip";
+    let file = publish(&hub, bytes, Some("file"), "amber").await;
+    let rules = publish(&hub, b"rule a { condition: true }", None, "amber").await;
+    assert_eq!(hub.get(&cleared, &format!("/feeds/files/{file}")).await.body, &bytes[..]);
+    assert_eq!(hub.get(&cleared, "/feeds/files").await.json()[1]["uuid"], rules);
+    let sees_nothing = async |key: &str| {
+        assert_eq!(hub.get(key, &format!("/feeds/files/{file}")).await.status, StatusCode::NOT_FOUND);
+        assert_eq!(hub.get(key, "/feeds/files").await.text(), "[]");
+        assert_eq!(hub.get(key, "/feeds/rules/yara").await.text(), "");
+    };
+    sees_nothing(&constituent).await;
+    for uuid in [&file, &rules] {
+        let uuid = ObjectUuid::parse_hyphenated(uuid).unwrap();
+        let order = Order { uuid, class: Class::Error, reason: "Sent by mistake".to_owned(), by: "test".to_owned() };
+        tokio::task::block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
+    }
+    sees_nothing(&cleared).await;
+}
