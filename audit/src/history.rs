@@ -7,6 +7,7 @@ use cresset_protocol::ids::{HubId, LogId};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::slot::Outcome;
 use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::marking::Tlp;
 
 use crate::audience::Recipients;
@@ -21,8 +22,8 @@ pub struct History {
     pub(crate) policies: BundleSet,
     /// The logs whose own bundle is at hand.
     pub(crate) logs: BTreeMap<LogId, LogHistory>,
-    /// Hubs with every private record shown: what they do not state, they have not logged.
-    complete: BTreeSet<HubId>,
+    /// Hubs with every private record shown, and up to when.
+    complete: BTreeMap<HubId, u64>,
 }
 
 /// The releases of one log.
@@ -91,7 +92,7 @@ impl History {
         is_audited: impl Fn(&LogId) -> bool,
         replays: BTreeMap<LogId, LogReplay>,
     ) -> Self {
-        let (mut logs, mut complete) = (BTreeMap::new(), BTreeSet::new());
+        let (mut logs, mut complete) = (BTreeMap::new(), BTreeMap::new());
         let mut events: BTreeMap<LogId, Vec<Event>> = BTreeMap::new();
         for (log, replay) in replays {
             let (Some(owner), records) = (replay.owner, replay.records) else { continue };
@@ -102,7 +103,7 @@ impl History {
                 continue;
             }
             if records.unopened_count == records.counts.erased {
-                complete.insert(log);
+                complete.insert(log, replay.newest.0);
             }
             let (releases, recipients) = (records.facts.releases, records.recipients);
             logs.insert(
@@ -115,8 +116,15 @@ impl History {
             history.events.sort_by_key(|event| (event.target, event.time));
         }
         let roster = chain.current();
-        let hubs = roster.hubs().iter().filter(|hub| hub.logs.iter().all(|log| complete.contains(&log.id)));
-        Self { complete: hubs.map(|hub| hub.id).collect(), names: Names::of(&chain), chain, policies, logs }
+        let until =
+            |hub: &HubEntry| hub.logs.iter().try_fold(0, |until, log| Some(*complete.get(&log.id)?.max(&until)));
+        let complete = roster.hubs().iter().filter_map(|hub| Some((hub.id, until(hub)?))).collect();
+        Self { complete, names: Names::of(&chain), chain, policies, logs }
+    }
+
+    /// What a hub's silence about something at this time means: nothing, if its bundle is partial or ends before.
+    fn silence(&self, hub: &HubId, time: u64, meaning: State) -> State {
+        if self.complete.get(hub).is_some_and(|until| time < *until) { meaning } else { State::Unknown }
     }
 
     /// The hubs, or generations of their logs, whose own bundle is not at hand.
@@ -166,7 +174,7 @@ impl History {
             stopped: None,
             destroyed: None,
             kept_on: None,
-            state: if self.complete.contains(&hub) { State::NoReceipt } else { State::Unknown },
+            state: self.silence(&hub, release.time, State::NoReceipt),
         };
         let mut holdings = BTreeMap::new();
         for portion in &release.portions {
@@ -198,8 +206,8 @@ impl History {
         }
         let mut holdings: Vec<Holding<'_>> = holdings.into_values().collect();
         for holding in &mut holdings {
-            if holding.withdrawn.is_some() && matches!(holding.state, State::Received | State::Held) {
-                holding.state = if self.complete.contains(&holding.hub) { State::Unanswered } else { State::Unknown };
+            if let (Some((time, _)), State::Received | State::Held) = (holding.withdrawn, holding.state) {
+                holding.state = self.silence(&holding.hub, time, State::Unanswered);
             }
         }
         holdings.sort_by_key(|holding| self.names.short(&holding.hub));

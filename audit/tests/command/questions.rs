@@ -1,10 +1,12 @@
 //! `releases`, `journey`, `members` and `policies`.
 
 use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::slot::{Outcome, Statement};
 use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::object::marking::{Marking, Tlp};
 
-use crate::months::{EE, GROUND, LU, Months};
+use crate::months::{AT, EE, GROUND, LU, Months};
 
 #[test]
 fn what_did_at_give_ee_in_march() {
@@ -71,6 +73,20 @@ fn where_did_it_go_and_who_has_destroyed_it() {
     months.run(&format!("journey {narrow} ALL")).expect(0, &["AT gave it to FI.", "from EE and LU by "]);
     months.run(&format!("journey {object} lu.tar")).expect(5, &["in the records of LU", "its owner's bundle"]);
     months.run("journey 17 ALL").expect(2, &["UUID"]);
+}
+
+#[test]
+fn a_bundle_from_before_the_withdrawal_accuses_nobody() {
+    let mut months = Months::pass();
+    let shared = months.traffic.share(AT, &[Marking::new(Tlp::Green)], &[]);
+    months.traffic.heartbeat();
+    months.write("lu", &months.traffic.export(LU));
+    months.traffic.set_clocks(months.traffic.now + 60);
+    months.traffic.withdraw(&shared, WithdrawReason::Error, "false positive");
+    months.traffic.story.logs[AT].checkpoint();
+    months.write("at", &months.traffic.export(AT));
+    let question = format!("journey {} at.tar lu.tar --require signed-only", shared.object.hyphenated());
+    months.run(&question).expect(0, &["unknown: EE, FI and LU"]);
 }
 
 #[test]
