@@ -1,9 +1,10 @@
 //! MISP's numeric ids. The store records which UUID has which, so that no two share one.
 
 use cresset_gateway::storage::IdRegistry;
-use cresset_hub::access::{AuthorisedView, Memo, Reader};
+use cresset_hub::access::{Grant, Memo, Reader};
 use cresset_interop::misp::server::{EventName, Numbering, candidate_number, first_uuid};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
 /// The numeric ids of this hub.
@@ -38,10 +39,10 @@ impl NumericIds {
     }
 
     /// Registers an event and everything in it. This has to happen before any of it is served.
-    pub(crate) fn register_event(&self, reader: &Reader<'_>, event: &AuthorisedView) {
-        reader.memoise(event.grant(), || {
-            let mut uuids = vec![event.view().share().uuid];
-            uuids.extend(event.view().units().iter().filter_map(|unit| unit.uuid));
+    pub(crate) fn register_event(&self, reader: &Reader<'_>, grant: &Grant, event: &VerifiedView) {
+        reader.memoise(grant, || {
+            let mut uuids = vec![event.share().uuid];
+            uuids.extend(event.units().iter().filter_map(|unit| unit.uuid));
             self.register(&uuids);
             Registered
         });

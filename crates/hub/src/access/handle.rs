@@ -41,6 +41,11 @@ impl ObjectHandle {
         self.record.as_ref().and_then(|record| record.retain_until).is_some_and(|time| time <= now)
     }
 
+    /// The media type of the object; `None` for a draft.
+    pub fn media_type(&self) -> Option<&str> {
+        self.record.as_ref().map(|record| record.format.as_str())
+    }
+
     pub(super) fn is_draft(&self) -> bool {
         self.record.is_none()
     }

@@ -96,6 +96,11 @@ impl Reader<'_> {
         Self { media_type: Some(media_type), ..self }
     }
 
+    /// The same for objects of every format.
+    pub fn of_all_formats(&self) -> Self {
+        Self { media_type: None, ..self.clone() }
+    }
+
     /// The same under the policy that is in force now.
     pub fn refreshed(&self) -> Self {
         let reader = self.access.reader(self.principal.clone(), self.surface(), self.request.clone());

@@ -62,7 +62,7 @@ pub(super) async fn view(
 ) -> Result<Json<Value>, ApiError> {
     let name = EventName::parse(name).ok_or_else(|| none(kind))?;
     let work = move |reader: &EventReader<'_>| {
-        let found = reader.locate(Listing::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;
+        let found = reader.with_other_formats().locate(Listing::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;
         let mut fields = found.element().ok_or_else(|| none(kind))?.fields.clone();
         fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
         Ok(fields)

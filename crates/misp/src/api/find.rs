@@ -110,7 +110,7 @@ pub(super) async fn find(
         };
         let mut findings: Vec<Finding> = values.into_iter().zip(&sought).map(finding).collect();
         let keys: Vec<Vec<KeyRange>> = sought.iter().map(Sought::keys).collect();
-        reader.holders(&sought, &mut |handle, portion| {
+        reader.with_other_formats().holders(&sought, &mut |handle, portion| {
             let (held, uuid) = (Held::of(portion), handle.object.uuid.hyphenated());
             for (finding, (sought, keys)) in findings.iter_mut().zip(sought.iter().zip(&keys)) {
                 let attributes = held.places(sought, keys);

@@ -92,6 +92,7 @@ async fn search(
     // The index also finds hidden events, and ruling one out takes a moment.
     let is_padded = selection.required.iter().flatten().any(|it| matches!(it, Feature::Value(_) | Feature::Element(_)));
     let response = stream(api, caller, form.surface(), move |reader, out| {
+        let reader = &reader.with_other_formats();
         let query = reader.query(&selection)?;
         let search =
             Search { reader, query: &query, criteria: &criteria, form: &form, lists: publisher.warning_lists() };

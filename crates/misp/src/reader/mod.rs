@@ -1,9 +1,10 @@
 //! MISP events as one account sees them.
 //!
 //! The hub's reader decides what is visible. [`EventReader`] turns the result into MISP's form, and adds what only this gateway knows:
-//! drafts, local tags, numeric ids, annotations of other organisations, and tombstones for servers that pull.
+//! drafts, local tags, numeric ids, annotations of other organisations, tombstones for servers that pull, and objects of other formats as events.
 
 mod annotations;
+mod converted;
 mod drafts;
 mod etags;
 mod events;

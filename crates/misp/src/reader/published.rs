@@ -7,8 +7,10 @@ use cresset_interop::misp::server::{
 };
 use cresset_interop::observable::Sought;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
+use super::converted::is_converted;
 use super::view::log_rebuild_error;
 use super::{EventReader, EventView, Events};
 use crate::organisations::{host, member};
@@ -66,17 +68,23 @@ impl<'a> EventReader<'a> {
 
     /// Whether policy shows the current version of an event.
     pub(crate) fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
-        self.objects.visibility(handle)
+        Ok(match self.objects.visibility(handle)? {
+            Visibility::Visible(_) if is_converted(handle) && !self.has_indicators(handle)? => Visibility::Hidden,
+            visibility => visibility,
+        })
     }
 
     /// Whether an event is published and visible.
     pub(crate) fn sees(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
         let Some(handle) = self.handle(event)? else { return Ok(false) };
-        Ok(self.objects.visibility(&handle)?.grant().is_some())
+        Ok(self.visibility(&handle)?.grant().is_some())
     }
 
     /// The visible content of an event, with the local tags of the account's organisation.
     pub(crate) fn content(&self, handle: &ObjectHandle) -> Result<Option<EventView>, StoreError> {
+        if is_converted(handle) && !self.has_indicators(handle)? {
+            return Ok(None);
+        }
         let event = self.objects.open(handle)?.and_then(|authorised| self.render(authorised));
         Ok(event.map(|event| event.with_local_tags(self.local_tags_of(&handle.object.uuid))))
     }
@@ -123,6 +131,9 @@ impl<'a> EventReader<'a> {
 
     /// `None` if the event is hidden or unreadable.
     pub(crate) fn index_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
+        if is_converted(handle) && !self.has_indicators(handle)? {
+            return Ok(None);
+        }
         let line = self.objects.derive(handle, |authorised| self.line(authorised))?.and_then(|line| line.0.unpack());
         Ok(line.map(|line| match self.local_tags.contains_key(&handle.object.uuid) {
             true => line.with_local_tags(self.local_tags_of(&handle.object.uuid)),
@@ -152,17 +163,31 @@ impl<'a> EventReader<'a> {
 
     /// Makes a MISP event of what policy shows.
     pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
-        self.events.ids.register_event(&self.objects, &authorised);
+        if is_converted(authorised.handle()) {
+            return self.render_converted(&authorised);
+        }
+        self.events.ids.register_event(&self.objects, authorised.grant(), authorised.view());
         self.render_unregistered(authorised)
     }
 
     /// The same without assigning numeric ids: for superseded versions, which are only compared.
     pub(super) fn render_unregistered(&self, authorised: AuthorisedView) -> Option<EventView> {
+        let (handle, is_anonymous) = (authorised.handle().clone(), authorised.grant().is_anonymous());
+        self.render_view(&handle, is_anonymous, authorised.into_view())
+    }
+
+    /// `view` is what policy shows of an event, or what that was converted to.
+    pub(super) fn render_view(
+        &self,
+        handle: &ObjectHandle,
+        is_anonymous: bool,
+        view: VerifiedView,
+    ) -> Option<EventView> {
         let Events { hub, ids, .. } = self.events;
-        let ObjectHandle { object, origin, stored, .. } = *authorised.handle();
-        let (host, creator) = (host(hub), member(hub, &origin).filter(|_| !authorised.grant().is_anonymous()));
+        let ObjectHandle { object, origin, stored, .. } = *handle;
+        let (host, creator) = (host(hub), member(hub, &origin).filter(|_| !is_anonymous));
         let context = Shelf { host: &host, creator: creator.as_ref().unwrap_or(&host), published: stored };
-        let portions = Portions::new(authorised.into_view(), context);
+        let portions = Portions::new(view, context);
         let portions = portions.map(|event| event.with_numbering(ids.numbering().clone()));
         portions.and_then(EventView::of).map_err(|error| log_rebuild_error(&object.uuid, error)).ok()
     }
