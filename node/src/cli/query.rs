@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cresset_hub::text::clean;
 
 use super::client::{Client, Query, percent_encode};
 use super::exit_code::ExitCode;
@@ -10,6 +11,7 @@ use super::fsck::FsckArguments;
 use super::output::{Output, views};
 use super::static_log::{self, ExportTilesArguments, ProveArguments};
 use super::{CommandError, Outcome, block_on, files};
+use crate::control::convert::Conversion;
 use crate::control::log::LogAnswer;
 use crate::control::objects::ObjectAnswer;
 use crate::control::status::{PeersAnswer, StatusAnswer};
@@ -27,6 +29,9 @@ pub(crate) struct ShowArguments {
     /// Also save its content as this hub holds it: the rule file, the signed file or the JSON document.
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
+    /// Convert it to a STIX bundle or a MISP event, and report what is lost. Without `--out` the result goes to standard output.
+    #[arg(long = "as", value_name = "FORMAT", value_parser = ["stix", "misp"])]
+    pub(crate) convert_to: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -64,6 +69,23 @@ pub(crate) fn show(client: &Client, arguments: &ShowArguments, output: Output) -
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
         files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
     }
+    let code = if answer.included || answer.anchoring.level == "pending" { ExitCode::Ok } else { ExitCode::Integrity };
+    if let Some(format) = &arguments.convert_to {
+        let conversion: Conversion = block_on(client.get(&format!("{path}/as/{format}"), Query::default()))?;
+        let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;
+        let losses: String = conversion.losses.iter().map(|loss| format!("not converted: {}\n", clean(loss))).collect();
+        match &arguments.out {
+            Some(file) => {
+                files::write_private(file, document.as_bytes())?;
+                output.print(&conversion, |_| format!("wrote {}\n{losses}", file.display()));
+            }
+            None => {
+                output.print(&conversion, |_| document);
+                eprint!("{losses}");
+            }
+        }
+        return Ok(code);
+    }
     if let Some(path) = &arguments.out {
         match answer.file() {
             Some(file) if file.is_empty() => {
@@ -77,7 +99,7 @@ pub(crate) fn show(client: &Client, arguments: &ShowArguments, output: Output) -
         }
     }
     output.print(&answer, views::object);
-    Ok(if answer.included || answer.anchoring.level == "pending" { ExitCode::Ok } else { ExitCode::Integrity })
+    Ok(code)
 }
 
 pub(crate) fn log(client: &Client, arguments: &LogArguments, output: Output) -> Outcome {

@@ -7,6 +7,7 @@ pub(crate) mod connectors;
 pub(crate) mod consent;
 pub(crate) mod contacts;
 pub(crate) mod contributions;
+pub(crate) mod convert;
 pub(crate) mod disk;
 pub(crate) mod explain;
 pub(crate) mod export;
@@ -288,6 +289,7 @@ impl Control {
             .merge(orders::routes(self.orders.clone()))
             .merge(log::routes(self.logs.clone()))
             .merge(objects::routes(self.objects.clone()))
+            .merge(convert::routes(self.objects.catalog.clone()))
             .merge(list::routes(self.list.clone()))
             .merge(export::routes(self.export.clone()))
             .merge(recovery::routes(self.recovery.clone()))

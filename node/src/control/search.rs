@@ -11,7 +11,7 @@ use cresset_hub::catalog::{Catalog, Query, Term, title};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::response::UnitLabel;
 use cresset_interop::observable::{Observable, Sought, mentioned_in, of_typed_value, values_in};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectRecord;
@@ -66,6 +66,9 @@ pub(crate) struct SoughtValue {
     pub(crate) kind: String,
     /// The newest first.
     pub(crate) objects: Vec<FoundObject>,
+    /// The country of each hub that published one of these objects: two hubs of one country count twice.
+    #[serde(default)]
+    pub(crate) reported_by: Vec<String>,
     /// Whether there may be others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) more: bool,
@@ -76,6 +79,9 @@ pub(crate) struct SoughtValue {
 pub(crate) struct FoundObject {
     /// Which one, whose, and since when it is here.
     pub(crate) summary: ObjectSummary,
+    /// The hub that published it: a hub can have several logs.
+    #[serde(skip)]
+    pub(crate) hub: Option<HubId>,
     /// Its title.
     pub(crate) title: String,
     /// How firmly its leaf is anchored.
@@ -161,6 +167,7 @@ impl Search {
             value,
             kind: sought.kind().to_owned(),
             objects: Vec::new(),
+            reported_by: Vec::new(),
             more: false,
         };
         let mut values: Vec<SoughtValue> = order.values.into_iter().zip(&sought).map(answer).collect();
@@ -171,6 +178,9 @@ impl Search {
         newest_first.sort_by_key(|(stored, ..)| std::cmp::Reverse(*stored));
         for (_, uuid, numbers) in newest_first {
             self.look_into(&uuid, &numbers, &sought, limit, &mut values)?;
+        }
+        for value in &mut values {
+            value.reported_by = reporting_hubs(&value.objects);
         }
         Ok(SearchAnswer { values, indexing: self.catalog.is_indexing() })
     }
@@ -218,6 +228,7 @@ impl Search {
             if !units.is_empty() {
                 value.objects.push(FoundObject {
                     summary: self.objects.summary(record),
+                    hub: Some(record.origin),
                     title: title.clone(),
                     anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
                     units,
@@ -234,6 +245,12 @@ impl Search {
             (self.catalog.open_if_readable(&record.object)?, self.catalog.formats.schema(&record.format));
         Ok(view.map(|view| (record, title(schema, view.units()), held_values(schema, view.units()))))
     }
+}
+
+/// One country for each hub, sorted.
+fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
+    let hubs = BTreeSet::from_iter(objects.iter().map(|found| (&found.summary.country, found.hub)));
+    hubs.into_iter().map(|(country, _)| country.clone()).collect()
 }
 
 /// A value in an object, with everything that it is found by.

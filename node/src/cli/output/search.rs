@@ -25,7 +25,11 @@ fn in_full(value: &SoughtValue) -> String {
     };
     let more = if value.more { "; there may be more (--limit)" } else { "" };
     let objects: String = value.objects.iter().map(object).collect();
-    format!("{} ({}): {count}{more}\n{objects}", clean(&value.value), value.kind)
+    let hubs = match value.reported_by.as_slice() {
+        [] | [_] => String::new(),
+        hubs => format!(", reported by {} hubs ({})", hubs.len(), clean(&hubs.join(", "))),
+    };
+    format!("{} ({}): {count}{hubs}{more}\n{objects}", clean(&value.value), value.kind)
 }
 
 fn object(found: &FoundObject) -> String {
@@ -47,7 +51,8 @@ fn overview(values: &[SoughtValue]) -> String {
     let mut table = Table::headed(0, &["value", "objects", "from", "since", "newest title"]);
     for value in values {
         let count = format!("{}{}", value.objects.len(), if value.more { "+" } else { "" });
-        let countries: BTreeSet<&str> = value.objects.iter().map(|found| found.summary.country.as_str()).collect();
+        let listed = value.objects.iter().map(|found| &found.summary.country);
+        let countries: BTreeSet<&str> = listed.chain(&value.reported_by).map(String::as_str).collect();
         let countries = countries.into_iter().collect::<Vec<_>>().join(" ");
         let first = value.objects.iter().map(|found| found.summary.stored_at).min().map(time).unwrap_or_default();
         let title = value.objects.first().map(|found| found.title.as_str()).unwrap_or_default();
@@ -65,7 +70,8 @@ mod tests {
     use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 
     fn value(objects: Vec<FoundObject>) -> SoughtValue {
-        SoughtValue { value: "198[.]51.100.7".into(), kind: "IPv4 address".into(), objects, more: false }
+        let (value, kind) = ("198[.]51.100.7".into(), "IPv4 address".into());
+        SoughtValue { value, kind, objects, reported_by: Vec::new(), more: false }
     }
 
     fn found() -> FoundObject {
@@ -83,6 +89,7 @@ mod tests {
                 stored_at: 1_790_000_000,
                 leaf,
             },
+            hub: None,
             title: "Beacons".into(),
             anchoring: Anchoring { level: "confirmed".into(), confirmed_by: vec!["LU".into()], of: 2 },
             units: vec![FoundUnit {
@@ -90,6 +97,16 @@ mod tests {
                 value: "198.51.100.7".into(),
             }],
         }
+    }
+
+    #[test]
+    fn several_hubs_that_report_a_value_are_named() {
+        let line = |hubs: &[&str]| {
+            let reported_by = hubs.iter().map(|hub| (*hub).to_owned()).collect();
+            in_full(&SoughtValue { reported_by, ..value(vec![found(), found()]) })
+        };
+        assert!(line(&["AT", "EE"]).contains("in 2 objects, reported by 2 hubs (AT, EE)\n"));
+        assert!(line(&["AT"]).contains("in 2 objects\n"));
     }
 
     #[test]
