@@ -35,7 +35,7 @@ impl EventReader<'_> {
 
     pub(super) fn has_indicators(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let Some(media_type) = handle.media_type().filter(|it| *it != SIGHTINGS_MEDIA_TYPE) else { return Ok(false) };
-        let schema = self.events.formats.schema(media_type);
+        let schema = self.events.access.formats().schema(media_type);
         let look = |shown: AuthorisedView| {
             let is_found = indicators(schema, shown.view()).next().is_some();
             Some(HasIndicators(is_found))
@@ -45,7 +45,7 @@ impl EventReader<'_> {
 
     pub(super) fn render_converted(&self, authorised: &AuthorisedView) -> Option<EventView> {
         let (handle, grant) = (authorised.handle(), authorised.grant());
-        let event = to_misp(&self.events.formats, authorised.view());
+        let event = to_misp(self.events.access.formats(), authorised.view());
         let event = event.map_err(|error| log_rebuild_error(&handle.object.uuid, error)).ok()??;
         self.events.ids.register_event(&self.objects, grant, &event.view);
         self.render_view(handle, grant.is_anonymous(), event.view)

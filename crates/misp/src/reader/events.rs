@@ -8,7 +8,6 @@ use cresset_gateway::{Caller, GatewayContext, HubInfo};
 use cresset_hub::access::{Access, Action, Reader};
 use cresset_hub::sightings::Sightings;
 use cresset_hub::withdrawal::Withdrawals;
-use cresset_interop::Formats;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{PORTABLE_PREFIX_BYTES, is_annotation_event, portable_uuid};
 use cresset_policy::Surface;
@@ -40,7 +39,6 @@ pub struct Events {
     pub(crate) withdrawals: Arc<Withdrawals>,
     pub(super) retired: RetiredCache,
     pub(super) etags: EtagCache,
-    pub(super) formats: Formats,
 }
 
 /// Reads for one account, under one state of the policy. Every call blocks.
@@ -71,7 +69,6 @@ impl Events {
             withdrawals,
             retired: RetiredCache::default(),
             etags: EtagCache::default(),
-            formats: Formats::default(),
         }
     }
 
