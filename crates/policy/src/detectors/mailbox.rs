@@ -10,6 +10,8 @@ const DOMAIN_CHARS_MAX: usize = 253;
 pub(super) fn mailboxes(text: &str) -> impl Iterator<Item = &str> {
     text.match_indices('@').filter_map(move |(at, _)| {
         let name = end_while(text.get(..at)?, NAME_CHARS_MAX, |c| c.is_alphanumeric() || "._%+'-".contains(c));
+        // A leading apostrophe is a quotation mark, as in a STIX pattern.
+        let name = name.trim_start_matches('\'');
         let domain =
             start_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
         let domain = domain_in(domain).filter(|domain| !is_file_name(domain))?;
@@ -60,6 +62,7 @@ mod tests {
     fn mailboxes_are_found_in_any_script() {
         let check = |text: &str, expected: &[&str]| assert_eq!(mailboxes(text).collect::<Vec<_>>(), expected, "{text}");
         check("to jane@agency.example, joe@x.example.", &["jane@agency.example", "joe@x.example"]);
+        check("[email-addr:value = 'o'neil@agency.example']", &["o'neil@agency.example"]);
         check("jürgen@bücher.example", &["jürgen@bücher.example"]);
         check("x@пример.рф", &["x@пример.рф"]);
         check("x@a.xn--p1ai", &["x@a.xn--p1ai"]);
