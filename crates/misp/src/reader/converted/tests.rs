@@ -56,7 +56,9 @@ async fn indicators_of_other_formats_are_found_and_read_until_they_are_withdrawn
     assert_eq!(by_number.json()["Attribute"]["value"], "198.51.100.73");
     for format in ["json", "csv", "stix2", "text"] {
         let all = post(&hub, &key, "/events/restSearch", json!({ "returnFormat": format })).await.text();
-        assert!(all.contains("198.51.100.73") && all.contains("update.bin"), "{format}: {all}");
+        assert!(all.contains("198.51.100.73") && all.contains("panel.badhost.example"), "{format}: {all}");
+        // Text is a block list, and that event states no PAP that allows blocking.
+        assert_eq!(all.contains("update.bin"), format != "text", "{format}: {all}");
     }
 
     let index = post(&hub, &key, "/events/index", json!({})).await;
