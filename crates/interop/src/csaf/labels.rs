@@ -71,6 +71,7 @@ pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
                 let mut stated = Stated::default();
                 stated.add_term(terms);
                 reading.add(&stated);
+                reading.mentions(terms);
             }
             terms => reading.text(terms),
         }
@@ -267,6 +268,7 @@ mod tests {
         assert_eq!(text("Disclosure is not limited. (TLPv2: TLP:CLEAR)").tlp, Tlp::Clear);
         assert_eq!(text("cresset:not-before=\"2027-01-15\"").not_before.map(|time| time.0), Some(1_799_971_200));
         assert_eq!(text("cresset:not-before=\"soon\"").held, Some(HeldReason::UnknownLabel));
+        assert_eq!(text("Shared as TLP:CLEAR and PAP:RED.").pap, Pap::Red);
         assert_eq!(text("Handle as TLP AMBER, please.").held, Some(HeldReason::UnknownLabel));
     }
 }
