@@ -18,6 +18,8 @@ HERE = Path(__file__).resolve().parent
 CORPUS = Path(os.environ.get("CRESSET_TEST_DATA", HERE.parents[2] / "shared")) / "corpus/csaf"
 SAMPLE = HERE.parent / "samples/advisory.json"
 TOOLS = Path(sys.argv[1])
+# Files of the suite on which the pinned validator contradicts the verdict of OASIS.
+VALIDATOR_FAULTS = {"6-1-14-12", "6-1-16-16", "6-1-16-17", "6-1-26-04"}
 
 
 def run(*command: str | Path, **environment: str) -> str:
@@ -44,13 +46,25 @@ def our_verdict(hub: Hub, file: Path) -> set[str]:
 def validator_agrees(hub: Hub) -> None:
     suite = CORPUS / "suite20-mandatory"
     tests = [test for test in json.loads((suite / "testcases.json").read_text())["tests"] if test["group"] == "mandatory"]
-    cases = {suite / case["name"]: test["id"] for test in tests for case in test["failures"] + test.get("valid", [])}
-    theirs, ours = their_verdicts(list(cases)), {file: our_verdict(hub, file) for file in cases}
-    for file, test in cases.items():
-        same = bool(theirs[file]) == bool(ours[file]) and (test in theirs[file]) == (test in ours[file])
-        assert same, f"{file.name}: the validator fails {theirs[file]}, the hub {ours[file]}"
+    # Per file: its test, whether that fails, and whether the file is valid.
+    cases = {
+        suite / case["name"]: (test["id"], kind == "failures", case["valid"])
+        for test in tests
+        for kind in ("failures", "valid")
+        for case in test.get(kind, [])
+    }
+
+    def against_oasis(verdicts: dict[Path, set[str]]) -> set[str]:
+        wrong = (file for file, (test, *expected) in cases.items() if [test in verdicts[file], not verdicts[file]] != expected)
+        return {file.stem.split("-2021-")[1] for file in wrong}
+
+    ours = {file: our_verdict(hub, file) for file in cases}
+    assert not against_oasis(ours), against_oasis(ours)
+    theirs = against_oasis(their_verdicts(list(cases)))
+    assert theirs == VALIDATOR_FAULTS, theirs
     refused = sum(bool(failed) for failed in ours.values())
-    print(f"validator: agrees on all {len(cases)} files: {refused} refused, {len(cases) - refused} accepted")
+    print(f"the hub refuses {refused} and accepts {len(cases) - refused} of {len(cases)} files, all as OASIS expects")
+    print(f"validator: agrees on {len(cases) - len(theirs)}, and contradicts OASIS on {sorted(theirs)}")
 
 
 def get(hub: Hub, path: str, key: str = "") -> str:
