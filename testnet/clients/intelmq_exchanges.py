@@ -8,11 +8,13 @@ import json
 import os
 import sys
 import time
+from pathlib import Path
 from typing import Any
 
 from intelmq.bots.collectors.http.collector_http import HTTPCollectorBot
 from intelmq.bots.outputs.restapi.output import RestAPIOutputBot
 from intelmq.bots.parsers.json.parser import JSONParserBot
+from intelmq.lib import utils
 from intelmq.lib.bot import BotLibSettings
 
 DEADLINE_S = 120
@@ -55,6 +57,13 @@ def collect(hub: dict[str, Any]) -> list[Event]:
 def main() -> dict[str, int]:
     with open(sys.argv[1]) as file:
         plan = json.load(file)
+    # In `requests`, these win over the certificate that a bot's session pins.
+    for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
+        os.environ.pop(name, None)
+    # The output bot insists on the configuration file of an installation.
+    runtime = Path(sys.argv[1]).with_name("runtime.yaml")
+    runtime.write_text("global: {}\n")
+    utils.RUNTIME_CONF_FILE = str(runtime)
     other = plan["other"]
     earlier = collect(other)
     assert any(event.get("source.fqdn") == plan["value"] for event in earlier), "a MISP attribute is missing"
