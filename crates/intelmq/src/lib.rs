@@ -22,6 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::{Gateway, GatewayContext};
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{GatewayData, Needle, Visit};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
@@ -66,6 +68,12 @@ fn intake_routes() -> OpenApiRouter<Arc<Intake>> {
 
 fn collector_routes() -> OpenApiRouter<Arc<Collector>> {
     OpenApiRouter::new().routes(routes!(collect::get))
+}
+
+impl GatewayData for IntelMqGateway {
+    fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        self.releaser.search(needle, visit)
+    }
 }
 
 impl Gateway for IntelMqGateway {

@@ -10,6 +10,7 @@ use cresset_hub::access::{AccountId, Action};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::submit::{Request, Terms};
+use cresset_hub::subject::{Needle, Visit};
 use cresset_interop::intelmq::{Batch, INTELMQ_MEDIA_TYPE};
 use cresset_policy::{Addressing, Surface};
 use cresset_protocol::ids::{Country, ObjectVersion};
@@ -64,6 +65,12 @@ impl Releaser {
         true
     }
 
+    /// [`Spool::search`] between two batches. It blocks.
+    pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        let _paused = futures::executor::block_on(self.state.lock());
+        self.spool.search(needle, visit)
+    }
+
     fn next(&self, state: &mut State) -> Result<Option<(QueueNumber, Seal)>, StoreError> {
         let (now, State { schedule, failed }) = (self.context.hub.now(), state);
         failed.retain(|_, at| now.0.abs_diff(*at) < RETRY_S);
@@ -103,12 +110,14 @@ impl Releaser {
     }
 
     async fn publish(&self, account: &Account, batch: &Batch, native: Arc<Vec<u8>>) -> Result<(), ServiceError> {
-        let GatewayContext { publisher, access, .. } = &self.context;
+        let GatewayContext { publisher, access, submissions, .. } = &self.context;
         publisher.check_ready().map_err(ServiceError::not_yet)?;
         let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
         let order =
             PublishOrder { addressing, media_type: Some(INTELMQ_MEDIA_TYPE.to_owned()), ..PublishOrder::default() };
         let request = Request { native, terms: Terms::Order(order), publisher: None, hold_s: None, keep_at_home: true };
+        // First, so that its organisation can withdraw it even if the hub stops right after.
+        block_in_place(|| submissions.record_owner(&batch.uuid, &account.organisation.uuid))?;
         publisher.release(request).await?;
         let reader = access.reader(account.principal(), Surface::Intelmq, std::sync::Weak::new());
         Ok(block_in_place(|| reader.record(Action::Published, &batch.uuid))?)

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use cresset_gateway::storage::DocumentQueue;
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
-use cresset_interop::intelmq::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX};
+use cresset_hub::subject::{Item, Needle, Visit};
+use cresset_interop::intelmq::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, read_events};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Country, ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -99,11 +100,13 @@ pub(crate) struct Spool {
     stored: DocumentQueue,
     /// Loaded on first use.
     index: parking_lot::Mutex<Option<Index>>,
+    /// Shared while chunks are stored and not yet in the index.
+    adding: parking_lot::RwLock<()>,
 }
 
 impl Spool {
     pub(crate) fn new(stored: DocumentQueue) -> Self {
-        Self { stored, index: parking_lot::Mutex::default() }
+        Self { stored, index: parking_lot::Mutex::default(), adding: parking_lot::RwLock::default() }
     }
 
     /// Stores chunks of one account, each with its number of events: all or none, and on disk when it returns.
@@ -114,6 +117,7 @@ impl Spool {
             new.push((codec::encode(&Entry::Chunk(group.clone(), chunk)), text.into_bytes()));
             described.push((group, chunk));
         }
+        let _adding = self.adding.read();
         self.with_index(|index| index.check_room(&described))??;
         // Outside the lock, so that requests share the wait for the disk.
         let numbers = self.stored.push_all(new)?;
@@ -160,7 +164,7 @@ impl Spool {
             tracing::error!(
                 account,
                 requests,
-                "spooled IntelMQ events cannot be decrypted: their keys are in no backup"
+                "spooled IntelMQ events are lost: their keys are missing, as after a restore"
             );
         }
         Ok(texts.join(","))
@@ -177,6 +181,31 @@ impl Spool {
         self.with_index(|index| drop(index.sealed.remove(&number)))
     }
 
+    /// Visits the chunks that have a value, and removes the events with it where `visit` says so. No batch may be under way.
+    pub(crate) fn search(&self, needle: &Needle, visit: Visit<'_>) -> Result<(), ServiceError> {
+        for (number, bytes) in self.stored.entries()? {
+            let Ok(Entry::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
+            let Some(text) = self.stored.document(number)?.filter(|text| needle.is_in_document(text)) else { continue };
+            if !visit(Item::new("spooled IntelMQ events", number.0, None))? {
+                continue;
+            }
+            let mut kept = Vec::new();
+            read_events(&[b"[", text.as_slice(), b"]"].concat(), |_, event| {
+                kept.extend(event.map(|event| event.json).ok().filter(|json| !needle.is_in_document(json.as_bytes())));
+            })
+            .map_err(|error| ServiceError::integrity(error.to_string()))?;
+            let (_exclusive, mut index) = (self.adding.write(), self.index.lock());
+            *index = None;
+            if !kept.is_empty() {
+                let text = kept.join(",");
+                let chunk = Chunk { events: kept.len() as u64, bytes: text.len() as u64, ..chunk };
+                self.stored.push(codec::encode(&Entry::Chunk(group, chunk)), text.into_bytes())?;
+            }
+            self.stored.remove(&[number])?;
+        }
+        Ok(())
+    }
+
     fn with_index<T>(&self, work: impl FnOnce(&mut Index) -> T) -> Result<T, StoreError> {
         Ok(match &mut *self.index.lock() {
             Some(index) => work(index),
@@ -191,8 +220,8 @@ impl Spool {
             match codec::decode(&bytes, ENTRY_BYTES_MAX) {
                 Ok(Entry::Chunk(group, chunk)) => drop(chunks.insert(number, (group, chunk))),
                 // A seal has a higher number than its chunks.
-                Ok(Entry::Seal(seal)) => {
-                    seal.chunks.iter().for_each(|chunk| drop(chunks.remove(&QueueNumber(*chunk))));
+                Ok(Entry::Seal(mut seal)) => {
+                    seal.chunks.retain(|chunk| chunks.remove(&QueueNumber(*chunk)).is_some());
                     index.sealed.insert(number, seal);
                 }
                 Err(error) => {

@@ -261,3 +261,22 @@ async fn a_withdrawn_batch_is_not_continued_or_repeated() {
         assert_eq!(served, [3], "{query}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_takes_only_the_subjects_events_out_of_the_spool() {
+    let hub = Hub::start().await;
+    let mut personal = scanner(2);
+    personal["comment"] = json!("Reported by Erika Example");
+    hub.post("", json!([scanner(1), personal, scanner(3)])).await;
+    let (needle, mut found) = (Needle::new("Erika Example").unwrap(), 0);
+    for removes in [false, true, true] {
+        let mut visit = |_| {
+            found += 1;
+            Ok(removes)
+        };
+        tokio::task::block_in_place(|| hub.gateway.search(&needle, &mut visit)).unwrap();
+    }
+    assert_eq!(found, 2);
+    hub.release().await;
+    assert_eq!(ports(&hub.get("").await), [1, 3]);
+}

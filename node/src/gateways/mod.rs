@@ -75,7 +75,7 @@ impl Gateways {
 
     /// Those that keep content beside the stored objects, or know who got one.
     pub(crate) fn data(&self) -> Vec<Arc<dyn GatewayData>> {
-        vec![self.misp.clone(), self.context.submissions.clone()]
+        vec![self.misp.clone(), self.context.submissions.clone(), self.intelmq.clone()]
     }
 
     /// Everything that the HTTPS listener serves.
