@@ -1,6 +1,4 @@
 //! The exporting hub's signature over an audit bundle, and the scope that it states.
-//!
-//! It is a file beside the manifest and not a field in it, so that earlier verifiers, which decode strictly, still open the bundle.
 
 use std::ops::Range;
 
