@@ -130,6 +130,30 @@ pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, Hol
     Ok(held)
 }
 
+/// Keeps withdrawn objects from going out. A publish with other objects too is stopped rather than cancelled, so that the operator
+/// learns of it.
+pub(crate) fn withhold(
+    service: &Publisher,
+    is_withdrawn: impl Fn(&(ObjectUuid, ObjectVersion)) -> bool,
+) -> Result<(), HoldError> {
+    let affected =
+        || Ok::<_, HoldError>(list(service)?.into_iter().filter(|(_, held)| held.objects.iter().any(&is_withdrawn)));
+    // Without a reason, a withdrawal does not wait for a release that is under way.
+    if affected()?.next().is_none() {
+        return Ok(());
+    }
+    let _turn = service.holds.turn.lock();
+    for (number, mut held) in affected()? {
+        if held.objects.iter().all(&is_withdrawn) {
+            service.store.clear_desk(Desk::Hold, &[number])?;
+        } else {
+            held.refused = Some("one of its objects was withdrawn; publish the others again".to_owned());
+            service.store.change_desk_entry(Desk::Hold, number, &codec::encode(&held))?;
+        }
+    }
+    Ok(())
+}
+
 /// Stops the publishes that came back with the data keys of a backup: they may have been cancelled since.
 pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), StoreError> {
     const REASON: &str =

@@ -152,7 +152,7 @@ impl Retention {
 
     /// What the owner does when the current version of its object expires. Returns whether its earlier versions go too.
     ///
-    /// If only some units have expired, the rest is published again. Otherwise earlier versions with a later time, or none, are withdrawn:
+    /// If only some units have expired, the rest is published again. Earlier versions with a later time, or none, are withdrawn:
     /// holders destroy a version only by its own marking, or one empty version could wipe an object without the limit on withdrawals.
     fn end_own(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
         let publisher = &*self.publisher;
@@ -174,10 +174,12 @@ impl Retention {
                 }
                 let object = uuid.hyphenated();
                 tracing::warn!(object, %error, "a part of an object has expired, and the rest cannot be published again");
+                return Ok(false);
             }
-            return Ok(false);
         }
-        let outlives = |record: &ObjectRecord| record.data_key.is_some() && !is_expired(record, now);
+        let outlives = |record: &ObjectRecord| {
+            record.object.version < current.object.version && record.data_key.is_some() && !is_expired(record, now)
+        };
         if !own_versions(&publisher.catalog, uuid)?.iter().any(outlives) {
             return Ok(false);
         }

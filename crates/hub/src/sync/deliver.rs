@@ -46,7 +46,8 @@ pub async fn run(sync: Arc<Replicator>) {
     loop {
         let _ = tokio::time::timeout(OUTBOX_PERIOD, sync.log.outbox.notified()).await;
         let snapshot = sync.membership.snapshot();
-        if snapshot.stopped.is_some() {
+        // A restored disk may still queue what was withdrawn since.
+        if snapshot.stopped.is_some() || !sync.log.writer.status().gate_open {
             continue;
         }
         let nobody_tells = snapshot.active().len() <= 2 || start.elapsed() >= TELLING_MAX;
@@ -227,7 +228,11 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
                 Refusal::Failed
             })
         }
-        Ok(_) => Ok(DeliveryAck::Stored),
+        Ok(_) => {
+            // Its withdrawal may be in the mirror already.
+            sync.withdrawals.arrived.notify_one();
+            Ok(DeliveryAck::Stored)
+        }
         Err(error) => {
             tracing::warn!(%log, %index, %error, "a delivery was not taken");
             Err(if error.is_final() { Refusal::DoesNotVerify } else { Refusal::Failed })

@@ -37,7 +37,7 @@ pub struct Case {
     /// When. The owner's time stamp, so that a hub that was away or restored keeps the same deadline.
     #[n(5)]
     pub since: UnixSeconds,
-    /// It is part of a mass withdrawal.
+    /// It waits for a person: it is part of a mass withdrawal, or an own copy whose order was lost with the disk.
     #[n(6)]
     pub is_mass: bool,
     /// A person here confirmed the destruction.

@@ -8,7 +8,7 @@ use cresset_network::Receipt;
 use cresset_protocol::ids::{Binding, HeaderDigest, HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{EraseCause, EraseShare, ErasedExtent, PublicShare};
-use cresset_protocol::log::slot::Statement;
+use cresset_protocol::log::slot::{LeafRef, Statement};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::ObjectRecord;
@@ -17,7 +17,6 @@ use cresset_provenance::withdrawal::Update;
 use cresset_provenance::{NewLeaf, StoreError};
 
 use super::order::LEAVES_PER_APPEND;
-use super::views::View;
 use super::{Case, Class, Withdrawals, rows};
 use crate::error::ServiceError;
 
@@ -62,12 +61,18 @@ impl Withdrawals {
     pub fn destroy(&self, records: &[ObjectRecord], cause: EraseCause) -> Result<Vec<Destruction>, ServiceError> {
         let mut outcomes = Vec::with_capacity(records.len());
         for records in records.chunks(LEAVES_PER_APPEND) {
-            outcomes.extend(self.destroy_some(records, cause)?);
+            outcomes.extend(self.destroy_some(records, cause, true)?);
         }
         Ok(outcomes)
     }
 
-    fn destroy_some(&self, records: &[ObjectRecord], cause: EraseCause) -> Result<Vec<Destruction>, ServiceError> {
+    /// Unless `is_due`, it only states legal holds: one may end at any moment, and that alone makes nothing due.
+    fn destroy_some(
+        &self,
+        records: &[ObjectRecord],
+        cause: EraseCause,
+        is_due: bool,
+    ) -> Result<Vec<Destruction>, ServiceError> {
         let _destroying = self.destroying.lock();
         let (now, mut update) = (self.log.now(), Update::default());
         let (mut outcomes, mut own, mut envelopes) = (Vec::new(), Vec::new(), Vec::new());
@@ -77,6 +82,9 @@ impl Withdrawals {
                 continue;
             };
             let ground = self.legal_hold(&object.uuid)?.map(|hold| hold.ground);
+            if ground.is_none() && !is_due {
+                continue;
+            }
             outcomes.push(ground.clone().map_or(Destruction::Destroyed, Destruction::Held));
             let stated = rows::of_leaf(STATED_GROUND, &object.log, object.index);
             if ground.is_some() && ground == rows::get(&self.store, &stated)? {
@@ -97,11 +105,17 @@ impl Withdrawals {
             own.extend((record.origin == self.log.me).then_some(record));
         }
         // Logged first: the leaves make a restored hub destroy its copy again.
-        let views = self.views_of_all(&own)?;
-        for views in views.chunks(LEAVES_PER_APPEND) {
-            self.append(|| views.iter().map(|view| self.erase_leaf(view, cause, now)).collect())?;
+        let mut targets = Vec::new();
+        for record in &own {
+            let views = self.views_of(record)?;
+            envelopes.extend(views.iter().filter_map(|view| view.envelope));
+            // An ERASE is public, and must not point out a direct view.
+            let announced: Vec<LeafRef> = views.iter().filter(|view| !view.is_direct).map(|view| view.leaf).collect();
+            targets.extend(if announced.is_empty() { vec![self.leaf_of(record)?] } else { announced });
         }
-        envelopes.extend(views.iter().filter_map(|view| view.envelope));
+        for targets in targets.chunks(LEAVES_PER_APPEND) {
+            self.append(|| targets.iter().map(|target| self.erase_leaf(target, cause, now)).collect())?;
+        }
         self.store.erase_envelopes(&envelopes)?;
         if !update.cursors.is_empty() {
             self.store.update(update)?;
@@ -109,8 +123,7 @@ impl Withdrawals {
         Ok(outcomes)
     }
 
-    fn erase_leaf(&self, view: &View, cause: EraseCause, erased: UnixSeconds) -> Result<NewLeaf, ServiceError> {
-        let target = view.leaf;
+    fn erase_leaf(&self, target: &LeafRef, cause: EraseCause, erased: UnixSeconds) -> Result<NewLeaf, ServiceError> {
         // The opening stays: it holds no content, and without it the audit would be incomplete.
         let share = PublicShare::Erase(EraseShare {
             kind: KindTag,
@@ -152,7 +165,7 @@ impl Withdrawals {
 
     /// Does what is due in these cases, and returns the next deadline.
     pub(super) fn settle(&self, cases: Vec<Case>) -> Result<Option<UnixSeconds>, ServiceError> {
-        let now = self.log.now();
+        let (now, mut held) = (self.log.now(), Vec::new());
         let (mut envelopes, mut due, mut closed, mut deadlines) = (Vec::new(), Vec::new(), Vec::new(), BTreeSet::new());
         for case in cases {
             let state = self.state(&case)?;
@@ -167,8 +180,8 @@ impl Withdrawals {
                 Receipt::NoCopy | Receipt::Destroyed(_) | Receipt::Revoked => closed.push((case, None)),
                 _ if is_gone => closed.push((case, Some(now))),
                 Receipt::Scheduled(at) if at > now => drop(deadlines.insert(at)),
-                // A hold is stated at once.
-                Receipt::Scheduled(_) | Receipt::Held(_) => due.extend(record.map(|record| (case, record))),
+                Receipt::Scheduled(_) => due.extend(record.map(|record| (case, record))),
+                Receipt::Held(_) => held.extend(record),
                 Receipt::AwaitsPerson | Receipt::Unaware => {}
             }
         }
@@ -176,6 +189,7 @@ impl Withdrawals {
         // Own copies apart, since they need the log's writer and the others do not.
         let (own, received): (Vec<_>, Vec<_>) = due.into_iter().partition(|(case, _)| case.origin == self.log.me);
         self.close(closed)?;
+        self.destroy_some(&held, EraseCause::Withdrawn, false)?;
         for due in [received, own] {
             let (cases, records): (Vec<Case>, Vec<ObjectRecord>) = due.into_iter().unzip();
             let outcomes = cases.into_iter().zip(self.destroy(&records, EraseCause::Withdrawn)?);

@@ -31,6 +31,8 @@ pub(super) struct Found {
     pub(super) index: LeafIndex,
     pub(super) class: Class,
     pub(super) at: UnixSeconds,
+    /// The copy is destroyed only if a person confirms it.
+    pub(super) needs_person: bool,
 }
 
 impl Withdrawals {
@@ -70,11 +72,14 @@ impl Withdrawals {
                 reasons.push(index);
             }
         }
-        if origin.id == self.log.me {
-            for (withdrawal, index) in found.into_iter().zip(reasons) {
-                let reason = self.store.audit_part(log, index)?.map(|part| part.audit.clone()).unwrap_or_default();
-                self.apply_own(withdrawal, &String::from_utf8_lossy(&reason))?;
-            }
+        if origin.id == self.log.me && !found.is_empty() {
+            let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
+            let with_reason = |(found, index)| {
+                let reason =
+                    self.store.audit_part(log, index)?.map(|part| String::from_utf8_lossy(&part.audit).into_owned());
+                Ok((found, reason.unwrap_or_default()))
+            };
+            self.apply_own(found.into_iter().zip(reasons).map(with_reason).collect::<Result<_, StoreError>>()?)?;
         } else if !found.is_empty() {
             let _intake = intake.lock();
             let copies = found.into_iter().map(|found| Ok((found, self.copy_at(&found.log, found.index)?)));
@@ -94,7 +99,7 @@ impl Withdrawals {
                     match self.store.index_of(&log, &NodeHash(leaf.binding.0)) {
                         // Withdrawing a grant would take every other object of its audience along.
                         Ok(Some(index)) if self.store.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
-                            return Ok(Some(Found { log, index, class, at }));
+                            return Ok(Some(Found { log, index, class, at, needs_person: false }));
                         }
                         Ok(_) | Err(StoreError::UnknownLog { .. }) => {}
                         Err(error) => return Err(error),
@@ -105,7 +110,7 @@ impl Withdrawals {
             (LeafKind::Private, _) if leaf.flags.urgent => {
                 let target = direct::target(&self.store, &leaf.binding)?;
                 let target = target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log));
-                Ok(target.map(|(log, index, class)| Found { log, index, class: class.0, at }))
+                Ok(target.map(|(log, index, class)| Found { log, index, class: class.0, at, needs_person: false }))
             }
             _ => Ok(None),
         }
@@ -123,13 +128,15 @@ impl Withdrawals {
         let mut recent = Recent::of(&self.store, &origin, now)?;
         let was_mass = recent.is_mass(log_size);
         let mut cases: BTreeMap<(LogId, LeafIndex), Case> = BTreeMap::new();
-        for (Found { log, index, class, at }, copy) in withdrawn {
+        for (Found { log, index, class, at, needs_person }, copy) in withdrawn {
             let before = match cases.get(&(log, index)) {
                 Some(case) => Some(case.clone()),
                 None => Case::get(&self.store, &log, index)?,
             };
             let case = match before {
                 Some(case) if case.destroyed.is_some() || !asks_more(class, case.class.0) => continue,
+                // A deadline that is running is not extended.
+                Some(case) if case.class.0 == Class::SourceProtection => Case { class: WithdrawCode(class), ..case },
                 Some(case) => Case { class: WithdrawCode(class), since: at, ..case },
                 None => {
                     copy.iter().try_for_each(|record| self.stop_serving(record, &mut update))?;
@@ -141,7 +148,7 @@ impl Withdrawals {
                         object: copy.as_ref().map(|record| record.object),
                         class: WithdrawCode(class),
                         since: at,
-                        is_mass: false,
+                        is_mass: needs_person,
                         is_confirmed: false,
                         destroyed: copy.filter(|record| record.data_key.is_none()).map(|_| now),
                     }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_provenance::Store;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::log::LocalLog;
@@ -49,6 +49,8 @@ pub struct Withdrawals {
     destroy_after_s: u64,
     /// Held while the logs are followed.
     following: Mutex<()>,
+    /// Read while an order is carried out. The own log is not followed meanwhile, or the order would look like one from before a crash.
+    ordering: RwLock<()>,
     /// Held while a [`Case`] is read and written back.
     cases: Mutex<()>,
     /// The same for a [`Recall`].
@@ -73,6 +75,7 @@ impl Withdrawals {
             review,
             destroy_after_s,
             following: Mutex::new(()),
+            ordering: RwLock::new(()),
             cases: Mutex::new(()),
             recalls: Mutex::new(()),
             destroying: Mutex::new(()),

@@ -1,6 +1,6 @@
 //! Withdrawing an own object.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cresset_protocol::domain;
@@ -57,7 +57,7 @@ pub struct Withdrawn {
 }
 
 impl Withdrawals {
-    /// Withdraws every version of an own object, and cancels its publishes on hold. Only a newer version can be published afterwards.
+    /// Withdraws every version of an own object, and keeps its publishes on hold from going out. Only a newer version can be published afterwards.
     pub fn withdraw(&self, order: &Order) -> Result<Withdrawn, ServiceError> {
         self.withdraw_up_to(order, ObjectVersion(u64::MAX))
     }
@@ -67,35 +67,48 @@ impl Withdrawals {
         if order.reason.trim().is_empty() || order.reason.len() > REASON_BYTES_MAX {
             return Err(ServiceError::usage(format!("a withdrawal needs a reason of 1 to {REASON_BYTES_MAX} bytes")));
         }
-        let mut records = own_versions(&self.publisher.catalog, &order.uuid)?;
-        records.retain(|record| record.object.version <= last);
-        if records.is_empty() {
+        let covered = || {
+            let records = own_versions(&self.publisher.catalog, &order.uuid)?;
+            Ok::<Vec<_>, StoreError>(records.into_iter().filter(|record| record.object.version <= last).collect())
+        };
+        if covered()?.is_empty() {
             return Err(self.not_withdrawable(&order.uuid)?);
         }
-        let is_covered = |(uuid, version): &(ObjectUuid, ObjectVersion)| *uuid == order.uuid && *version <= last;
-        for (number, _) in hold::list(&self.publisher)?.iter().filter(|(_, held)| held.objects.iter().any(is_covered)) {
-            hold::undo(&self.publisher, *number)?;
-        }
+        hold::withhold(&self.publisher, |(uuid, version)| *uuid == order.uuid && *version <= last)?;
+        // One of those may have gone out just now.
+        let records = covered()?;
         let views = self.views_of_all(&records)?;
-        let signed = self.withdraw_views(order, &views)?;
-        self.hide_own(&records, order.class, self.log.now())?;
+        let signed = self.withdraw_views(order, &views, &records)?;
         let versions = records.iter().map(|record| record.object.version).collect::<BTreeSet<_>>().len();
         let hubs = views.into_iter().flat_map(|view| view.hubs).collect();
         let is_signed = signed.unwrap_or_else(|| self.log.writer.status().gate_open);
         Ok(Withdrawn { versions, hubs, is_repeated: signed.is_none(), is_signed })
     }
 
-    /// Logs the withdrawal of those views that are not withdrawn yet. Returns whether it is signed; `None` if there were none.
-    pub(super) fn withdraw_views(&self, order: &Order, views: &[View]) -> Result<Option<bool>, ServiceError> {
-        let recall = self.recall(&order.uuid)?;
-        let is_new = |view: &&View| recall.as_ref().is_none_or(|recall| !recall.covers(&view.leaf, order.class));
-        let views: Vec<View> = views.iter().filter(is_new).cloned().collect();
-        let mut is_signed = None;
+    /// Logs the withdrawal of those views that are not withdrawn yet, and stops serving `own`. Returns whether it is signed; `None` if
+    /// there were no such views.
+    pub(super) fn withdraw_views(
+        &self,
+        order: &Order,
+        views: &[View],
+        own: &[ObjectRecord],
+    ) -> Result<Option<bool>, ServiceError> {
+        let _ordering = self.ordering.read();
+        let (views, mut is_signed) = (self.not_yet_recalled(order, views.to_vec())?, None);
         for views in views.chunks(LEAVES_PER_APPEND) {
             is_signed = Some(self.append(|| views.iter().map(|view| self.withdraw_leaf(order, view)).collect())?);
-            self.note_recall(order, views, self.log.now())?;
         }
+        // The register comes last: what it has, a replay of the log leaves alone.
+        self.hide_own(own, order.class, self.log.now(), false)?;
+        self.note_recall(order, &views, self.log.now())?;
         Ok(is_signed)
+    }
+
+    fn not_yet_recalled(&self, order: &Order, mut views: Vec<View>) -> Result<Vec<View>, StoreError> {
+        if let Some(recall) = self.recall(&order.uuid)? {
+            views.retain(|view| !recall.covers(&view.leaf, order.class));
+        }
+        Ok(views)
     }
 
     fn withdraw_leaf(&self, order: &Order, view: &View) -> Result<NewLeaf, ServiceError> {
@@ -141,30 +154,50 @@ impl Withdrawals {
             .hint("`cresset status` says why; then repeat the command"))
     }
 
-    /// Applies a withdrawal in the own log: normally done already, but not after a crash or a restore.
-    pub(super) fn apply_own(&self, found: Found, reason: &str) -> Result<(), StoreError> {
-        let Some((uuid, version)) = version_at(&self.store, &found.log, found.index)? else {
-            // The envelope may still come back from a hub that has not heard of the withdrawal.
-            return self.open_cases_for(self.log.me, 0, vec![(found, None)]);
-        };
-        let records = own_versions(&self.publisher.catalog, &uuid)?;
-        let (covered, later): (Vec<_>, Vec<_>) =
-            records.into_iter().partition(|record| record.object.version <= version);
-        let of_version: Vec<_> = covered.iter().filter(|record| record.object.version == version).cloned().collect();
-        let mut views = self.views_of_all(&of_version)?;
-        views.retain(|view| (view.leaf.log, view.leaf.index) == (found.log, found.index));
-        let order = Order { uuid, class: found.class, reason: reason.to_owned(), by: String::new() };
-        self.note_recall(&order, &views, found.at)?;
-        // With a later version in force, only the copies of others were too wide.
-        match later.iter().any(|record| record.standing == ObjectStanding::Own) {
-            true => Ok(()),
-            false => self.hide_own(&covered, found.class, found.at),
+    /// Applies withdrawals in the own log, each with its reason: normally done already, but not after a crash or a restore.
+    pub(super) fn apply_own(&self, found: Vec<(Found, String)>) -> Result<(), StoreError> {
+        let (mut orders, mut unknown) = (BTreeMap::new(), Vec::new());
+        for (found, reason) in found {
+            let Some((uuid, _)) = version_at(&self.store, &found.log, found.index)? else {
+                // The envelope may still come back from a hub that has not heard of the withdrawal.
+                unknown.push((found, None));
+                continue;
+            };
+            let order = Order { uuid, class: found.class, reason, by: String::new() };
+            let (.., leaves) =
+                orders.entry((uuid, found.class as u8)).or_insert_with(|| (order, found.at, BTreeSet::new()));
+            leaves.insert((found.log, found.index));
         }
+        for (order, at, leaves) in orders.into_values() {
+            let records = own_versions(&self.publisher.catalog, &order.uuid)?;
+            let mut views = self.views_of_all(&records)?;
+            views.retain(|view| leaves.contains(&(view.leaf.log, view.leaf.index)));
+            let views = self.not_yet_recalled(&order, views)?;
+            let Some(last) = views.iter().map(|view| view.version).max() else { continue };
+            let (covered, later): (Vec<_>, Vec<_>) =
+                records.into_iter().partition(|record| record.object.version <= last);
+            // A stricter version withdraws with this class too, and then the own copies stay. The log does not say which it was.
+            let is_doubtful = order.class == Class::SourceProtection;
+            if !is_doubtful || later.iter().all(|record| record.standing != ObjectStanding::Own) {
+                self.hide_own(&covered, order.class, at, is_doubtful)?;
+            }
+            self.note_recall(&order, &views, at)?;
+        }
+        self.open_cases_for(self.log.me, 0, unknown)
     }
 
-    fn hide_own(&self, records: &[ObjectRecord], class: Class, at: UnixSeconds) -> Result<(), StoreError> {
+    fn hide_own(
+        &self,
+        records: &[ObjectRecord],
+        class: Class,
+        at: UnixSeconds,
+        needs_person: bool,
+    ) -> Result<(), StoreError> {
         let withdrawn = |record: &ObjectRecord| {
-            (Found { log: record.object.log, index: record.object.index, class, at }, Some(record.clone()))
+            (
+                Found { log: record.object.log, index: record.object.index, class, at, needs_person },
+                Some(record.clone()),
+            )
         };
         self.open_cases_for(self.log.me, self.store.log_size(&self.log.id)?.0, records.iter().map(withdrawn).collect())
     }

@@ -140,16 +140,12 @@ impl Withdrawals {
         let before = self.recall(&order.uuid)?;
         let is_new = |view: &&View| before.as_ref().is_none_or(|recall| !recall.covers(&view.leaf, order.class));
         let new: Vec<&View> = views.iter().filter(is_new).collect();
-        let Order { uuid, class, reason, by } = order.clone();
-        let mut recall = match before {
-            // The log was read before the order was noted.
-            Some(recall) if new.is_empty() && recall.by.is_empty() && !by.is_empty() => Recall { by, ..recall },
-            _ if new.is_empty() => return Ok(()),
-            before => {
-                let views = before.map(|recall| recall.views).unwrap_or_default();
-                Recall { uuid, class: WithdrawCode(class), reason, by, at, views, reports: BTreeMap::new() }
-            }
-        };
+        if new.is_empty() {
+            return Ok(());
+        }
+        let (Order { uuid, class, reason, by }, views) =
+            (order.clone(), before.map(|recall| recall.views).unwrap_or_default());
+        let mut recall = Recall { uuid, class: WithdrawCode(class), reason, by, at, views, reports: BTreeMap::new() };
         recall.views.extend(new.iter().map(|view| (view.leaf.leaf, ((*view).clone(), WithdrawCode(class)))));
         self.store.erase_envelopes(&new.iter().filter_map(|view| view.envelope).collect::<Vec<_>>())?;
         self.save_recalls(&[recall])?;

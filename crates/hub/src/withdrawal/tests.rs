@@ -326,3 +326,31 @@ async fn a_recipient_is_unreachable_then_overdue_until_it_complies() {
     let held = Receipt::Held("a law".to_owned());
     assert_eq!(outcome_after(Some(held.clone())), HubOutcome::Reported(held));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_public_leaf_points_at_a_destroyed_red_view() {
+    let hub = TestHub::start(|_| ()).await;
+    let owner = &hub.services;
+    publish(&hub, event(1, 100, "tlp:red", "tlp:red"), Some("EE")).await;
+    let record = owner.log.store.object_records(&id(1)).unwrap().remove(0);
+    let view = owner.withdrawals.views_of(&record).unwrap().remove(0);
+    withdraw(owner, 1, Class::PersonalData);
+    tokio::task::block_in_place(|| owner.withdrawals.confirm(Selection::Object(id(1)))).unwrap();
+    let entries = owner.log.store.entries(&owner.log.id, 0..u64::MAX).unwrap();
+    assert!(view.is_direct && entries.iter().all(|entry| entry.leaf.binding.0 != view.leaf.leaf.0));
+    assert_eq!((copies(owner, 1), leaves(owner, LeafKind::Erase)), (0, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_publish_on_hold_is_cancelled_or_else_stopped_with_a_reason() {
+    let hub = TestHub::start(|_| ()).await;
+    green(&hub, 1, 100).await;
+    let next = || event(1, 200, "tlp:green", "tlp:green");
+    for document in [next(), [next(), event(2, 100, "tlp:green", "tlp:green")].concat()] {
+        let query = PublishQuery { hold_s: Some(600), ..PublishQuery::default() };
+        hub.services.publisher.publish(Some(1_001), document, query).await.unwrap();
+    }
+    withdraw(&hub.services, 1, Class::Error);
+    let held = crate::publish::hold::list(&hub.services.publisher).unwrap();
+    assert!(matches!(held.as_slice(), [(_, batch)] if batch.objects.len() == 2 && batch.refused.is_some()), "{held:?}");
+}

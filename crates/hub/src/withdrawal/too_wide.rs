@@ -78,7 +78,7 @@ impl Withdrawals {
         views.retain(|view| !view.hubs.is_disjoint(&hubs));
         let reason = format!("version {version} has a stricter marking");
         let order = Order { uuid, class: Class::SourceProtection, reason, by: "a stricter version".to_owned() };
-        self.withdraw_views(&order, &views).map(drop)
+        self.withdraw_views(&order, &views, &[]).map(drop)
     }
 
     /// The hubs that were given a unit which now has another marking, and is withheld from them.
