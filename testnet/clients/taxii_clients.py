@@ -14,7 +14,17 @@ import stix2
 import stix2validator
 from taxii2client.common import TokenAuth
 from taxii2client.v21 import Collection, Server, as_pages
-from taxii_support import AMBER, GREEN, PASSWORD, RED, USER, eventually, hubs, indicator, peer
+from taxii_support import (
+    AMBER,
+    GREEN,
+    PASSWORD,
+    RED,
+    USER,
+    eventually,
+    hubs,
+    indicator,
+    peer,
+)
 
 SCHEMAS = Path(os.environ.get("CRESSET_TEST_DATA", "")) / "corpus/stix21/json-schemas/schemas"
 BATCH = 2_500

@@ -148,7 +148,8 @@ impl Credential {
             if scheme.eq_ignore_ascii_case("Basic") {
                 return basic_key(value).map(Self::Key);
             }
-            if !scheme.eq_ignore_ascii_case("Bearer") {
+            // `Token` is what taxii2-client sends.
+            if !scheme.eq_ignore_ascii_case("Bearer") && !scheme.eq_ignore_ascii_case("Token") {
                 return None;
             }
             // Keys are alphanumeric; tokens have three parts with dots between them.
@@ -242,6 +243,7 @@ mod tests {
         for value in [basic(format!("{text}:wrong")), format!("Digest {text}"), "Basic !".to_owned()] {
             assert_eq!(found("authorization", &value, 99), None, "{value}");
         }
+        assert_eq!(found("authorization", &format!("Token {text}"), 99), Some(analyst.id));
         assert_eq!(found("x-misp-auth", key.reveal(), 99), Some(analyst.id));
         assert_eq!(found("authorization", key.reveal(), 100), None);
         assert_eq!(found("authorization", ApiKey::generate().unwrap().reveal(), 99), None);

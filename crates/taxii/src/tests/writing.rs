@@ -148,3 +148,17 @@ async fn a_stricter_version_withdraws_the_wider_one() {
     assert_eq!(bench.indicators(&bench.reader, "match[version]=all").await, ids([2]));
     assert_eq!(bench.get(&bench.writer, &format!("objects/{}/versions/", id(1))).await["versions"], json!([day(2)]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_envelope_that_its_author_withdraws_leaves_every_list() {
+    let bench = Bench::start().await;
+    let status = bench.add(&green(1..3)).await;
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids(1..3));
+    let order = json!({ "uuid": status["x_cresset_object"], "class": "personal-data", "reason": "a mistake" });
+    let reply = bench.hub.post(&bench.writer, "/withdrawals", "application/json", order.to_string()).await;
+    assert!(reply.status.is_success(), "{reply:?}");
+    for target in ["objects/?match[version]=all", "manifest/", &format!("objects/?match[id]={}", id(1))] {
+        assert_eq!(bench.get(&bench.writer, target).await, json!({ "more": false }));
+    }
+    assert_eq!(bench.hub.files_containing("beacon1.example.org"), Vec::<std::path::PathBuf>::new());
+}

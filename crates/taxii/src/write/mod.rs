@@ -130,6 +130,7 @@ impl Writer {
     ) -> Result<Option<String>, ServiceError> {
         // First, so that no document is without its owner after a crash.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
+        self.submissions.record_owner(&draft.uuid, &owner.organisation)?;
         if release != Release::AfterReview {
             let request = Request {
                 native: draft.native.clone(),
