@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::intake::IntakeError;
+use crate::labels::Label;
 
 /// Largest file. The largest public YARA collections have about 20 MiB.
 pub const FILE_BYTES_MAX: usize = 32 << 20;
@@ -122,6 +124,13 @@ impl Document {
             }
             _ => Err(invalid("it needs either `text` or `base64`")),
         }
+    }
+
+    /// The strictest TLP in its name, or in content that is not UTF-8 and not compressed.
+    pub(super) fn colour_outside_text(&self) -> Option<Tlp> {
+        let bytes = self.base64.as_ref().and_then(|encoded| BASE64.decode(encoded.as_bytes()).ok());
+        let in_title = self.title.as_deref().and_then(Label::colour_in_prose);
+        in_title.max(bytes.and_then(|bytes| Label::colour_in_bytes(&bytes)))
     }
 
     /// The file itself, unless it is withheld.

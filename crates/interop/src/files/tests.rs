@@ -108,7 +108,12 @@ fn comments_restrict_and_the_publishers_label_never_widens() {
     assert_eq!(labels(&object(&format!("{a}{b}\n// TLP:RED\n"))), [Red; 3]);
     assert_eq!(labels(&object(&format!("{a}global rule g {{ meta: tlp = \"red\" condition: true }}"))), [Red; 3]);
     assert!(object("rule a { meta: tlp = \"purple\" condition: true }").marking.held.is_some());
-    assert_eq!(take_in(b"Steps. TLP:RED", Some("file"), Some(Green)).unwrap().marking.tlp, Red);
+    let utf16: Vec<u8> = "\u{feff}TLP:RED Steps".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let named = br#"{"cresset_format":"file","title":"TLP-RED_steps.txt","text":"Steps"}"#;
+    for file in [&b"Steps. TLP:RED"[..], b"TLP:RED f\xfcr uns", &utf16] {
+        assert_eq!(take_in(file, Some("file"), Some(Green)).unwrap().marking.tlp, Red);
+    }
+    assert_eq!(take_in(named, None, Some(Green)).unwrap().marking.tlp, Red);
 }
 
 #[test]

@@ -40,6 +40,7 @@ impl<'d> Marked<'d> {
         };
         let mut marked =
             Self { document, parts, container: Stated::default(), stated: Vec::new(), warnings: Vec::new() };
+        marked.container.floor = document.colour_outside_text();
         marked.read_own_labels(text);
         marked.restrict_by_needs();
         marked.mark_container();

@@ -99,6 +99,26 @@ impl<'t> Label<'t> {
         labels
     }
 
+    /// The strictest colour that follows the word TLP in bytes of any encoding that extends ASCII, or of UTF-16.
+    pub(crate) fn colour_in_bytes(bytes: &[u8]) -> Option<Tlp> {
+        const BEFORE: usize = 2;
+        const AFTER: usize = 80;
+        let is_start = |at: &usize| {
+            let rest = bytes.get(*at..).unwrap_or_default();
+            [&b"tlp"[..], b"t\0l\0p"]
+                .iter()
+                .any(|word| rest.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word)))
+        };
+        let colour = |at: usize| {
+            let around = bytes.iter().skip(at.saturating_sub(BEFORE)).take(AFTER).filter(|byte| **byte != 0);
+            Self::colour_in_prose(
+                &around.map(|byte| if byte.is_ascii() { char::from(*byte) } else { ' ' }).collect::<String>(),
+            )
+        };
+        let letters = bytes.iter().enumerate().filter(|(_, byte)| byte.eq_ignore_ascii_case(&b't'));
+        letters.map(|(at, _)| at).filter(is_start).filter_map(colour).max()
+    }
+
     /// The strictest colour that follows the word TLP in running text. "OTLP exporter of Red Hat" names none.
     pub(crate) fn colour_in_prose(text: &str) -> Option<Tlp> {
         const FILLERS: [&str; 8] = ["2", "0", "v2", "is", "level", "label", "marking", "classification"];

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use cresset_protocol::object::marking::Tlp;
 use csv::StringRecord;
 
 use super::entry::Entry;
 use super::event::{Event, Labels, Row};
 use crate::intake::IntakeError;
-use crate::labels::printable;
+use crate::labels::{Label, printable};
 
 pub(super) const DELIMITERS: [u8; 4] = *b"\t;,|";
 /// Rows among which the header is looked for, and its most columns.
@@ -138,6 +139,7 @@ impl Table {
                 let is_data = !is_title && cells.iter().filter(|cell| !cell.trim().is_empty()).count() > 1;
                 let mut labels = Labels::default();
                 cells.iter().filter(|_| !is_data).for_each(|cell| labels.read(cell));
+                self.heading_colour(&cells).filter(|_| is_data).into_iter().for_each(|tlp| labels.read(tlp.label()));
                 event.heading(&labels);
             }
             if !is_title {
@@ -153,6 +155,14 @@ impl Table {
         };
         let names = unshared.into_iter().map(name).collect::<Vec<_>>().join(", ");
         Ok((!names.is_empty()).then(|| format!("columns that are not shared: {names}")))
+    }
+
+    /// The restriction of a row like `Classification;TLP:RED`. In the TLP column, it may be that of a mistyped indicator instead.
+    fn heading_colour(&self, cells: &StringRecord) -> Option<Tlp> {
+        let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
+        let counts = |(at, _): &(usize, &str)| is_words || self.columns.get(*at) != Some(&Column::Tlp);
+        let colours = cells.iter().enumerate().filter(counts).filter_map(|(_, cell)| Label::colour_in_prose(cell));
+        colours.max().filter(|tlp| *tlp >= Tlp::Amber)
     }
 
     /// A row, and whether all its values are understood.

@@ -55,6 +55,7 @@ fn a_label_counts_for_what_follows_it_and_a_footer_for_all() {
     assert_eq!(tags, "tlp:green");
     assert_eq!(attributes, ["domain a.example", "domain b.example tlp:red", "domain c.example tlp:red"]);
     assert_eq!(listed(b"a.example\nb.example\n# TLP:AMBER").0, "tlp:amber");
+    assert_eq!(listed(b"value;tlp\na.example;green\nClassification;TLP:RED\n").0, "tlp:red");
     assert_eq!(listed(b"# Domains, TLP:RED\na.example\n").0, "tlp:red");
     assert_eq!(listed(b"Indicator,Notes (TLP:AMBER)\na.example,x\n").0, "tlp:amber");
     assert_eq!(listed(b"# TLP:GREEN, PAP:GREEN\na.example\n").0, "tlp:green PAP:GREEN");

@@ -12,7 +12,7 @@ use crate::correction::{CorrectError, Corrected, Correction};
 use crate::format::ParseError;
 use crate::intake::{Amendment, IntakeError, Normalised, StatedLabel, Summary};
 use crate::json::{self, Value};
-use crate::labels::{Label, printable};
+use crate::labels::printable;
 
 const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundle again";
 /// For documents that are normalised already, and so have their UUID.
@@ -44,7 +44,7 @@ pub(super) fn summarise(file: &[u8]) -> Result<Vec<Summary>, IntakeError> {
             uuid: Some(document.uuid(NO_SECRET)),
             timestamp: document.version(),
             digest: Some(NATIVE.digest(&[document.content.raw.as_bytes()])),
-            label: match document.objects().zip(&survey.objects).filter_map(|(it, facts)| floor(&it, facts)).min() {
+            label: match survey.objects.iter().filter_map(floor).min() {
                 Some(Tlp::Clear) => StatedLabel::Absent,
                 Some(floor) => StatedLabel::InText(floor),
                 None if widest.held.is_some() => StatedLabel::Unreadable,
@@ -108,7 +108,7 @@ fn labelled(document: &Document<'_, '_>, label: Tlp) -> Result<Option<String>, P
     let missing = definition_of(id).filter(|_| is_2_1 && !survey.by_id.contains_key(id));
     let mut is_changed = false;
     let edit = |at, object: &Value<'_>| {
-        floor(object, survey.objects.get(at)?).filter(|floor| *floor <= label)?;
+        floor(survey.objects.get(at)?).filter(|floor| *floor <= label)?;
         is_changed = true;
         Some(appended(object, "object_marking_refs", id))
     };
@@ -117,17 +117,8 @@ fn labelled(document: &Document<'_, '_>, label: Tlp) -> Result<Option<String>, P
 }
 
 /// The weakest label that an object can be given; `None` if it has one, or follows the objects that use it.
-fn floor(object: &Value<'_>, facts: &Facts<'_>) -> Option<Tlp> {
-    if facts.is_labelled || facts.is_definition() {
-        return None;
-    }
-    let texts = ["name", "description", "abstract", "content"].into_iter().filter_map(|key| text(object, key));
-    let texts = texts.filter(|text| text.as_bytes().windows(3).any(|word| word.eq_ignore_ascii_case(b"tlp")));
-    let named = texts.filter_map(|text| {
-        let floor = |label| if let Label::AtLeast(floor) = label { Some(floor) } else { None };
-        Label::mentioned_in(&text).into_iter().filter_map(floor).max()
-    });
-    Some(named.chain(facts.floor).max().unwrap_or(Tlp::Clear))
+fn floor(facts: &Facts<'_>) -> Option<Tlp> {
+    (!facts.is_labelled && !facts.is_definition()).then(|| facts.floor.unwrap_or(Tlp::Clear))
 }
 
 /// An object with a further string in a list.

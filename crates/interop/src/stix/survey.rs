@@ -15,7 +15,7 @@ use super::validate::{is_essential, is_observable, split_id, text};
 use super::values::properties;
 use crate::format::{ParseError, Warning};
 use crate::json::Value;
-use crate::labels::{Stated, printable, without_case_and_spaces};
+use crate::labels::{Label, Stated, printable, without_case_and_spaces};
 
 /// Warnings of one document: every object can raise the same.
 const WARNINGS_MAX: usize = 20;
@@ -104,6 +104,9 @@ impl<'a> Survey<'a> {
             let id = text(&object, "id").ok_or(not_stix("an object has no `id`"))?;
             let mut stated = ObjectMarkings::of(&object, &printable(&id), &mut definitions, &mut warnings);
             stated.whole = stated.whole.and(&around);
+            if stated.whole.tlp.is_none() {
+                stated.whole.floor = stated.whole.floor.max(colour_in_texts(&object));
+            }
             warnings.truncate(WARNINGS_MAX);
             let mut facts = facts(&object, id, &stated)?;
             // Most objects have one of a few markings, and can share its memory.
@@ -219,6 +222,13 @@ pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
 pub(super) fn stated_role(object: &Value<'_>) -> Option<IdentifierRole> {
     let labels = strings(object, "labels");
     labels.iter().filter_map(|label| IdentifierRole::of_tag(&without_case_and_spaces(label))).max()
+}
+
+/// The strictest TLP that the title or the text of an object names.
+fn colour_in_texts(object: &Value<'_>) -> Option<Tlp> {
+    let is_definition = text(object, "type").is_some_and(|name| name.ends_with("-definition"));
+    let keys = ["name", "description", "abstract", "content"].into_iter().filter(|_| !is_definition);
+    keys.filter_map(|key| Label::colour_in_bytes(text(object, key)?.as_bytes())).max()
 }
 
 fn facts<'a>(object: &Value<'a>, id: Cow<'a, str>, stated: &ObjectMarkings) -> Result<Facts<'a>, ParseError> {

@@ -184,6 +184,17 @@ fn a_tag_among_the_labels_of_an_object_counts() {
 }
 
 #[test]
+fn a_colour_in_the_name_of_an_unmarked_report_restricts_its_contents() {
+    let indicator = indicator(json!({}));
+    let id = "report--33333333-3333-4333-8333-333333333333";
+    let report = json!({ "type": "report", "id": id, "name": "[TLP:RED] Ferry", "object_refs": [indicator["id"]] });
+    let bundle = json!({ "type": "bundle", "objects": [report, indicator] }).to_string();
+    let value = crate::json::parse_large(bundle.as_bytes()).unwrap();
+    let survey = survey::Survey::of(&document::Document::of(&value).unwrap()).unwrap();
+    assert_eq!(survey.objects.iter().map(|facts| facts.marking.tlp).collect::<Vec<_>>(), [Tlp::Red; 2]);
+}
+
+#[test]
 fn a_written_marking_is_read_back_with_the_definitions_that_travel_with_it() {
     let marking = |tlp| {
         stated(Handling {
