@@ -116,6 +116,12 @@ pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, Hold
     rows.into_iter().map(|(number, entry)| Ok((number, codec::decode(&entry, ENTRY_BYTES_MAX)?))).collect()
 }
 
+/// The unfiltered document of a publish on hold; `None` if it has left.
+pub fn document(service: &Publisher, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
+    let packed = service.store.desk_document(Desk::Hold, number)?;
+    Ok(packed.and_then(|packed| Some(unpack(&packed)?.1.to_vec())))
+}
+
 /// Cancels a publish before it is released.
 pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
     let Some(_turn) = service.holds.turn.try_lock() else { return Err(HoldError::GoingOut) };
