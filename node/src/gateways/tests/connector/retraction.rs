@@ -246,6 +246,10 @@ async fn what_may_come_from_an_erased_version_is_named() {
     let bench = Bench::open(Kind::Server).await;
     bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
+    // No outline has this one, as if an earlier release had pushed it.
+    let mut held = bench.held();
+    held["Event"]["Attribute"][1]["uuid"] = json!(uuid(0x60));
+    bench.content().events.insert(uuid(1), held.to_string());
     bench.erase();
     bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:green"])).await;
     assert_eq!(bench.push().await, "still-there");

@@ -36,8 +36,8 @@ async fn an_author_sees_untags_and_deletes_what_they_labelled_beyond_their_clear
     }
     // The same once it is published, and after a draft of the next version was dropped.
     bench.done(&author, "/tags/attachTagToObject", json!({ "uuid": uuid(0), "tag": "tlp:red" })).await;
-    for act in ["publish", "unpublish", "delete"] {
-        bench.done(&author, &format!("/events/{act}/{LAYERED}"), Value::Null).await;
+    for act in ["publish", "edit", "delete"] {
+        bench.done(&author, &format!("/events/{act}/{LAYERED}"), json!({})).await;
         assert_eq!(seen(&bench, &author).await, [value(0)], "{act}");
         // Neither a server that pulls with the author's key gets it, nor an export.
         let pulled = bench.get(&author, &format!("/events/view/{LAYERED}/excludeLocalTags:1")).await.unwrap();

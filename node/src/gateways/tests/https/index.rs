@@ -235,14 +235,19 @@ async fn hidden_events_change_no_listing_count_cursor_or_etag() {
 #[tokio::test(flavor = "multi_thread")]
 async fn withdrawing_the_newest_version_hides_the_event_everywhere() {
     let (bench, key) = Bench::filled(1).await;
-    let without = bench.listings(&key).await;
+    let other = bench.account(AccountKind::Organisation, &["need to know"]);
+    let without = bench.listings(&other).await;
     for version in [CREATED, CREATED + 1] {
         bench.publish(numbered(2, "tlp:green", version)).await;
     }
     let with = bench.listings(&key).await;
     assert!(with.iter().filter(|listing| listing.contains("Event 2")).count() > 10);
     bench.erase_newest(2);
-    without.iter().zip(&bench.listings(&key).await).for_each(|(before, after)| assert_eq!(before, after));
+    without.iter().zip(&bench.listings(&other).await).for_each(|(before, after)| assert_eq!(before, after));
+    // A server that has pulled it gets a tombstone, and nothing of its content.
+    for listing in bench.listings(&key).await {
+        assert!(!listing.contains("Event 2"), "{listing}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
