@@ -1,11 +1,12 @@
 //! Polls collections of other TAXII 2.1 servers and publishes their objects under policy.
 //!
-//! The position is a time at the other server, stored after each page whose objects are. A poll that is interrupted therefore repeats a
+//! The position is a time at the other server, stored after each batch whose objects are. A poll that is interrupted therefore repeats a
 //! little and misses nothing, and objects that this hub has already are not published again.
 
 mod config;
 mod remote;
 
+use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +14,11 @@ use std::time::Duration;
 use cresset_gateway::accounts::{Account, Organisation};
 use cresset_gateway::storage::KeyValues;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use tokio::task::block_in_place;
 use uuid::Uuid;
 
 use crate::write::{Envelope, Receipt, Writer};
@@ -29,6 +30,19 @@ pub use config::SourceConfig;
 const PAGES_MAX: usize = 10_000;
 /// Rejected objects that are named, the latest ones.
 const REJECTIONS_MAX: usize = 20;
+/// Objects and bytes of a batch, unless one page has more.
+const BATCH_OBJECTS_MAX: usize = 10_000;
+const BATCH_BYTES_MAX: usize = 16 << 20;
+
+/// Pages that become one document, so that a report on one restricts its contents on another.
+#[derive(Default)]
+struct Batch {
+    pages: Vec<Vec<u8>>,
+    objects: usize,
+    bytes: usize,
+    /// The position after them.
+    taken: Option<Timestamp>,
+}
 
 /// `GET /v1/taxii`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -137,6 +151,13 @@ impl Poller {
     }
 
     async fn take_pages(&self, state: &mut PollState) -> Result<(), String> {
+        let mut batch = Batch::default();
+        let fetched = self.fetch_pages(state, &mut batch).await;
+        self.store(state, batch).await.and(fetched)
+    }
+
+    /// Stores each full batch, and leaves the last one to the caller.
+    async fn fetch_pages(&self, state: &mut PollState, batch: &mut Batch) -> Result<(), String> {
         let (remote, hasher) = (RemoteCollection::new(&self.config)?, RandomState::new());
         let mut after: Option<Timestamp> = state.added_after.as_deref().and_then(|time| time.parse().ok());
         let (mut taken, mut latest, mut next, mut previous) = (after, after, None::<String>, None);
@@ -146,13 +167,17 @@ impl Poller {
             if previous.replace(hasher.hash_one(&page.body)) == previous {
                 return Err("the server sends the same page again and again".to_owned());
             }
-            let (receipt, more, following) = self.take(page.body).await.map_err(|error| quote(&error.message))?;
-            state.count(&receipt);
+            let envelope = block_in_place(|| Envelope::parse(&page.body)).map_err(|error| quote(&error.message))?;
+            let (more, objects) = (envelope.more, envelope.objects.len());
+            let following = envelope.next.filter(|next| !next.is_empty());
+            if batch.objects + objects > BATCH_OBJECTS_MAX || batch.bytes + page.body.len() > BATCH_BYTES_MAX {
+                self.store(state, std::mem::take(batch)).await?;
+            }
             // Some servers give many objects one time, so the last time of a page is complete only at the end.
             let complete = [latest, page.first, page.last].into_iter().filter(|time| !more || *time < page.last);
             (taken, latest) = (taken.max(complete.max().flatten()), latest.max(page.last));
-            state.added_after = taken.map(|time| format!("{time:.6}"));
-            self.save(state).map_err(|error| error.to_string())?;
+            (batch.objects, batch.bytes, batch.taken) = (batch.objects + objects, batch.bytes + page.body.len(), taken);
+            batch.pages.push(page.body);
             match following {
                 _ if !more => return Ok(()),
                 Some(following) => next = Some(following),
@@ -163,14 +188,23 @@ impl Poller {
         Err(format!("the poll stopped after {PAGES_MAX} pages"))
     }
 
-    /// Stores the objects of a page; also returns its `more` and `next`.
-    async fn take(&self, body: Vec<u8>) -> Result<(Receipt, bool, Option<String>), ServiceError> {
+    /// Stores the objects of a batch as one document, and then the position.
+    async fn store(&self, state: &mut PollState, Batch { pages, taken, .. }: Batch) -> Result<(), String> {
+        if pages.is_empty() {
+            return Ok(());
+        }
         let (writer, account, label) = (self.writer.clone(), self.account(), self.config.label);
         let work = move || {
-            let envelope = Envelope::parse(&body)?;
-            Ok((writer.add(&account, &envelope, label)?, envelope.more, envelope.next.filter(|next| !next.is_empty())))
+            let (mut all, mut seen) = (Envelope { more: false, next: None, objects: Vec::new() }, HashSet::new());
+            for page in &pages {
+                all.objects.extend(Envelope::parse(page)?.objects.into_iter().filter(|raw| seen.insert(raw.get())));
+            }
+            writer.add(&account, &all, label)
         };
-        tokio::task::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the poll was interrupted"))?
+        let receipt = tokio::task::spawn_blocking(work).await.map_err(|_| "the poll was interrupted")?;
+        state.count(&receipt.map_err(|error| quote(&error.message))?);
+        state.added_after = taken.map(|time| format!("{time:.6}"));
+        self.save(state).map_err(|error| error.to_string())
     }
 
     /// A system of the hub's own organisation. Each source owns its objects, so that one cannot withdraw another's.

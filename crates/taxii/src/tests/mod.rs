@@ -38,6 +38,19 @@ fn indicator(number: usize, marking: &str) -> Value {
     })
 }
 
+fn unmarked(number: usize) -> Value {
+    let mut object = indicator(number, GREEN);
+    object.as_object_mut().unwrap().remove("object_marking_refs");
+    object
+}
+
+fn red_report(contained: usize) -> Value {
+    json!({
+        "type": "report", "spec_version": "2.1", "id": "report--8e2e2d2b-17d4-4cbf-938f-000000000008", "created": day(1),
+        "modified": day(1), "published": day(1), "name": "Ferry", "object_refs": [id(contained)], "object_marking_refs": [RED],
+    })
+}
+
 fn version(number: usize, modified: u8, marking: &str) -> Value {
     let mut object = indicator(number, marking);
     object["modified"] = day(modified).into();

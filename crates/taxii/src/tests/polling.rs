@@ -118,3 +118,13 @@ async fn a_poll_ends_with_the_cause_if_the_server_misbehaves() {
     assert!(poll(&bench, &unlisted, false).await.error.unwrap().contains("not on the public internet"));
     assert_eq!(asked.lock().len(), 4);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_restricts_its_contents_on_an_earlier_page() {
+    let bench = Bench::start().await;
+    let pages = [page(&[1, 2].map(unmarked), [1, 1], true, Some("2")), page(&[red_report(1)], [2, 2], false, None)];
+    let (server, _) = scripted(pages.into());
+    let source = SourceConfig { label: Some(Tlp::Green), ..source(&server, "/feed") };
+    assert_eq!(poll(&bench, &source, false).await.added, 3);
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([2]));
+}

@@ -1,6 +1,7 @@
 //! Adding, review, statuses and deleting.
 
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::withdrawal::{Class, Order};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::*;
@@ -75,9 +76,7 @@ async fn a_relationship_stays_as_strict_as_an_end_that_is_known_or_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unmarked_object_stays_at_the_hub_and_its_author_is_told() {
     let bench = Bench::start().await;
-    let mut unmarked = indicator(1, GREEN);
-    unmarked.as_object_mut().unwrap().remove("object_marking_refs");
-    let status = bench.add(&[unmarked]).await;
+    let status = bench.add(&[unmarked(1)]).await;
     assert!(column(&status["successes"], "message")[0].contains("this hub only"), "{status}");
     assert_eq!(
         (bench.indicators(&bench.writer, "").await, bench.indicators(&bench.reader, "").await),
@@ -161,4 +160,60 @@ async fn an_envelope_that_its_author_withdraws_leaves_every_list() {
         assert_eq!(bench.get(&bench.writer, target).await, json!({ "more": false }));
     }
     assert_eq!(bench.hub.files_containing("beacon1.example.org"), Vec::<std::path::PathBuf>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_known_report_restricts_a_new_object_in_it() {
+    let bench = Bench::start().await;
+    let mut report = red_report(1);
+    report["object_marking_refs"] = json!([AMBER]);
+    bench.add(std::slice::from_ref(&report)).await;
+    let status = bench.add(&[report, unmarked(1)]).await;
+    let document = ObjectUuid::parse_hyphenated(status["x_cresset_object"].as_str().unwrap()).unwrap();
+    let view = bench.hub.context.publisher.local_version(&document).unwrap().unwrap().1.unwrap();
+    assert!(view.units().iter().all(|unit| !unit.marking.tlp_is_default));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_indicator_takes_its_earlier_version_with_it() {
+    let bench = Bench::start().await;
+    bench.add(&green(1..3)).await;
+    let mut revoked = version(1, 2, GREEN);
+    revoked["revoked"] = true.into();
+    bench.add(&[revoked]).await;
+    assert_eq!(bench.get(&bench.reader, &format!("objects/{}/versions/", id(1))).await["versions"], json!([day(2)]));
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([1, 2]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stricter_version_and_a_deletion_reach_what_waits_for_review() {
+    let bench = Bench::start().await;
+    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Contributes]);
+    bench.add_as(key, &green(1..4)).await;
+    bench.add_as(key, &[version(1, 2, AMBER)]).await;
+    assert_eq!(bench.delete(key, &format!("{}/", id(2))).await.status, 200);
+    bench.approve().await;
+    assert_eq!(bench.indicators(&bench.reader, "match[version]=all").await, ids([3]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_constituent_replaces_no_object_of_others_without_an_operator() {
+    let bench = Bench::start().await;
+    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Publishes]);
+    bench.publish(1, &green([1])).await;
+    assert_eq!(bench.add_as(key, &[version(1, 2, GREEN)]).await["status"], "pending");
+    assert_eq!(bench.add_as(key, &green([2])).await["status"], "complete");
+    assert_eq!(bench.add_as(key, &[version(2, 2, GREEN)]).await["status"], "complete");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_an_operator_has_withdrawn_does_not_come_back_with_the_next_push() {
+    let bench = Bench::start().await;
+    let status = bench.add(&green([1])).await;
+    let uuid = ObjectUuid::parse_hyphenated(status["x_cresset_object"].as_str().unwrap()).unwrap();
+    let order = Order { uuid, class: Class::PersonalData, reason: "a name".into(), by: "an operator".into() };
+    tokio::task::block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
+    let status = bench.add_as(&bench.writer, &green(1..3)).await;
+    assert_eq!(column(&status["failures"], "id"), ids([1]));
+    assert_eq!(bench.indicators(&bench.reader, "").await, ids([2]));
 }

@@ -1,9 +1,9 @@
 //! Adds the objects of an envelope as one document.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_gateway::accounts::Account;
+use cresset_gateway::accounts::{Account, AccountKind};
 use cresset_hub::access::{Action, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_policy::Surface;
@@ -13,9 +13,11 @@ use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::context::with_context;
 use super::envelope::{Detail, Envelope, Posted};
+use super::withdrawn::fingerprint;
 use super::{Draft, Owner, Release, Writer};
-use crate::read::Session;
+use crate::read::{Holder, Session};
 use crate::time::Micros;
 
 /// Documents that are searched for an equal copy of an object, newest first.
@@ -41,6 +43,8 @@ pub(crate) struct Receipt {
 enum Novelty {
     New,
     Changed,
+    /// Changed, and somebody else at this hub has published it.
+    Taken,
     Known,
 }
 
@@ -57,6 +61,7 @@ impl Writer {
         let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
         let requested = Micros::now().to_string();
         let (mut valid, mut failures) = envelope.validate(&requested);
+        self.refuse_withdrawn(by, &reader, &mut valid, &mut failures)?;
         let mut attempt = self.add_valid(by, &reader, &valid, label);
         if is_invalid(&attempt) {
             // Only the format's parser finds some faults, and it stops at the first.
@@ -77,6 +82,31 @@ impl Writer {
         Ok(Receipt { requested, failures, ..receipt })
     }
 
+    /// Takes out the objects of withdrawn documents, unless the account can still read them elsewhere.
+    fn refuse_withdrawn(
+        &self,
+        by: &Account,
+        reader: &Reader<'_>,
+        objects: &mut Vec<Posted<'_>>,
+        failures: &mut Vec<Detail>,
+    ) -> Result<(), StoreError> {
+        const CAUSE: &str = "this version was withdrawn; send one with a later `modified` if it is to be shared again";
+        let withdrawn = self.withdrawn_versions()?;
+        let is_withdrawn = |object: &Posted<'_>| {
+            // Every producer uses the same definitions of TLP.
+            !withdrawn.is_empty() && !is_definition(&object.detail.id) && withdrawn.contains(&fingerprint(object.json))
+        };
+        let suspects: Vec<Posted<'_>> = objects.extract_if(.., |object| is_withdrawn(object)).collect();
+        let novelty = self.compare(by, reader, &suspects, true)?;
+        for (object, novelty) in suspects.into_iter().zip(novelty) {
+            match novelty {
+                Novelty::Known => objects.push(object),
+                _ => failures.push(object.detail.saying(CAUSE)),
+            }
+        }
+        Ok(())
+    }
+
     fn add_valid(
         &self,
         by: &Account,
@@ -84,7 +114,7 @@ impl Writer {
         objects: &[Posted<'_>],
         label: Option<Tlp>,
     ) -> Result<Receipt, ServiceError> {
-        let novelty = self.compare(reader, objects, label.is_some())?;
+        let novelty = self.compare(by, reader, objects, label.is_some())?;
         let of_kind = |is_wanted: fn(Novelty) -> bool| {
             objects.iter().zip(&novelty).filter(move |(_, novelty)| is_wanted(**novelty)).map(|(one, _)| &one.detail)
         };
@@ -93,19 +123,28 @@ impl Writer {
         if added.is_empty() {
             return Ok(Receipt { known, ..Receipt::default() });
         }
-        let draft = self.draft(&with_context(objects, &novelty), label)?;
+        let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != Novelty::Known).collect();
+        let draft = self.draft(&with_context(objects, &is_new), label)?;
+        let is_reviewed = !by.publishes || novelty.contains(&Novelty::Taken);
         let owner = Owner { organisation: by.organisation.uuid, account: by.id };
         let kept =
-            self.store(by, owner, &draft, if by.publishes { Release::AfterHold } else { Release::AfterReview })?;
+            self.store(by, owner, &draft, if is_reviewed { Release::AfterReview } else { Release::AfterHold })?;
         tracing::info!(account = %by.id, object = %draft.uuid.hyphenated(), objects = added.len(), "STIX objects are added");
         let changed = of_kind(|novelty| novelty == Novelty::Changed).map(|detail| detail.id.as_str()).collect();
-        let note = self.finish(by, reader, &draft, &changed);
+        let note = self.finish(by, reader, &draft, &changed, &added);
         let note = note.or(kept.map(|reason| format!("Published at this hub only: {reason}.")));
         Ok(Receipt { document: Some(draft.uuid.hyphenated()), added, known, note, ..Receipt::default() })
     }
 
     /// The document is stored, so nothing here may fail the request. Returns a warning for its author.
-    fn finish(&self, by: &Account, reader: &Reader<'_>, draft: &Draft, changed: &BTreeSet<&str>) -> Option<String> {
+    fn finish(
+        &self,
+        by: &Account,
+        reader: &Reader<'_>,
+        draft: &Draft,
+        changed: &BTreeSet<&str>,
+        added: &[Detail],
+    ) -> Option<String> {
         let record = |document: &ObjectUuid| match reader.current(document)? {
             Some(_) => reader.record(Action::Published, document),
             None => Ok(()),
@@ -113,14 +152,16 @@ impl Writer {
         if let Err(error) = record(&draft.uuid) {
             tracing::error!(%error, "the access log lacks an entry");
         }
-        let error = self.restrict(by, reader, draft, changed).err()?;
+        let added = added.iter().map(|detail| detail.id.as_str()).collect();
+        let error = self.restrict(by, reader, draft, changed, &added).err()?;
         tracing::warn!(account = %by.id, kind = ?error.kind, "an earlier version of a STIX object cannot be withdrawn");
         let cause = if error.kind == ErrorKind::Invalid { &error.message } else { "delete it" };
-        Some(format!("An earlier version with a wider TLP may still be served: {cause}."))
+        Some(format!("An earlier version may still be served: {cause}."))
     }
 
     fn compare(
         &self,
+        by: &Account,
         reader: &Reader<'_>,
         objects: &[Posted<'_>],
         is_labelled: bool,
@@ -129,7 +170,7 @@ impl Writer {
         let holders = session.holders_each(objects.iter().map(|object| object.detail.id.as_str()))?;
         let mut all = Vec::with_capacity(objects.len());
         for (object, holders) in objects.iter().zip(holders) {
-            let mut novelty = Novelty::New;
+            let (mut novelty, mut is_taken) = (Novelty::New, false);
             for holder in holders.iter().take(COMPARED_MAX) {
                 let Some(document) = session.open(holder)? else { continue };
                 for (_, copy) in document.with_id(&object.detail.id) {
@@ -140,11 +181,25 @@ impl Writer {
                 if novelty == Novelty::Known {
                     break;
                 }
+                is_taken |= novelty == Novelty::Changed && self.is_of_another(by, &object.detail.id, holder)?;
             }
-            all.push(novelty);
+            all.push(if is_taken && novelty == Novelty::Changed { Novelty::Taken } else { novelty });
         }
         Ok(all)
     }
+
+    /// Whether a constituent would replace an object that somebody else has published here: readers take it for its next version.
+    fn is_of_another(&self, by: &Account, id: &str, holder: &Holder) -> Result<bool, StoreError> {
+        let object = &holder.handle.object;
+        if by.kind != AccountKind::Constituent || is_definition(id) || object.origin() != self.publisher.me {
+            return Ok(false);
+        }
+        Ok(self.owner(&object.uuid)?.is_none_or(|owner| owner.organisation != by.organisation.uuid))
+    }
+}
+
+fn is_definition(id: &str) -> bool {
+    id.contains("-definition--")
 }
 
 fn is_invalid<T>(result: &Result<T, ServiceError>) -> bool {
@@ -162,25 +217,4 @@ fn is_same(posted: &str, stored: &str, is_labelled: bool) -> bool {
             }
             posted == stored
         })
-}
-
-/// The objects that are not known yet, with all that they refer to: their markings depend on definitions and on the ends of relationships.
-fn with_context<'e>(objects: &[Posted<'e>], novelty: &[Novelty]) -> Vec<&'e str> {
-    let (mut known, mut kept) = (HashMap::<&str, Vec<usize>>::new(), BTreeSet::new());
-    for (position, (object, novelty)) in objects.iter().zip(novelty).enumerate() {
-        match novelty {
-            Novelty::Known => known.entry(&object.detail.id).or_default().push(position),
-            Novelty::New | Novelty::Changed => drop(kept.insert(position)),
-        }
-    }
-    let mut unread: Vec<usize> = kept.iter().copied().collect();
-    while let Some(object) = unread.pop().filter(|_| !known.is_empty()).and_then(|position| objects.get(position)) {
-        // An escape could hide an id from this search.
-        let json =
-            serde_json::from_str::<Value>(object.json).map_or_else(|_| object.json.to_owned(), |json| json.to_string());
-        let referred: Vec<usize> = json.split('"').filter_map(|text| known.remove(text)).flatten().collect();
-        kept.extend(&referred);
-        unread.extend(referred);
-    }
-    kept.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
 }

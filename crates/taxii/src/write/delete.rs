@@ -10,9 +10,10 @@ use cresset_hub::withdrawal::{Class, Order};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::StoreError;
+use jiff::Timestamp;
 
 use super::envelope::Envelope;
+use super::pending::Queue;
 use super::{Draft, Owner, Release, Writer};
 use crate::read::{Document, Filter, Object, uuid_of};
 
@@ -21,6 +22,8 @@ struct Own {
     uuid: ObjectUuid,
     owner: Owner,
     shown: Arc<Document>,
+    /// Where it waits, with its text, if it is not published yet.
+    pending: Option<(Queue, Arc<Vec<u8>>)>,
 }
 
 impl Writer {
@@ -29,7 +32,8 @@ impl Writer {
         let request = Arc::new(());
         let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
         let _deleting = self.deleting.lock();
-        let own = self.own_documents(by, &reader, filter.ids.iter().map(String::as_str))?;
+        let ids = filter.ids.iter().map(String::as_str).collect();
+        let own = self.own_documents(by, &reader, &ids, &ids)?;
         let objects = own.iter().flat_map(|own| &own.shown.objects);
         let times: BTreeSet<_> = objects.filter(|object| filter.accepts(object)).map(|object| object.time).collect();
         let is_deleted = |object: &Object| {
@@ -39,37 +43,53 @@ impl Writer {
         self.remove(by, &own, is_deleted, Class::Error, "an object was deleted over TAXII")
     }
 
-    /// Withdraws the organisation's earlier versions of objects to which a new document gives a stricter TLP.
+    /// Withdraws the organisation's earlier versions of objects to which a new document gives a stricter TLP, and of indicators that
+    /// it revokes or corrects: block lists and other formats know no versions.
     pub(super) fn restrict(
         &self,
         by: &Account,
         reader: &Reader<'_>,
         new: &Draft,
-        ids: &BTreeSet<&str>,
+        changed: &BTreeSet<&str>,
+        added: &BTreeSet<&str>,
     ) -> Result<(), ServiceError> {
-        if ids.is_empty() {
+        // Most additions change nothing, and need not wait for each other.
+        if changed.is_empty() && self.pending(by, added)?.iter().all(|(_, draft)| draft.uuid == new.uuid) {
             return Ok(());
         }
         let marked = self.preview(new)?;
         let _deleting = self.deleting.lock();
-        let mut own = self.own_documents(by, reader, ids.iter().copied())?;
+        let mut own = self.own_documents(by, reader, changed, added)?;
         own.retain(|own| own.uuid != new.uuid);
-        let is_too_wide = |old: &Object| {
-            let is_stricter = |(_, new): (usize, &Object)| new.time >= old.time && new.marking.tlp > old.marking.tlp;
-            ids.contains(&*old.id) && marked.with_id(&old.id).any(is_stricter)
+        let has_successor = |old: &Object, test: fn(&Object, &Object) -> bool| {
+            added.contains(&*old.id) && marked.with_id(&old.id).any(|(_, new)| new.time >= old.time && test(old, new))
         };
-        self.remove(by, &own, is_too_wide, Class::SourceProtection, "an object got a stricter TLP over TAXII").map(drop)
+        let is_too_wide = |old: &Object| has_successor(old, |old, new| new.marking.tlp > old.marking.tlp);
+        let (class, reason) = match own.iter().flat_map(|own| &own.shown.objects).any(is_too_wide) {
+            true => (Class::SourceProtection, "an object got a stricter TLP over TAXII"),
+            false => (Class::Error, "an indicator was revoked or corrected over TAXII"),
+        };
+        self.remove(by, &own, |old| is_too_wide(old) || has_successor(old, is_corrected), class, reason).map(drop)
     }
 
-    fn own_documents<'i>(
+    /// The published documents with one of `published`, and the waiting ones with one of `pending`.
+    fn own_documents(
         &self,
         by: &Account,
         reader: &Reader<'_>,
-        ids: impl Iterator<Item = &'i str>,
-    ) -> Result<Vec<Own>, StoreError> {
-        let terms = vec![ids.filter_map(uuid_of).map(Term::Element).collect()];
-        let (format, origins) = (Some(STIX_MEDIA_TYPE.to_owned()), vec![self.publisher.me]);
+        published: &BTreeSet<&str>,
+        pending: &BTreeSet<&str>,
+    ) -> Result<Vec<Own>, ServiceError> {
         let mut own = Vec::new();
+        for (queue, draft) in self.pending(by, pending)? {
+            let (owner, shown) = (Owner { organisation: by.organisation.uuid, account: by.id }, self.preview(&draft)?);
+            own.push(Own { uuid: draft.uuid, owner, shown: Arc::new(shown), pending: Some((queue, draft.native)) });
+        }
+        if published.is_empty() {
+            return Ok(own);
+        }
+        let terms = vec![published.iter().copied().filter_map(uuid_of).map(Term::Element).collect()];
+        let (format, origins) = (Some(STIX_MEDIA_TYPE.to_owned()), vec![self.publisher.me]);
         for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
             let (handle, formats) = (handle?, &self.library.formats);
             let uuid = handle.object.uuid;
@@ -78,7 +98,7 @@ impl Writer {
             };
             let author = reader.as_author(owner.account == by.id);
             let shown = author.derive(&handle, |shown| Document::of(formats, shown.view()))?;
-            own.extend(shown.map(|shown| Own { uuid, owner, shown }));
+            own.extend(shown.map(|shown| Own { uuid, owner, shown, pending: None }));
         }
         Ok(own)
     }
@@ -103,8 +123,17 @@ impl Writer {
         for (own, remainder) in &planned {
             if let Some(remainder) = remainder {
                 // An operator who chose the recipients chooses them again.
-                let is_reviewed = !by.publishes || self.publisher.was_addressed(&own.uuid)?;
-                self.store(by, own.owner, remainder, if is_reviewed { Release::AfterReview } else { Release::AtOnce })?;
+                let release = match own.pending {
+                    None if by.publishes && !self.publisher.was_addressed(&own.uuid)? => Release::AtOnce,
+                    Some((Queue::Hold(_), _)) if by.publishes => Release::AfterHold,
+                    _ => Release::AfterReview,
+                };
+                self.store(by, own.owner, remainder, release)?;
+            }
+            self.record_contents(&own.uuid, &[])?;
+            if let Some((queue, _)) = own.pending {
+                self.cancel(queue)?;
+                continue;
             }
             let order = Order { uuid: own.uuid, class, reason: reason.to_owned(), by: format!("account {}", by.id) };
             self.withdrawals.withdraw(&order)?;
@@ -121,8 +150,15 @@ impl Writer {
             created: Option<String>,
         }
         let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", own.uuid.hyphenated()));
-        let view = self.publisher.local_version(&own.uuid)?.and_then(|(_, view)| view).ok_or_else(unreadable)?;
-        let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
+        let (native, before) = match &own.pending {
+            Some((_, native)) => (native.clone(), own.shown.clone()),
+            None => {
+                let view =
+                    self.publisher.local_version(&own.uuid)?.and_then(|(_, view)| view).ok_or_else(unreadable)?;
+                let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
+                (Arc::new(native), Arc::new(Document::of(&self.library.formats, &view).ok_or_else(unreadable)?))
+            }
+        };
         let is_removed = |json: &str| {
             let name = serde_json::from_str::<Name>(json);
             name.is_ok_and(|name| removed.contains(&(&name.id, name.modified.as_deref().or(name.created.as_deref()))))
@@ -134,7 +170,6 @@ impl Writer {
         }
         let draft = self.draft(&kept, None)?;
         // A relationship is as strict as its ends, and a marking needs its definition.
-        let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
         for object in self.preview(&draft)?.objects.iter().filter(|object| !object.is_derived) {
             let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
             if earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking) {
@@ -146,4 +181,21 @@ impl Writer {
         }
         Ok(Some(draft))
     }
+}
+
+/// Whether a later version of an indicator no longer says to block all that the earlier one did.
+fn is_corrected(old: &Object, new: &Object) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Indicator {
+        pattern: String,
+        #[serde(default)]
+        revoked: bool,
+        valid_until: Option<String>,
+    }
+    let read = |object: &Object| serde_json::from_str::<Indicator>(&object.json).ok();
+    let end = |it: &Indicator| it.valid_until.as_deref().and_then(|time| time.parse().ok()).unwrap_or(Timestamp::MAX);
+    let differs = |(old, new): (Indicator, Indicator)| {
+        !old.revoked && (new.revoked || new.pattern != old.pattern || end(&new) < end(&old))
+    };
+    new.time > old.time && read(old).zip(read(new)).is_some_and(differs)
 }

@@ -1,9 +1,12 @@
 //! Adds and deletes objects for accounts and pollers. Every call blocks, and must run on a blocking thread of the runtime.
 
 mod add;
+mod context;
 mod delete;
 mod envelope;
+mod pending;
 mod status;
+mod withdrawn;
 
 use std::sync::Arc;
 
@@ -55,7 +58,7 @@ struct Draft {
     uuid: ObjectUuid,
     native: Arc<Vec<u8>>,
     order: PublishOrder,
-    objects: usize,
+    versions: Vec<withdrawn::Fingerprint>,
 }
 
 /// How a document is released.
@@ -76,6 +79,8 @@ pub(crate) struct Writer {
     submissions: Arc<SubmissionQueue>,
     withdrawals: Arc<Withdrawals>,
     owners: KeyValues,
+    /// The fingerprints of each document's objects.
+    contents: KeyValues,
     /// Two deletions from one document would each publish the object that the other deletes.
     deleting: Mutex<()>,
 }
@@ -88,6 +93,7 @@ impl Writer {
             submissions: context.submissions.clone(),
             withdrawals: context.withdrawals.clone(),
             owners: context.storage.key_values("taxii/owner/"),
+            contents: context.storage.key_values("taxii/contents/").encrypted(),
             deleting: Mutex::default(),
         }
     }
@@ -105,7 +111,8 @@ impl Writer {
         let (native, amendments) = take_in(&self.publisher, format, bundle.into_bytes(), options, None)?;
         let order =
             PublishOrder { media_type: Some(STIX_MEDIA_TYPE.to_owned()), amendments, ..PublishOrder::default() };
-        Ok(Draft { uuid: ObjectUuid(id.into_bytes()), native: Arc::new(native), order, objects: objects.len() })
+        let versions = objects.iter().copied().map(withdrawn::fingerprint).collect();
+        Ok(Draft { uuid: ObjectUuid(id.into_bytes()), native: Arc::new(native), order, versions })
     }
 
     fn parse(&self, draft: &Draft) -> Result<CtiObject, ServiceError> {
@@ -131,6 +138,7 @@ impl Writer {
         // First, so that no document is without its owner after a crash.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
         self.submissions.record_owner(&draft.uuid, &owner.organisation)?;
+        self.record_contents(&draft.uuid, &draft.versions)?;
         if release != Release::AfterReview {
             let request = Request {
                 native: draft.native.clone(),
@@ -145,7 +153,8 @@ impl Writer {
                 Err(error) => return Err(error),
             }
         }
-        let (version, title) = (self.parse(draft)?.version, format!("{} STIX objects over TAXII", draft.objects));
+        let (version, title) =
+            (self.parse(draft)?.version, format!("{} STIX objects over TAXII", draft.versions.len()));
         let submission = NewSubmission { media_type: STIX_MEDIA_TYPE, object: draft.uuid, version, title };
         self.submissions.submit(by, submission, draft.native.to_vec())?;
         Ok(None)

@@ -1,0 +1,51 @@
+//! Documents that wait for an operator or for the end of a hold window. A deletion or a stricter TLP must reach them too.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_gateway::accounts::Account;
+use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::hold;
+use cresset_provenance::QueueNumber;
+
+use super::{Draft, Writer};
+
+/// Where a document waits.
+#[derive(Clone, Copy)]
+pub(super) enum Queue {
+    Hold(QueueNumber),
+    Review(QueueNumber),
+}
+
+impl Writer {
+    /// The waiting documents of an account that mention one of some ids.
+    pub(super) fn pending(&self, by: &Account, ids: &BTreeSet<&str>) -> Result<Vec<(Queue, Draft)>, ServiceError> {
+        let held = hold::list(&self.publisher)?.into_iter();
+        let held = held.filter_map(|(number, held)| Some((Queue::Hold(number), held.objects.first()?.0)));
+        let reviewed = self.submissions.waiting()?.into_iter().map(|(number, one)| (Queue::Review(number), one.object));
+        let mut found = Vec::new();
+        for (queue, uuid) in held.chain(reviewed) {
+            if self.owner(&uuid)?.is_none_or(|owner| owner.account != by.id) {
+                continue;
+            }
+            let native = match queue {
+                Queue::Hold(number) => hold::document(&self.publisher, number)?.unwrap_or_default(),
+                Queue::Review(number) => self.submissions.document(number)?,
+            };
+            if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
+                let (native, order) = (Arc::new(native), PublishOrder::default());
+                found.push((queue, Draft { uuid, native, order, versions: Vec::new() }));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Destroys a waiting document.
+    pub(super) fn cancel(&self, queue: Queue) -> Result<(), ServiceError> {
+        match queue {
+            Queue::Hold(number) => Ok(hold::undo(&self.publisher, number).map(drop)?),
+            Queue::Review(number) => self.submissions.refuse(number),
+        }
+    }
+}
