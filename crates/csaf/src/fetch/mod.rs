@@ -86,7 +86,10 @@ impl Fetcher {
     /// Fetches at the configured interval.
     pub(crate) async fn run(&self) {
         let provider = self.config.name.as_str();
-        while self.config.every > 0 {
+        if self.config.every == 0 {
+            return;
+        }
+        loop {
             let mut pause = self.config.every;
             // A hub that has just started cannot publish yet.
             if self.publisher.check_ready().is_err() {

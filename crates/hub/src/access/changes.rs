@@ -14,6 +14,9 @@ use super::list::Listed;
 use super::reader::Reader;
 use crate::catalog::{Change, ChangeKind, Cursor};
 
+/// An object, with the cursor after it.
+type Stored = Result<(String, Listed), StoreError>;
+
 /// Rows of the feed that are read at a time.
 const FEED_PAGE: usize = 256;
 /// Changes after which reading everything again is no more work than reading them.
@@ -86,10 +89,7 @@ impl Reader<'_> {
     ///
     /// For streams that take nothing back, these cursors outlast changes of policy and roster. What such a change makes visible before
     /// the cursor is not reported.
-    pub fn stored_after(
-        &self,
-        cursor: Option<&str>,
-    ) -> Result<Option<impl Iterator<Item = Result<(String, Listed), StoreError>>>, StoreError> {
+    pub fn stored_after(&self, cursor: Option<&str>) -> Result<Option<impl Iterator<Item = Stored>>, StoreError> {
         let catalog = &self.access.catalog;
         let start = cursor.map_or(Ok(Some(Cursor::START)), |text| catalog.decode_cursor(text))?;
         let (mut next, mut rows) = (start, Vec::<Change>::new().into_iter());

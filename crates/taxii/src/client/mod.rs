@@ -142,7 +142,10 @@ impl Poller {
     }
 
     pub(crate) async fn run(&self) {
-        while self.config.every > 0 {
+        if self.config.every == 0 {
+            return;
+        }
+        loop {
             if let Err(error) = self.poll(false).await {
                 tracing::warn!(source = self.config.name, %error, "the state of a TAXII poll cannot be stored");
             }

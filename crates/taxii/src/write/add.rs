@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_gateway::accounts::{Account, AccountKind};
+use cresset_gateway::accounts::Account;
 use cresset_hub::access::{Action, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_policy::Surface;
+use cresset_policy::{ClientKind, Surface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -191,7 +191,7 @@ impl Writer {
     /// Whether a constituent would replace an object that somebody else has published here: readers take it for its next version.
     fn is_of_another(&self, by: &Account, id: &str, holder: &Holder) -> Result<bool, StoreError> {
         let object = &holder.handle.object;
-        if by.kind != AccountKind::Constituent || is_definition(id) || object.origin() != self.publisher.me {
+        if by.kind != ClientKind::Constituent || is_definition(id) || holder.handle.origin != self.publisher.me {
             return Ok(false);
         }
         Ok(self.owner(&object.uuid)?.is_none_or(|owner| owner.organisation != by.organisation.uuid))

@@ -7,7 +7,7 @@ use cresset_gateway::accounts::Account;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::hold;
-use cresset_provenance::QueueNumber;
+use cresset_provenance::queues::QueueNumber;
 
 use super::{Draft, Writer};
 
