@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_hub::access::{Action, Query, Term};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
@@ -138,13 +139,21 @@ impl Session<'_> {
         Ok(self.reader.scan(&Query { terms, uuids: uuid..=uuid, ..Query::default() }).next().transpose()?.is_some())
     }
 
+    /// Lets the account look up the derived ids that it learns from an object: its own, and those that it refers to.
+    fn remember_ids(&self, object: &Object, document: &Document, uuid: ObjectUuid) {
+        let named = object.json.split('"').filter(|text| text.contains("--")).flat_map(|id| document.with_id(id));
+        for (_, derived) in named.filter(|(_, object)| object.is_derived) {
+            self.library.hints.insert(self.library.hint_key(self.reader.principal().account, &derived.id), uuid);
+        }
+    }
+
     fn add_document(&mut self, holder: &Holder, search: &mut Search<'_>) -> Result<(), StoreError> {
         let Search { collection, filter, by_id, page, began } = search;
         let Some(document) = self.open(holder)? else { return Ok(()) };
         let (slot, start) = (holder.slot, holder.slot.position_after(filter.after));
         let objects = document.objects.iter().enumerate().skip(start);
         let mut wanted = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
-        let (mut is_red, account) = (false, self.reader.principal().account);
+        let mut is_red = false;
         while page.next.is_none() {
             let room = filter.limit.saturating_sub(page.objects.len()) + 1;
             let batch: Vec<(usize, &Object)> = wanted.by_ref().take(room.max(LOOKUPS_MIN)).collect();
@@ -162,8 +171,8 @@ impl Session<'_> {
                     && page.push(&document, position, slot.added(position), filter.limit)
                 {
                     is_red |= object.marking.tlp == Tlp::Red;
-                    if object.is_derived {
-                        self.library.hints.insert(self.library.hint_key(account, &object.id), slot.document);
+                    if object.is_derived || !slot.is_stix {
+                        self.remember_ids(object, &document, slot.document);
                     }
                 }
             }

@@ -150,6 +150,10 @@ async fn a_misp_event_is_served_and_each_of_its_objects_is_found_by_id() {
         ],
     }});
     bench.hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    let report = bench.get(&bench.reader, "objects/report--5f1c2d8e-0d3c-4a3d-9f5e-000000000001/").await;
+    for reference in report["objects"][0]["object_refs"].as_array().unwrap() {
+        bench.get(&bench.reader, &format!("objects/{}/", reference.as_str().unwrap())).await;
+    }
     let page = bench.get(&bench.reader, "objects/").await;
     let text = page.to_string();
     assert!(
