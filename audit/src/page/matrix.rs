@@ -22,8 +22,8 @@ pub(super) fn render(activity: &Activity<'_>) -> String {
     }
     let hubs = activity.history.names.all();
     let size = match hubs.len() {
-        0..=SMALL_HUBS_MAX => "small",
-        ..=EXACT_HUBS_MAX => "medium",
+        count if count <= SMALL_HUBS_MAX => "small",
+        count if count <= EXACT_HUBS_MAX => "medium",
         _ => "large",
     };
     let tables: String =

@@ -14,8 +14,10 @@ use serde_json::{Value, json};
 /// Words of the one finding that takes Cedar to make.
 const NEEDS_CEDAR: &str = "comes out as";
 
+type Pipes = (ChildStdin, BufReader<ChildStdout>);
+
 /// One Python process for all replays of this test process. It ends with its standard input.
-static WORKER: LazyLock<Option<Mutex<(ChildStdin, BufReader<ChildStdout>)>>> = LazyLock::new(|| {
+static WORKER: LazyLock<Option<Mutex<Pipes>>> = LazyLock::new(|| {
     let mut command = python("tests.worker")?;
     #[expect(clippy::zombie_processes, reason = "it lives as long as the test process")]
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();

@@ -18,7 +18,7 @@ pub(crate) fn object(answer: &ObjectAnswer) -> String {
     facts.row(["from", &format!("{} ({})", summary.country, summary.origin)]);
     facts.row(["format", &summary.media_type]);
     let file = answer.file();
-    if let Some(title) = file.as_ref().and(answer.native["title"].as_str()) {
+    if let Some(title) = file.as_ref().and(answer.native.get("title").and_then(serde_json::Value::as_str)) {
         facts.row(["title", title]);
     }
     facts.row(["strictest", &summary.tlp]);
