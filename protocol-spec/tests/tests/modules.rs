@@ -72,7 +72,7 @@ fn no_crate_of_the_node_has_an_import_cycle() {
 #[test]
 fn modules_of_the_hub_import_only_those_listed_before_them() {
     let documentation = cresset_spec_tests::text("crates/hub/src/lib.rs");
-    let rows = documentation.lines().filter(|line| line.starts_with("//! | ["));
+    let rows = documentation.lines().filter(|line| line.starts_with("//! | "));
     let order: Vec<&str> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
     let rank = |module: &str| {
         order.iter().position(|listed| *listed == module).unwrap_or_else(|| panic!("`{module}` is not listed"))
