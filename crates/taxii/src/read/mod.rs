@@ -16,7 +16,7 @@ use cresset_interop::Formats;
 use cresset_protocol::ids::ObjectUuid;
 
 pub(crate) use collection::Collection;
-pub(crate) use copies::{Holder, Session};
+pub(crate) use copies::Session;
 pub(crate) use document::{Document, Object, uuid_of};
 pub(crate) use filter::{Filter, Versions};
 pub(crate) use page::{Found, Page};

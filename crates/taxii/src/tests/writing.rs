@@ -197,16 +197,6 @@ async fn a_stricter_version_and_a_deletion_reach_what_waits_for_review() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_constituent_replaces_no_object_of_others_without_an_operator() {
-    let bench = Bench::start().await;
-    let key = &bench.hub.account_of("Grid", AccountKind::Constituent, &[Right::Publishes]);
-    bench.publish(1, &green([1])).await;
-    assert_eq!(bench.add_as(key, &[version(1, 2, GREEN)]).await["status"], "pending");
-    assert_eq!(bench.add_as(key, &green([2])).await["status"], "complete");
-    assert_eq!(bench.add_as(key, &[version(2, 2, GREEN)]).await["status"], "complete");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn what_an_operator_has_withdrawn_does_not_come_back_with_the_next_push() {
     let bench = Bench::start().await;
     let status = bench.add(&green([1])).await;

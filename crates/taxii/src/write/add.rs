@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{Action, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_policy::{ClientKind, Surface};
+use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -17,7 +17,7 @@ use super::context::with_context;
 use super::envelope::{Detail, Envelope, Posted};
 use super::withdrawn::fingerprint;
 use super::{Draft, Owner, Release, Writer};
-use crate::read::{Holder, Session};
+use crate::read::Session;
 use crate::time::Micros;
 
 /// Documents that are searched for an equal copy of an object, newest first.
@@ -43,8 +43,6 @@ pub(crate) struct Receipt {
 enum Novelty {
     New,
     Changed,
-    /// Changed, and somebody else at this hub has published it.
-    Taken,
     Known,
 }
 
@@ -61,7 +59,7 @@ impl Writer {
         let reader = self.library.access.reader(by.principal(), Surface::Taxii, Arc::downgrade(&request));
         let requested = Micros::now().to_string();
         let (mut valid, mut failures) = envelope.validate(&requested);
-        self.refuse_withdrawn(by, &reader, &mut valid, &mut failures)?;
+        self.refuse_withdrawn(&reader, &mut valid, &mut failures)?;
         let mut attempt = self.add_valid(by, &reader, &valid, label);
         if is_invalid(&attempt) {
             // Only the format's parser finds some faults, and it stops at the first.
@@ -85,7 +83,6 @@ impl Writer {
     /// Takes out the objects of withdrawn documents, unless the account can still read them elsewhere.
     fn refuse_withdrawn(
         &self,
-        by: &Account,
         reader: &Reader<'_>,
         objects: &mut Vec<Posted<'_>>,
         failures: &mut Vec<Detail>,
@@ -97,7 +94,7 @@ impl Writer {
             !withdrawn.is_empty() && !is_definition(&object.detail.id) && withdrawn.contains(&fingerprint(object.json))
         };
         let suspects: Vec<Posted<'_>> = objects.extract_if(.., |object| is_withdrawn(object)).collect();
-        let novelty = self.compare(by, reader, &suspects, true)?;
+        let novelty = self.compare(reader, &suspects, true)?;
         for (object, novelty) in suspects.into_iter().zip(novelty) {
             match novelty {
                 Novelty::Known => objects.push(object),
@@ -114,7 +111,7 @@ impl Writer {
         objects: &[Posted<'_>],
         label: Option<Tlp>,
     ) -> Result<Receipt, ServiceError> {
-        let novelty = self.compare(by, reader, objects, label.is_some())?;
+        let novelty = self.compare(reader, objects, label.is_some())?;
         let of_kind = |is_wanted: fn(Novelty) -> bool| {
             objects.iter().zip(&novelty).filter(move |(_, novelty)| is_wanted(**novelty)).map(|(one, _)| &one.detail)
         };
@@ -125,10 +122,9 @@ impl Writer {
         }
         let is_new: Vec<bool> = novelty.iter().map(|novelty| *novelty != Novelty::Known).collect();
         let draft = self.draft(&with_context(objects, &is_new), label)?;
-        let is_reviewed = !by.publishes || novelty.contains(&Novelty::Taken);
         let owner = Owner { organisation: by.organisation.uuid, account: by.id };
         let kept =
-            self.store(by, owner, &draft, if is_reviewed { Release::AfterReview } else { Release::AfterHold })?;
+            self.store(by, owner, &draft, if by.publishes { Release::AfterHold } else { Release::AfterReview })?;
         tracing::info!(account = %by.id, object = %draft.uuid.hyphenated(), objects = added.len(), "STIX objects are added");
         let changed = of_kind(|novelty| novelty == Novelty::Changed).map(|detail| detail.id.as_str()).collect();
         let note = self.finish(by, reader, &draft, &changed, &added);
@@ -161,7 +157,6 @@ impl Writer {
 
     fn compare(
         &self,
-        by: &Account,
         reader: &Reader<'_>,
         objects: &[Posted<'_>],
         is_labelled: bool,
@@ -170,7 +165,7 @@ impl Writer {
         let holders = session.holders_each(objects.iter().map(|object| object.detail.id.as_str()))?;
         let mut all = Vec::with_capacity(objects.len());
         for (object, holders) in objects.iter().zip(holders) {
-            let (mut novelty, mut is_taken) = (Novelty::New, false);
+            let mut novelty = Novelty::New;
             for holder in holders.iter().take(COMPARED_MAX) {
                 let Some(document) = session.open(holder)? else { continue };
                 for (_, copy) in document.with_id(&object.detail.id) {
@@ -181,20 +176,10 @@ impl Writer {
                 if novelty == Novelty::Known {
                     break;
                 }
-                is_taken |= novelty == Novelty::Changed && self.is_of_another(by, &object.detail.id, holder)?;
             }
-            all.push(if is_taken && novelty == Novelty::Changed { Novelty::Taken } else { novelty });
+            all.push(novelty);
         }
         Ok(all)
-    }
-
-    /// Whether a constituent would replace an object that somebody else has published here: readers take it for its next version.
-    fn is_of_another(&self, by: &Account, id: &str, holder: &Holder) -> Result<bool, StoreError> {
-        let object = &holder.handle.object;
-        if by.kind != ClientKind::Constituent || is_definition(id) || holder.handle.origin != self.publisher.me {
-            return Ok(false);
-        }
-        Ok(self.owner(&object.uuid)?.is_none_or(|owner| owner.organisation != by.organisation.uuid))
     }
 }
 

@@ -22,8 +22,8 @@ struct Own {
     uuid: ObjectUuid,
     owner: Owner,
     shown: Arc<Document>,
-    /// Where it waits, with its text, if it is not published yet.
-    pending: Option<(Queue, Arc<Vec<u8>>)>,
+    /// Where it waits, with its content, if it is not published yet.
+    pending: Option<(Queue, Draft)>,
 }
 
 impl Writer {
@@ -83,7 +83,7 @@ impl Writer {
         let mut own = Vec::new();
         for (queue, draft) in self.pending(by, pending)? {
             let (owner, shown) = (Owner { organisation: by.organisation.uuid, account: by.id }, self.preview(&draft)?);
-            own.push(Own { uuid: draft.uuid, owner, shown: Arc::new(shown), pending: Some((queue, draft.native)) });
+            own.push(Own { uuid: draft.uuid, owner, shown: Arc::new(shown), pending: Some((queue, draft)) });
         }
         if published.is_empty() {
             return Ok(own);
@@ -150,15 +150,11 @@ impl Writer {
             created: Option<String>,
         }
         let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", own.uuid.hyphenated()));
-        let (native, before) = match &own.pending {
-            Some((_, native)) => (native.clone(), own.shown.clone()),
-            None => {
-                let view =
-                    self.publisher.local_version(&own.uuid)?.and_then(|(_, view)| view).ok_or_else(unreadable)?;
-                let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
-                (Arc::new(native), Arc::new(Document::of(&self.library.formats, &view).ok_or_else(unreadable)?))
-            }
+        let view = match &own.pending {
+            Some((_, draft)) => self.view(draft)?,
+            None => self.publisher.local_version(&own.uuid)?.and_then(|(_, view)| view).ok_or_else(unreadable)?,
         };
+        let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
         let is_removed = |json: &str| {
             let name = serde_json::from_str::<Name>(json);
             name.is_ok_and(|name| removed.contains(&(&name.id, name.modified.as_deref().or(name.created.as_deref()))))
@@ -170,6 +166,7 @@ impl Writer {
         }
         let draft = self.draft(&kept, None)?;
         // A relationship is as strict as its ends, and a marking needs its definition.
+        let before = Document::of(&self.library.formats, &view).ok_or_else(unreadable)?;
         for object in self.preview(&draft)?.objects.iter().filter(|object| !object.is_derived) {
             let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
             if earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking) {

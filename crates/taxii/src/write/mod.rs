@@ -119,11 +119,16 @@ impl Writer {
         Ok(read_one(&self.publisher, self.publisher.format(Some(STIX_MEDIA_TYPE)), &draft.native)?)
     }
 
+    /// A draft as it would be published; never to be served.
+    fn view(&self, draft: &Draft) -> Result<VerifiedView, ServiceError> {
+        // The tree is not stored, so its seed need not be secret.
+        let view = VerifiedView::of_own(self.parse(draft)?, Suite::Hybrid2026, AttributeSeed::new([0; 32]));
+        view.map_err(|_| ServiceError::internal("a STIX bundle cannot be read"))
+    }
+
     /// The objects of a draft with the markings that they would be published under; never to be served.
     fn preview(&self, draft: &Draft) -> Result<Document, ServiceError> {
-        // The tree is not stored, so its seed need not be secret.
-        let view = VerifiedView::of_own(self.parse(draft)?, Suite::Hybrid2026, AttributeSeed::new([0; 32])).ok();
-        let document = view.and_then(|view| Document::of(&self.library.formats, &view));
+        let document = Document::of(&self.library.formats, &self.view(draft)?);
         document.ok_or_else(|| ServiceError::internal("a STIX bundle cannot be rebuilt"))
     }
 
