@@ -11,6 +11,7 @@ use cresset_protocol::object::marking::Marking;
 use super::intake::DOCUMENT_BYTES_MAX;
 use super::request::PublishQuery;
 use super::response::PublishAnswer;
+use super::submit::take_front;
 use super::{PublishError, Publisher};
 use crate::error::ServiceError;
 
@@ -37,11 +38,9 @@ impl Publisher {
         mut body: Vec<u8>,
         mut query: PublishQuery,
     ) -> Result<PublishAnswer, ServiceError> {
-        let front =
-            query.policy_bytes.or(query.plan_bytes).and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
-        let file = if front == 0 { std::mem::take(&mut body) } else { body.split_off(front.min(body.len())) };
-        let (mut document, notes) = self.import(file, &mut query).await?;
-        document.splice(..0, body);
+        let front = take_front(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
+        let (mut document, notes) = self.import(body, &mut query).await?;
+        document.splice(..0, front);
         let mut answer = self.publish(user, document, query).await?;
         answer.objects.iter_mut().take(1).for_each(|object| object.warnings.extend(notes.iter().cloned()));
         Ok(answer)

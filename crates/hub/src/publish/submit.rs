@@ -213,7 +213,11 @@ fn colour(text: &str) -> Result<Tlp, ServiceError> {
 }
 
 /// Splits off the bytes that precede the document.
-fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
+pub(super) fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
+    if length == 0 {
+        // Splitting would copy the whole document.
+        return Ok(Vec::new());
+    }
     let length = usize::try_from(length).ok().filter(|length| *length <= body.len());
     let document = body.split_off(length.ok_or_else(|| ServiceError::usage("the body is shorter than it says"))?);
     Ok(std::mem::replace(body, document))

@@ -294,3 +294,16 @@ pub fn stored_view_of(event: &[u8]) -> Zeroizing<Vec<u8>> {
     stored.extend(payload);
     Zeroizing::new(stored)
 }
+
+/// The catalog's counters once the background tasks have read what was stored, so that a difference is the caller's own work.
+pub async fn settled_counters(catalog: &crate::catalog::Catalog) -> crate::catalog::Counters {
+    /// Longer than any of them lets changes gather.
+    const QUIET: std::time::Duration = std::time::Duration::from_millis(1_800);
+    loop {
+        let before = catalog.counters();
+        tokio::time::sleep(QUIET).await;
+        if catalog.counters() == before {
+            return before;
+        }
+    }
+}

@@ -1,5 +1,6 @@
 //! Paging, filters, versions and other formats.
 
+use cresset_hub::startup::fixture::settled_counters;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 
 use super::*;
@@ -46,7 +47,7 @@ async fn a_page_does_not_read_what_was_added_earlier() {
         }
         let target = format!("objects/?added_after={}", bench.latest(&bench.reader).await);
         bench.add(&green([100 + round.end])).await;
-        let before = catalog.counters();
+        let before = settled_counters(catalog).await;
         assert!(column(&bench.get(&bench.reader, &target).await["objects"], "id").contains(&id(100 + round.end)));
         let after = catalog.counters();
         costs.push((after.objects_opened - before.objects_opened, after.rows_read - before.rows_read));

@@ -1,4 +1,5 @@
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::startup::fixture::settled_counters;
 use serde_json::{Value, json};
 
 use super::*;
@@ -34,7 +35,7 @@ async fn current_versions_are_listed_newest_first_filtered_and_paged() {
     let since = node.node.services.log.now().0;
     publish(&node, 3, 1, &["tlp:green", "apt"]).await;
     publish(&node, 1, 2, &["tlp:green"]).await;
-    let opened = node.node.services.catalog.counters().objects_opened;
+    let opened = settled_counters(&node.node.services.catalog).await.objects_opened;
     for (query, expected) in [
         (json!({}), &["1 v2", "3 v1", "2 v1"][..]),
         (json!({ "since": since }), &["1 v2", "3 v1"]),
@@ -92,7 +93,7 @@ async fn an_invalid_request_says_what_is_expected() {
     let node = TestNode::start(|_| ()).await;
     for (query, expected) in [
         (json!({ "from": "XX" }), "AT, EE, LU"),
-        (json!({ "format": "stix" }), "misp, sightings"),
+        (json!({ "format": "openioc" }), "one of misp, "),
         (json!({ "tlp": "purple" }), "amber+strict"),
         (json!({ "limit": 1_001 }), "1 to 1000"),
         (json!({ "cursor": "00" }), "without a cursor"),

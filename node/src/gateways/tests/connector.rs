@@ -22,6 +22,7 @@ use cresset_gateway::outbound::{AllowList, Egress};
 use cresset_hub::publish::hold;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::Services;
+use cresset_hub::startup::fixture::settled_counters;
 use cresset_misp::connector::{Connector, ConnectorConfig, Direction, Kind};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{
@@ -558,11 +559,11 @@ async fn a_push_looks_only_at_events_that_changed() {
     // This round confirms the work of the first.
     assert!(bench.exchange(Direction::Push).await.is_empty());
     let counters = || bench.alone.node.services.catalog.counters();
-    let before = counters();
+    let before = settled_counters(&bench.alone.node.services.catalog).await;
     assert!(bench.exchange(Direction::Push).await.is_empty());
     assert_eq!(counters(), before);
     bench.publish(&event(9, "tlp:green")).await;
-    let before = counters();
+    let before = settled_counters(&bench.alone.node.services.catalog).await;
     assert_eq!(bench.exchange(Direction::Push).await, [(uuid(9), "given".to_owned())].into());
     assert_eq!((counters().rows_read - before.rows_read, counters().objects_opened - before.objects_opened), (1, 1));
 }

@@ -2,6 +2,7 @@
 
 use cresset_hub::access::{Query, Term, VisibleChange};
 use cresset_hub::catalog::Counters;
+use cresset_hub::startup::fixture::settled_counters;
 use cresset_interop::observable::Sought;
 use cresset_policy::Surface;
 use cresset_protocol::ids::ObjectUuid;
@@ -133,6 +134,7 @@ async fn a_request_opens_only_the_events_that_it_returns() {
         ("/eventReports/index", Value::Null, 0),
         ("/shadow_attributes/index/all:1", Value::Null, 0),
     ];
+    settled_counters(&bench.alone.node.services.catalog).await;
     for (target, body, opened) in requests {
         bench.reopen();
         let before = bench.counters();
@@ -148,7 +150,7 @@ async fn a_request_opens_only_the_events_that_it_returns() {
     }
 
     // A server that pulls gets its whole list from summaries, and the same as from opened events.
-    let before = bench.counters().objects_opened;
+    let before = settled_counters(&bench.alone.node.services.catalog).await.objects_opened;
     let (_, minimal) = bench.call(&key, "POST", "/events/index", json!({ "minimal": 1, "published": 1 })).await;
     // The one with a sighting.
     assert_eq!(bench.counters().objects_opened - before, 1);
@@ -169,7 +171,7 @@ async fn an_unchanged_list_is_not_built_again_and_every_change_shows() {
     let targets = ["/events/index/minimal:1/published:1", "/feed/manifest.json"];
     let mut etags = [String::new(), String::new()];
     let mut changed = async || {
-        let (mut changed, before) = (Vec::new(), bench.counters().rows_read);
+        let (mut changed, before) = (Vec::new(), settled_counters(&bench.alone.node.services.catalog).await.rows_read);
         for (target, etag) in targets.iter().zip(&mut etags) {
             let (status, new, _) = bench.poll(&key, target, etag).await;
             assert_eq!(status == StatusCode::NOT_MODIFIED, new == *etag, "{target}");
@@ -227,7 +229,7 @@ async fn hidden_events_change_no_listing_count_cursor_or_etag() {
         bench.reopen();
     }
     assert_eq!(before.1, feed());
-    let opened = bench.counters().objects_opened;
+    let opened = settled_counters(&bench.alone.node.services.catalog).await.objects_opened;
     bench.call(&key, "POST", "/attributes/restSearch", json!({ "value": host(3) })).await;
     assert_eq!(bench.counters().objects_opened, opened, "a hidden event is never opened");
 }
