@@ -150,7 +150,7 @@ async fn a_request_opens_only_the_events_that_it_returns() {
     }
 
     // A server that pulls gets its whole list from summaries, and the same as from opened events.
-    let before = settled_counters(&bench.alone.node.services.catalog).await.objects_opened;
+    let before = bench.counters().objects_opened;
     let (_, minimal) = bench.call(&key, "POST", "/events/index", json!({ "minimal": 1, "published": 1 })).await;
     // The one with a sighting.
     assert_eq!(bench.counters().objects_opened - before, 1);
@@ -171,7 +171,7 @@ async fn an_unchanged_list_is_not_built_again_and_every_change_shows() {
     let targets = ["/events/index/minimal:1/published:1", "/feed/manifest.json"];
     let mut etags = [String::new(), String::new()];
     let mut changed = async || {
-        let (mut changed, before) = (Vec::new(), settled_counters(&bench.alone.node.services.catalog).await.rows_read);
+        let (mut changed, before) = (Vec::new(), bench.counters().rows_read);
         for (target, etag) in targets.iter().zip(&mut etags) {
             let (status, new, _) = bench.poll(&key, target, etag).await;
             assert_eq!(status == StatusCode::NOT_MODIFIED, new == *etag, "{target}");
@@ -180,8 +180,10 @@ async fn an_unchanged_list_is_not_built_again_and_every_change_shows() {
         (changed, bench.counters().rows_read - before)
     };
     assert_eq!(changed().await.0, [true, true]);
+    settled_counters(&bench.alone.node.services.catalog).await;
     assert_eq!(changed().await, (vec![false, false], 0));
     bench.publish(numbered(1, "tlp:red", CREATED)).await;
+    settled_counters(&bench.alone.node.services.catalog).await;
     let (is_changed, rows) = changed().await;
     assert!(is_changed == [false, false] && rows < 6, "{rows} rows for a hidden event");
 
