@@ -118,7 +118,7 @@ impl Terms {
 
 fn read_policy(path: &Path) -> Result<String> {
     let bytes = read(path, POLICY_FILE_BYTES_MAX)?;
-    // Octets beyond ASCII are opaque to the format; names that differ in them must go on differing.
+    // The format does not interpret non-ASCII bytes, so names that differ in them must stay different.
     Ok(bytes.iter().map(|b| char::from(*b)).collect())
 }
 

@@ -1,4 +1,4 @@
-//! The result as one HTML page for a reader who is no engineer. It has no script, loads nothing, and prints on A4.
+//! The result as one HTML page for non-technical readers. It has no script, loads nothing, and prints on A4.
 
 mod activity;
 mod findings;

@@ -106,7 +106,7 @@ impl Report {
         Ok(())
     }
 
-    /// The period and the hubs that the auditor limited the replay to, in words.
+    /// The period and the hubs that the auditor limited the replay to, as text.
     pub(crate) fn narrowed_to(&self) -> Option<String> {
         let ends = [("from", self.since), ("until", self.until)];
         let mut parts: Vec<String> =
