@@ -1,10 +1,12 @@
 //! The directory of a test network: one folder per hub and officer, free loopback ports, generated configuration.
 
+use std::collections::BTreeSet;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write;
 use std::net::TcpListener;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -210,12 +212,18 @@ fn create_directory(path: &Path) -> Result<()> {
     created.with_context(|| format!("cannot create `{}`", path.display()))
 }
 
-/// Ports that were free a moment ago. All listeners are held until all are known, so that they differ.
+/// Ports that were free a moment ago. None is returned twice by one process: its hub may not have bound it yet.
 pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N]> {
-    let listeners: Vec<TcpListener> = (0..N).map(|_| TcpListener::bind(("127.0.0.1", 0))).collect::<Result<_, _>>()?;
+    static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    let mut returned = RETURNED.lock().unwrap_or_else(PoisonError::into_inner);
     let mut ports = [0; N];
-    for (port, listener) in ports.iter_mut().zip(&listeners) {
-        *port = listener.local_addr()?.port();
+    for port in &mut ports {
+        *port = loop {
+            let candidate = TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port();
+            if returned.insert(candidate) {
+                break candidate;
+            }
+        };
     }
     Ok(ports)
 }
