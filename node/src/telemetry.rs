@@ -21,16 +21,11 @@ pub(crate) enum LogFormat {
 pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
     let by_terminal = || if io::stderr().is_terminal() { LogFormat::Human } else { LogFormat::Json };
     // cryptoki calls each mechanism of a token that it has no name for an error; we ask only for those that it has.
+    // Targets match by prefix, so `cresset` covers every crate of ours. Key and store operations are never traced.
     let directives = match verbose {
-        0 => {
-            "warn,cresset_node=info,cresset_gateway=info,cresset_misp=info,cresset_taxii=info,cresset_csaf=info,cresset_hub=info,cresset_network=info,cresset_provenance=info,cresset_token=info,cryptoki=off"
-        }
-        1 => {
-            "info,cresset_node=debug,cresset_gateway=debug,cresset_misp=debug,cresset_taxii=debug,cresset_csaf=debug,cresset_hub=debug,cresset_network=debug,cresset_provenance=debug,cresset_token=debug,cryptoki=off"
-        }
-        _ => {
-            "debug,cresset_node=trace,cresset_gateway=trace,cresset_misp=trace,cresset_taxii=trace,cresset_csaf=trace,cresset_hub=trace,cresset_network=trace"
-        }
+        0 => "warn,cresset=info,cryptoki=off",
+        1 => "info,cresset=debug,cryptoki=off",
+        _ => "debug,cresset=trace,cresset_provenance=debug,cresset_token=debug",
     };
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(directives)).with_ansi(false);
     // Only fails if somebody else logs already, which is then as good.
