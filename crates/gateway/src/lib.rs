@@ -30,6 +30,7 @@ mod routes;
 mod services;
 pub mod storage;
 pub mod submissions;
+mod targets;
 
 pub use auth::RouteScopes;
 pub use caller::Caller;
@@ -39,3 +40,4 @@ pub use reading::{read_as, read_as_public};
 pub use router::{describe, router};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};
 pub use services::{Gateway, GatewayContext};
+pub use targets::TargetStatus;

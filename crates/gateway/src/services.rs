@@ -18,6 +18,7 @@ use crate::error::ErrorFormat;
 use crate::hub_info::HubInfo;
 use crate::storage::Storage;
 use crate::submissions::SubmissionQueue;
+use crate::targets::TargetStatus;
 
 /// A protocol that the hub speaks to its own organisation and its constituents.
 pub trait Gateway: Send + Sync {
@@ -38,6 +39,11 @@ pub trait Gateway: Send + Sync {
     /// Whether an account may withdraw an object, because its organisation published that through this gateway. It blocks.
     fn may_withdraw(&self, _account: &Account, _object: &ObjectUuid) -> Result<bool, ServiceError> {
         Ok(false)
+    }
+
+    /// The outside systems that it delivers to. It does not block.
+    fn targets(&self) -> Vec<TargetStatus> {
+        Vec::new()
     }
 
     /// Its background work; ends when `stop` is cancelled. It also runs on a hub without an HTTPS listener.
