@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 23] = [
+const DIRECTION: [(&str, &[&str]); 28] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -26,6 +26,11 @@ const DIRECTION: [(&str, &[&str]); 23] = [
     ("crates/intelmq", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/taxii", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/misp", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/lake", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/siem", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/alerts", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
+    ("crates/notify", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts"]),
+    ("crates/console", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts"]),
     (
         "node",
         &[
@@ -45,6 +50,11 @@ const DIRECTION: [(&str, &[&str]); 23] = [
             "csaf",
             "feeds",
             "intelmq",
+            "alerts",
+            "notify",
+            "console",
+            "lake",
+            "siem",
         ],
     ),
     ("crates/csaf", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),

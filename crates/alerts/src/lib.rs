@@ -1,0 +1,1 @@
+//! Alerts, acknowledgements, early warnings and requests for information.

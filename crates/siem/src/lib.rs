@@ -1,0 +1,1 @@
+//! Indicator streams to OpenSearch, Elasticsearch and syslog.
