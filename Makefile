@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs softtoken demo package install test-install test-monitoring test test-long test-clients guides reference lint fuzz-check docs deny bench bench-micro bench-large oracle
+.PHONY: help setup build programs softtoken demo package install test-install test-monitoring test test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -56,6 +56,9 @@ test-long: build softtoken ## every scenario, other people's programs, more seed
 
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI)
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/test-clients
+
+test-cluster: programs ## real databases, object stores and search engines on loopback; ONLY="failover lake" selects
+	@ONLY="$(ONLY)" ./.ci/test-cluster
 
 guides: build softtoken ## found a consortium and enrol hubs from the text of the guides
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/guides
