@@ -55,6 +55,13 @@ pub struct Checkpoint {
     expires: Arc<AtomicU64>,
 }
 
+impl Checkpoint {
+    /// Whether both were taken under the same policy, roster and account, with the same logs forked and objects damaged.
+    pub fn has_basis_of(&self, other: &Self) -> bool {
+        self.basis == other.basis
+    }
+}
+
 impl Reader<'_> {
     /// Up to `limit` visible changes after a cursor, or from the beginning. `None` if the cursor is invalid or was made under another
     /// policy, roster or account: the client has to start again.

@@ -37,6 +37,11 @@ impl Access {
         Ok(ChangedObjects { objects, cursor: self.catalog.encode_cursor(page.next)?, more: page.more })
     }
 
+    /// The cursor for [`Self::changed_objects`] that precedes every version stored at or after a time.
+    pub fn cursor_at(&self, time: UnixSeconds) -> Result<String, StoreError> {
+        self.catalog.encode_cursor(self.catalog.cursor_at(time)?)
+    }
+
     /// `None` if the object is absent or withdrawn.
     pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live() else { return Ok(None) };
