@@ -47,6 +47,8 @@ pub(super) struct Decider<'a> {
     pub(super) client: Client,
     pub(super) surface: Surface,
     pub(super) ignores_pap: bool,
+    /// Whether `train` has to permit, too.
+    pub(super) is_training: bool,
     /// Each log is looked up once for a request.
     pub(super) confirmations: Arc<parking_lot::Mutex<BTreeMap<LogId, Option<Confirmations>>>>,
     /// The earliest time at which one of its decisions may turn.
@@ -202,12 +204,21 @@ impl Decider<'_> {
             self.expires.fetch_min(turn.0, Ordering::Relaxed);
         }
         let (class, client, situation) = (class.clone(), self.client.clone(), situation.clone());
+        let training = self.is_training.then(|| DecisionInput::train(class.clone(), client.clone(), situation.clone()));
         let input = match (self.client.kind, surface) {
             // A person only reads; a system acts on what it fetches and passes it on.
             (ClientKind::Person, Surface::Misp) => DecisionInput::serve(class, client, situation),
             (_, surface) => DecisionInput::export(class, client, surface, situation),
         };
-        let decision = self.engine.decide(&input);
+        let mut obligations = self.ask(&input)?;
+        if let Some(training) = training {
+            obligations.extend(self.ask(&training)?);
+        }
+        Some(obligations)
+    }
+
+    fn ask(&self, input: &DecisionInput) -> Option<BTreeSet<Obligation>> {
+        let decision = self.engine.decide(input);
         // Nobody approves single reads, so what needs a second person is hidden.
         let is_served = decision.is_permit() && !decision.obligations.contains(&Obligation::SecondPerson);
         is_served.then(|| decision.obligations.clone())

@@ -7,7 +7,7 @@ use cresset_provenance::StoreError;
 
 use super::handle::ObjectHandle;
 use super::service::Access;
-use crate::catalog::{Cursor, Term};
+use crate::catalog::{ChangeKind, Cursor, Page, Term};
 
 /// A part of the change feed, hidden objects included.
 pub struct ChangedObjects {
@@ -40,6 +40,28 @@ impl Access {
     /// The cursor for [`Self::changed_objects`] that precedes every version stored at or after a time.
     pub fn cursor_at(&self, time: UnixSeconds) -> Result<String, StoreError> {
         self.catalog.encode_cursor(self.catalog.cursor_at(time)?)
+    }
+
+    /// Up to `limit` changes after a position, each with its own position and the version that it stored, if it stored one.
+    pub fn feed(&self, after: Cursor, limit: usize) -> Result<Page<(Cursor, Option<ObjectHandle>)>, StoreError> {
+        let Page { items, next, more } = self.catalog.changes(after, limit)?;
+        let items = items.into_iter().map(|it| (it.cursor, (it.kind == ChangeKind::Stored).then(|| it.record.into())));
+        Ok(Page { items: items.collect(), next, more })
+    }
+
+    /// The position after the newest change.
+    pub fn feed_head(&self) -> Result<Cursor, StoreError> {
+        self.catalog.head()
+    }
+
+    /// A position as opaque text.
+    pub fn encode_cursor(&self, cursor: Cursor) -> Result<String, StoreError> {
+        self.catalog.encode_cursor(cursor)
+    }
+
+    /// `None` for text that this hub did not make, or whose position a restore replaced.
+    pub fn decode_cursor(&self, text: &str) -> Result<Option<Cursor>, StoreError> {
+        self.catalog.decode_cursor(text)
     }
 
     /// `None` if the object is absent or withdrawn.

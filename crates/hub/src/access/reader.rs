@@ -83,6 +83,7 @@ impl Access {
             client: principal.client.clone(),
             surface,
             ignores_pap: false,
+            is_training: false,
             confirmations: Arc::default(),
             expires: Arc::new(AtomicU64::new(u64::MAX)),
         };
@@ -96,6 +97,12 @@ impl Reader<'_> {
         Self { media_type: Some(media_type), ..self }
     }
 
+    /// Reads only what policy also lets a model learn from.
+    pub fn for_training(mut self) -> Self {
+        self.decider.is_training = true;
+        self
+    }
+
     /// The same for objects of every format.
     pub fn of_all_formats(&self) -> Self {
         Self { media_type: None, ..self.clone() }
@@ -103,7 +110,8 @@ impl Reader<'_> {
 
     /// The same under the policy that is in force now.
     pub fn refreshed(&self) -> Self {
-        let reader = self.access.reader(self.principal.clone(), self.surface(), self.request.clone());
+        let mut reader = self.access.reader(self.principal.clone(), self.surface(), self.request.clone());
+        reader.decider.is_training = self.decider.is_training;
         Self { media_type: self.media_type, ..reader }
     }
 
@@ -154,6 +162,12 @@ impl Reader<'_> {
     pub fn open(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         self.logged(self.open_granted(handle, grant)?)
+    }
+
+    /// [`Self::open`] past the cache, for exports that read every object once.
+    pub fn open_uncached(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
+        let grant = self.access.uncached_profile(handle)?.and_then(|profile| self.grant(handle, profile));
+        self.logged(grant.map_or(Ok(None), |grant| self.open_granted(handle, grant))?)
     }
 
     /// [`Self::open`] for a [draft](Access::draft), whose whole view the caller supplies.
