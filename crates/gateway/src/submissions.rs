@@ -184,9 +184,31 @@ impl SubmissionQueue {
         number: QueueNumber,
         query: PublishQuery,
     ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
+        self.publish_after(operator, number, query, Vec::new()).await
+    }
+
+    /// The same exactly as a plan file says, with the approvals of that plan.
+    pub async fn publish_planned(
+        &self,
+        operator: Option<u32>,
+        number: QueueNumber,
+        plan: Vec<u8>,
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
+        let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
+        self.publish_after(operator, number, query, plan).await
+    }
+
+    /// `plan` precedes the document in the request.
+    async fn publish_after(
+        &self,
+        operator: Option<u32>,
+        number: QueueNumber,
+        query: PublishQuery,
+        plan: Vec<u8>,
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ServiceError> {
         let _deciding = self.deciding.lock().await;
         let submission = self.require(number)?;
-        let document = tokio::task::block_in_place(|| self.document(number))?;
+        let document = [plan, tokio::task::block_in_place(|| self.document(number))?].concat();
         if !query.dry_run && self.is_taken(&submission)? {
             let hint = format!("`cresset contribution refuse {}`", number.0);
             return Err(ServiceError::usage("somebody else publishes this object already").hint(hint));

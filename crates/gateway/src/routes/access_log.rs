@@ -9,8 +9,6 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use cresset_hub::access::AccessRecord;
 use cresset_policy::ClientKind;
-use cresset_protocol::domain;
-use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -20,8 +18,6 @@ use crate::error::HttpError;
 
 /// Entries in one response.
 const ENTRIES_MAX: usize = 1_000;
-/// Length of an object's digest.
-const DIGEST_BYTES: usize = 16;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -77,14 +73,9 @@ pub(super) async fn list(
     let rows = state.access.records(from, ENTRIES_MAX)?;
     let next = rows.last().map_or(from, |(number, _)| number.saturating_add(1));
     let entry = |(number, record): (u64, Option<AccessRecord>)| {
-        let AccessRecord { action: act, object, account, at } = record?;
-        Some(AccessEntry { number, at, account, act, object: object_digest(&object) })
+        let record = record?;
+        let object = record.object_digest();
+        Some(AccessEntry { number, at: record.at, account: record.account, act: record.action, object })
     };
     Ok(Json(AccessLog { entries: rows.into_iter().filter_map(entry).collect(), next }))
-}
-
-/// UUIDs cannot be guessed, so an unkeyed digest reveals nothing.
-fn object_digest(object: &str) -> String {
-    let digest = domain::AT_REST.digest(&[b"access log", object.as_bytes()]);
-    HEXLOWER.encode(digest.get(..DIGEST_BYTES).unwrap_or_default())
 }

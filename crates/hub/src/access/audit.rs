@@ -1,6 +1,11 @@
 //! Entries of the access log.
 
+use cresset_protocol::domain;
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
+
+/// Length of an object's digest.
+const DIGEST_BYTES: usize = 16;
 
 /// What a principal did.
 #[derive(Clone, Copy, Debug)]
@@ -32,4 +37,12 @@ pub struct AccessRecord {
     pub account: String,
     /// POSIX seconds.
     pub at: u64,
+}
+
+impl AccessRecord {
+    /// The object as auditors are shown it. UUIDs cannot be guessed, so an unkeyed digest reveals nothing.
+    pub fn object_digest(&self) -> String {
+        let digest = domain::AT_REST.digest(&[b"access log", self.object.as_bytes()]);
+        HEXLOWER.encode(digest.get(..DIGEST_BYTES).unwrap_or_default())
+    }
 }

@@ -19,6 +19,8 @@ type Stored = Result<(String, Listed), StoreError>;
 
 /// Rows of the feed that are read at a time.
 const FEED_PAGE: usize = 256;
+/// Pages of the feed that are searched for the newest visible objects.
+const NEWEST_PAGES_MAX: usize = 16;
 /// Changes after which reading everything again is no more work than reading them.
 const CHANGES_SINCE_MAX: usize = 100_000;
 /// Age at which a checkpoint ends, so that damage and repairs, which write no change, show within a day.
@@ -113,6 +115,28 @@ impl Reader<'_> {
             }
         };
         Ok(start.map(|_| std::iter::from_fn(move || advance().transpose())))
+    }
+
+    /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are looked through.
+    pub fn newest(&self, limit: usize) -> Result<Vec<Listed>, StoreError> {
+        let (catalog, mut found) = (&self.access.catalog, Vec::new());
+        let mut before = catalog.head()?;
+        for _ in 0..NEWEST_PAGES_MAX {
+            let page = catalog.changes_before(before, FEED_PAGE)?;
+            for change in page.items.iter().filter(|change| self.covers(&change.record)) {
+                if found.len() >= limit {
+                    return Ok(found);
+                }
+                if let Some(VisibleChange::Stored(listed)) = self.visible_change(change)? {
+                    found.push(listed);
+                }
+            }
+            if !page.more {
+                break;
+            }
+            before = page.next;
+        }
+        Ok(found)
     }
 
     /// Marks the present. Take it before reading what it is to cover, and with the same reader.

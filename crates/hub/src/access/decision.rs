@@ -80,6 +80,17 @@ impl Grant {
         self.shows_all() && self.profile.summary.classes.iter().all(|class| class.tlp != Tlp::Red)
     }
 
+    /// Whether every unit is shown unchanged.
+    pub fn shows_all(&self) -> bool {
+        self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
+    }
+
+    /// The strictest TLP of what is shown.
+    pub fn strictest_tlp(&self) -> Tlp {
+        let shown = self.profile.summary.classes.iter().zip(&self.verdict).filter(|(_, shown)| shown.is_some());
+        shown.map(|(class, _)| class.tlp).max().unwrap_or(Tlp::Red)
+    }
+
     /// An opaque number that changes when policy shows more or less of the version.
     pub fn digest(&self) -> u64 {
         let digest = domain::NATIVE.digest(&[&codec::encode(&self.verdict)]);
@@ -127,10 +138,6 @@ impl Grant {
             return None;
         };
         found.by_unit.iter().map(|class| numbers.get(*class).copied()).collect()
-    }
-
-    pub(super) fn shows_all(&self) -> bool {
-        self.verdict.iter().all(|obligations| obligations.as_ref().is_some_and(BTreeSet::is_empty))
     }
 }
 

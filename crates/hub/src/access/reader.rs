@@ -121,6 +121,13 @@ impl Reader<'_> {
         Self { decider: Decider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
     }
 
+    /// The same without the principal's clearance, for pages that open TLP:RED only on request.
+    pub fn without_red(&self) -> Self {
+        let mut reader = self.clone();
+        reader.decider.client.cleared = false;
+        reader
+    }
+
     /// If `is_author`, shows local objects whole: authors could not correct a label that hides their own document from them. Use the
     /// result for that one document only.
     pub fn as_author(&self, is_author: bool) -> Self {

@@ -12,7 +12,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStanding};
 use cresset_provenance::queues::QueueNumber;
 
 use super::hold::{HeldPublish, HoldError};
-use super::{PublishError, Publisher, hold, intake, read_one};
+use super::{PublishError, Publisher, hold, intake, read, read_one};
 use crate::catalog::stored_view::StoredViewError;
 use crate::catalog::{ownership, stored_view};
 
@@ -87,6 +87,15 @@ impl Publisher {
     /// The same as a view, for a reader to filter.
     pub fn draft_view(&self, document: &[u8]) -> Result<VerifiedView, PublishError> {
         Ok(VerifiedView::of_own(self.parse_one(document)?, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?)
+    }
+
+    /// The same for each object of a document in any format.
+    pub fn draft_views(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<VerifiedView>, PublishError> {
+        let mut views = Vec::new();
+        for parsed in read(self, &self.policy.current(), self.format(media_type), document)? {
+            views.push(VerifiedView::of_own(parsed.object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
+        }
+        Ok(views)
     }
 
     /// The publishes that are on hold.

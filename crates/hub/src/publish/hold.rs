@@ -118,8 +118,13 @@ pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, Hold
 
 /// The unfiltered document of a publish on hold; `None` if it has left.
 pub fn document(service: &Publisher, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
+    Ok(planned(service, number)?.map(|(_, document)| document))
+}
+
+/// The same with its plan.
+pub fn planned(service: &Publisher, number: QueueNumber) -> Result<Option<(PlanFile, Vec<u8>)>, StoreError> {
     let packed = service.store.desk_document(Desk::Hold, number)?;
-    Ok(packed.and_then(|packed| Some(unpack(&packed)?.1.to_vec())))
+    Ok(packed.and_then(|packed| unpack(&packed).map(|(plan, document)| (plan, document.to_vec()))))
 }
 
 /// Cancels a publish before it is released.

@@ -146,11 +146,33 @@ impl Contributions {
         request: PublishContribution,
     ) -> Result<(PublishAnswer, Option<ObjectUuid>), ReviewError> {
         let PublishContribution { id, group, to, dry_run } = request;
+        self.publish_after(operator, id, PublishQuery { group, to, dry_run, ..PublishQuery::default() }, Vec::new())
+            .await
+    }
+
+    /// The same exactly as a plan file says, with the approvals of that plan.
+    pub async fn publish_planned(
+        self: &Arc<Self>,
+        operator: Option<u32>,
+        id: u64,
+        plan: Vec<u8>,
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ReviewError> {
+        let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
+        self.publish_after(operator, id, query, plan).await
+    }
+
+    /// `plan` precedes the document in the request.
+    async fn publish_after(
+        self: &Arc<Self>,
+        operator: Option<u32>,
+        id: u64,
+        query: PublishQuery,
+        plan: Vec<u8>,
+    ) -> Result<(PublishAnswer, Option<ObjectUuid>), ReviewError> {
         let (entry, _lock) = self.locked_submission(id)?;
         let native = self.submitted_document(&entry)?;
-        let (contribution, query) =
-            (entry.contribution, PublishQuery { group, to, dry_run, ..PublishQuery::default() });
-        if dry_run {
+        let contribution = entry.contribution;
+        if query.dry_run {
             return Ok((self.publisher.publish(operator, native, query).await?, None));
         }
         let event = contribution.event;
@@ -160,7 +182,7 @@ impl Contributions {
         // If it is put on hold, its author still has to see it.
         let copy = Arc::new(native.clone());
         let before = self.queue.claim(&contribution)?;
-        let report = self.publisher.publish(operator, native, query).await;
+        let report = self.publisher.publish(operator, [plan, native].concat(), query).await;
         let is_on_hold = report.as_ref().is_ok_and(|report| report.hold.is_some());
         let is_stored =
             report.as_ref().is_ok_and(|report| report.objects.iter().any(|object| object.release.is_some()));
