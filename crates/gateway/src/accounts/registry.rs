@@ -12,6 +12,7 @@ use cresset_hub::state::data_dir::DataDirError;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
 use parking_lot::{Mutex, RwLock};
+use rustls::pki_types::CertificateDer;
 
 use super::account::{KEYS_MAX, NAME_BYTES_MAX};
 use super::{Account, AccountError, KeyDigest, KeyScope};
@@ -135,8 +136,13 @@ impl AccountIndex {
         self.by_certificate.get(key).filter(|account| account.is_enabled())
     }
 
+    /// The same for a certificate in DER, whose key the TLS handshake has proved.
+    pub fn by_client_certificate(&self, der: &[u8]) -> Option<&Arc<Account>> {
+        self.by_certificate(&cresset_network::transport::spki_digest(&CertificateDer::from(der)).ok()?)
+    }
+
     /// The enabled account with this subject at the identity provider.
-    pub(crate) fn by_subject(&self, subject: &str) -> Option<&Arc<Account>> {
+    pub fn by_subject(&self, subject: &str) -> Option<&Arc<Account>> {
         self.by_subject.get(subject).filter(|account| account.is_enabled())
     }
 

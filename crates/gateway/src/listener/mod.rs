@@ -35,7 +35,8 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A bound socket with its TLS configuration.
 pub struct Listener {
     socket: TcpListener,
-    tls: Arc<ServerConfig>,
+    /// `None` on a loopback address only.
+    tls: Option<Arc<ServerConfig>>,
     connections: ConnectionLimit,
 }
 
@@ -55,20 +56,34 @@ impl Listener {
         };
         let tls = tls(identity, config.client_ca.as_deref())?;
         let socket = TcpListener::bind(address).map_err(|source| ListenerError::Address { address, source })?;
-        Ok(Some(Self { socket, tls: Arc::new(tls), connections: ConnectionLimit::new(config.connections_per_address) }))
+        Ok(Some(Self {
+            socket,
+            tls: Some(Arc::new(tls)),
+            connections: ConnectionLimit::new(config.connections_per_address),
+        }))
+    }
+
+    /// Binds a loopback address for plain HTTP; `None` for any other address.
+    pub fn on_loopback(address: SocketAddr, connections_max: usize) -> Result<Option<Self>, ListenerError> {
+        if !address.ip().is_loopback() {
+            return Ok(None);
+        }
+        let socket = TcpListener::bind(address).map_err(|source| ListenerError::Address { address, source })?;
+        Ok(Some(Self { socket, tls: None, connections: ConnectionLimit::new(connections_max) }))
     }
 
     /// Serves until it is shut down through the handle.
     pub async fn serve(self, routes: Router, handle: Handle<SocketAddr>) -> io::Result<()> {
-        let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(self.tls)).handshake_timeout(HANDSHAKE_TIMEOUT);
         let mut server = axum_server::from_tcp(self.socket)?
-            .acceptor(acceptor.acceptor(self.connections))
             .handle(handle)
             .first_request_timeout(FIRST_REQUEST_TIMEOUT)
             // An HTTP/2 connection could be kept open for ever without a request.
             .http1_only();
         server.http_builder().http1().header_read_timeout(HEADERS_TIMEOUT);
-        server.serve(routes.into_make_service_with_connect_info::<SocketAddr>()).await
+        let service = routes.into_make_service_with_connect_info::<SocketAddr>();
+        let Some(tls) = self.tls else { return server.acceptor(self.connections).serve(service).await };
+        let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(tls)).handshake_timeout(HANDSHAKE_TIMEOUT);
+        server.acceptor(acceptor.acceptor(self.connections)).serve(service).await
     }
 }
 

@@ -64,6 +64,26 @@ impl TokenVerifier {
 
     /// The subject of a valid token.
     pub(crate) async fn subject(&self, token: &str) -> Result<String, TokenError> {
+        self.subject_in(&self.claims(token).await?)
+    }
+
+    /// The subject of a valid ID token that answers the sign-in with this nonce; otherwise the reason, for the operator's log.
+    pub async fn signed_in_subject(&self, token: &str, nonce: &str) -> Result<String, String> {
+        let claims = self.claims(token).await.map_err(|error| error.to_string())?;
+        // OpenID Connect Core 1.0 section 3.1.3.7.
+        let is_for_another_client =
+            claims.get("azp").is_some_and(|party| party.as_str() != Some(self.audience.as_str()));
+        if is_for_another_client || claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
+            return Err("it answers another sign-in".to_owned());
+        }
+        self.subject_in(&claims).map_err(|error| error.to_string())
+    }
+
+    fn subject_in(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
+        claims.get(&self.claim).and_then(Value::as_str).map(str::to_owned).ok_or(TokenError::NoSubject)
+    }
+
+    async fn claims(&self, token: &str) -> Result<Map<String, Value>, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong);
         }
@@ -81,8 +101,7 @@ impl TokenVerifier {
         rules.set_issuer(&[&self.issuer]);
         rules.set_audience(&[&self.audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
-        let claims = decode::<Map<String, Value>>(token, &key.key, &rules)?.claims;
-        claims.get(&self.claim).and_then(Value::as_str).map(str::to_owned).ok_or(TokenError::NoSubject)
+        Ok(decode::<Map<String, Value>>(token, &key.key, &rules)?.claims)
     }
 }
 
