@@ -92,6 +92,13 @@ groups:
         annotations:
           summary: "The time-stamp authority gives no tokens; auditors will see a gap."
           description: "The hub's log has the cause. Check `[timestamps]` in the configuration."
+      - alert: CressetDeliveryFailing
+        expr: cresset_targets_failing > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Delivery to a mail server, webhook, lake or SIEM fails."
+          description: "`cresset status` names it, with cause and backlog. The hub keeps trying."
       - alert: CressetReviewOverdue
         expr: cresset_review_overdue > 0
         for: 15m

@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use cresset_gateway::TargetStatus;
 use cresset_hub::sync::evidence::LogStanding;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -25,6 +26,12 @@ struct Peer {
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Reason {
     reason: String,
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct Target {
+    kind: String,
+    name: String,
 }
 
 /// The page in the OpenMetrics text format.
@@ -175,10 +182,35 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
         u64::from(figures.time_stamps_failing),
     );
     gauge(&mut registry, "ready", "Whether the hub can publish, as /readyz reports it", u64::from(figures.ready));
+    gauge(
+        &mut registry,
+        "targets_failing",
+        "Mail servers, webhooks, lakes and SIEMs whose last delivery failed; cresset_target_failing, cresset_target_backlog and \
+         cresset_target_last_success_timestamp_seconds have each by kind and name",
+        figures.targets.iter().map(|target| u64::from(target.error.is_some())).sum(),
+    );
+    register_targets(&mut registry, &figures.targets);
 
     let mut text = String::new();
     encode(&mut text, &registry)?;
     Ok(text)
+}
+
+fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
+    let [failing, backlog, last_success] = std::array::from_fn(|_| Family::<Target, Gauge>::default());
+    for status in targets {
+        let target = Target { kind: status.kind.clone(), name: status.name.clone() };
+        failing.get_or_create(&target).set(i64::from(status.error.is_some()));
+        backlog.get_or_create(&target).set(signed(status.backlog));
+        last_success.get_or_create(&target).set(signed(status.last_success.unwrap_or(0)));
+    }
+    registry.register("target_failing", "Whether the last delivery to the target failed", failing);
+    registry.register("target_backlog", "Items that wait for the target", backlog);
+    registry.register(
+        "target_last_success_timestamp_seconds",
+        "POSIX time of the last success with the target; 0 for none",
+        last_success,
+    );
 }
 
 fn signed(value: u64) -> i64 {
@@ -220,6 +252,13 @@ mod tests {
             last_backup: 1_790_000_001,
             last_time_stamp: 0,
             time_stamps_failing: false,
+            targets: vec![TargetStatus {
+                kind: "notify".into(),
+                name: "duty".into(),
+                backlog: 4,
+                last_success: Some(1_790_000_002),
+                error: Some("connection refused".into()),
+            }],
             ready: false,
             withdrawals: Default::default(),
         };
@@ -251,6 +290,9 @@ mod tests {
             "cresset_publishes_on_hold 1",
             "cresset_roster_expires_timestamp_seconds 1810000000",
             "cresset_last_backup_timestamp_seconds 1790000001",
+            "cresset_targets_failing 1",
+            r#"cresset_target_backlog{kind="notify",name="duty"} 4"#,
+            r#"cresset_target_last_success_timestamp_seconds{kind="notify",name="duty"} 1790000002"#,
             "cresset_ready 0",
             "# EOF",
         ] {

@@ -3,6 +3,7 @@
 mod environment;
 mod links;
 mod membership;
+mod targets;
 mod token;
 
 use std::path::Path;
@@ -89,6 +90,7 @@ pub(crate) fn run(path: &Path, output: Output) -> Outcome {
     checks.push(environment::disk(&config));
     checks.push(environment::fence(&config));
     checks.extend(environment::ports(&config, running));
+    checks.extend(daemon.iter().flat_map(|status| &status.targets).map(targets::check));
     if running {
         checks.extend(links::check(&client));
     }

@@ -166,6 +166,7 @@ async fn live(
         gateways.context.submissions.clone().discard_erased(gateways.context.access.follower("submissions"));
     servers.spawn(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));
     for gateway in gateways.all() {
+        node.control.status.targets.register(&gateway);
         servers.spawn(gateway.run(stop.clone()).map(Ok));
     }
     if let Some(authority) = authority {

@@ -190,6 +190,7 @@ impl Control {
             replication: services.replication.clone(),
             sign_us: services.sign_us.clone(),
             timestamps: Arc::default(),
+            targets: Arc::default(),
             started: services.log.now(),
             disk: disk.clone(),
             reviews: reviews.clone(),

@@ -1,6 +1,7 @@
 //! The status of this hub and its peers.
 
 pub(crate) mod figures;
+pub(crate) mod targets;
 pub(crate) mod upgrade;
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use std::sync::atomic::AtomicU64;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_gateway::TargetStatus;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::Ingest;
@@ -154,6 +156,9 @@ pub(crate) struct StatusAnswer {
     /// Those of them that refuse hubs whose post-quantum keys live in software.
     #[serde(default)]
     pub(crate) groups_refusing_software_keys: Vec<String>,
+    /// Outside systems that it delivers to.
+    #[serde(default)]
+    pub(crate) targets: Vec<TargetStatus>,
     /// Things that need attention, for people.
     pub(crate) warnings: Vec<String>,
     /// `works`, or what is wrong with it and what to do.
@@ -181,6 +186,7 @@ pub(crate) struct Status {
     pub(super) replication: watch::Receiver<ReplicationStatus>,
     pub(super) sign_us: Arc<AtomicU64>,
     pub(crate) timestamps: Arc<crate::timestamps::TimestampStatus>,
+    pub(crate) targets: Arc<targets::Targets>,
     pub(super) started: UnixSeconds,
     pub(super) disk: Disk,
     pub(super) reviews: Reviews,
@@ -278,6 +284,7 @@ impl Status {
                 .filter(|group| group.demand == Some(CustodyDemand::OnToken))
                 .map(|group| group.name.clone())
                 .collect(),
+            targets: self.targets.all(),
             warnings: self.warnings(now),
             disk: self.disk.disk(),
             uptime_s: now.0.saturating_sub(self.started.0),
@@ -308,6 +315,7 @@ impl Status {
             ));
         }
         warnings.extend(self.policy.fault().map(|fault| fault.to_string().replace("\nhint: ", "; ")));
+        warnings.extend(self.targets.all().iter().filter_map(targets::warning));
         warnings.extend(self.upgrade_warnings());
         warnings.extend(self.holds.hold_warning());
         warnings.extend(self.recalls.warnings());

@@ -1,5 +1,6 @@
 //! The other answers of the hub in words.
 
+use cresset_gateway::TargetStatus;
 use cresset_hub::text::{clean, span, time};
 
 use super::publish::leaf;
@@ -146,12 +147,24 @@ pub(crate) fn status(answer: &StatusAnswer) -> String {
         let reasons: Vec<String> = answer.not_taken.iter().map(|(code, count)| format!("{count} {code}")).collect();
         table.row(["not taken", &format!("{} since the start", reasons.join(", "))]);
     }
+    for one in &answer.targets {
+        table.row([&format!("{} {}", one.kind, one.name), &target(one)]);
+    }
     table.row(["disk", &answer.disk]);
     table.row(["up", &span(answer.uptime_s)]);
     for warning in &answer.warnings {
         table.row(["warning", warning]);
     }
     table.render()
+}
+
+/// How delivery to an outside system is going.
+pub(crate) fn target(target: &TargetStatus) -> String {
+    let state = if target.error.is_some() { "FAILING, " } else { "" };
+    let last = target
+        .last_success
+        .map_or_else(|| "nothing delivered yet".to_owned(), |at| format!("last success {}", time(at)));
+    format!("{state}{} waiting, {last}", target.backlog)
 }
 
 fn wire_version(versions: &WireVersions) -> String {

@@ -70,6 +70,8 @@ pub(crate) struct Figures {
     pub(crate) last_time_stamp: u64,
     /// Whether the last request for one failed.
     pub(crate) time_stamps_failing: bool,
+    /// Outside systems that it delivers to.
+    pub(crate) targets: Vec<cresset_gateway::TargetStatus>,
     /// Whether the hub can publish.
     pub(crate) ready: bool,
 }
@@ -118,6 +120,7 @@ impl Status {
             last_backup: backup::last_time(&self.store).unwrap_or(0),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),
+            targets: self.targets.all(),
             ready: self.not_ready().is_empty(),
         }
     }

@@ -1,0 +1,46 @@
+//! The outside systems that gateways deliver to: mail servers, webhooks, the lake and SIEMs.
+
+use std::sync::{Arc, Weak};
+
+use cresset_gateway::{Gateway, TargetStatus};
+use parking_lot::Mutex;
+
+/// The running gateways. The references are weak, because a gateway keeps the database open.
+#[derive(Default)]
+pub(crate) struct Targets(Mutex<Vec<Weak<dyn Gateway>>>);
+
+impl Targets {
+    /// Reports the targets of a gateway for as long as it lives.
+    pub(crate) fn register(&self, gateway: &Arc<dyn Gateway>) {
+        self.0.lock().push(Arc::downgrade(gateway));
+    }
+
+    /// The state of every target.
+    pub(crate) fn all(&self) -> Vec<TargetStatus> {
+        let gateways: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        gateways.iter().flat_map(|gateway| gateway.targets()).collect()
+    }
+}
+
+/// One line about a target whose last attempt failed.
+pub(crate) fn warning(target: &TargetStatus) -> Option<String> {
+    let TargetStatus { kind, name, backlog, error, .. } = target;
+    let error = error.as_ref()?.replace("\nhint: ", "; ");
+    Some(format!("delivery to {kind} `{name}` fails, {backlog} waiting: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failing_target_is_a_warning() {
+        let mut target = TargetStatus { kind: "notify".into(), name: "duty".into(), backlog: 2, ..Default::default() };
+        assert_eq!(warning(&target), None);
+        target.error = Some("connection refused\nhint: start it".into());
+        assert_eq!(
+            warning(&target).unwrap(),
+            "delivery to notify `duty` fails, 2 waiting: connection refused; start it"
+        );
+    }
+}
