@@ -6,6 +6,7 @@
 #![warn(missing_docs)]
 
 pub mod misp;
+pub mod smtp;
 pub mod timestamps;
 
 use std::fs::File;

@@ -1,0 +1,64 @@
+"""An SMTP server on loopback (aiosmtpd) that appends each message to `inbox.jsonl`, decoded by Python's own parser.
+
+usage: smtp_server.py PORT starttls|tls|none    in a directory with server.pem, server.key and password
+
+It prints its port once it listens, and ends when its standard input closes. It has no mailbox named `unknown`.
+"""
+
+import asyncio
+import email
+import email.policy
+import json
+import ssl
+import sys
+from pathlib import Path
+from typing import Any
+
+from aiosmtpd.smtp import SMTP, AuthResult
+
+
+class Handler:
+    async def handle_RCPT(self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any) -> str:
+        if address.startswith("unknown@"):
+            return "550 5.1.1 no such mailbox"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
+    async def handle_DATA(self, _server: Any, session: Any, envelope: Any) -> str:
+        message = email.message_from_bytes(envelope.original_content, policy=email.policy.default)
+        record = {
+            "to": envelope.rcpt_tos,
+            "authenticated": bool(session.authenticated),
+            "headers": {name.lower(): str(value) for name, value in message.items()},
+            "body": message.get_content().replace("\r\n", "\n"),
+        }
+        with Path("inbox.jsonl").open("a") as inbox:
+            inbox.write(json.dumps(record) + "\n")
+        return "250 OK"
+
+
+def authenticate(_server: Any, _session: Any, _envelope: Any, _mechanism: str, login: Any) -> Any:
+    return AuthResult(success=(login.login, login.password) == (b"hub", Path("password").read_bytes()), handled=False)
+
+
+async def serve(port: int, security: str) -> None:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain("server.pem", "server.key")
+
+    def session() -> Any:
+        return SMTP(
+            Handler(),
+            hostname="mail.example",
+            tls_context=tls if security == "starttls" else None,
+            require_starttls=security == "starttls",
+            authenticator=authenticate,
+            auth_require_tls=security == "starttls",
+        )
+
+    loop = asyncio.get_running_loop()
+    server = await loop.create_server(session, "127.0.0.1", port, ssl=tls if security == "tls" else None)
+    print(server.sockets[0].getsockname()[1], flush=True)
+    await loop.run_in_executor(None, sys.stdin.read)
+
+
+asyncio.run(serve(int(sys.argv[1]), sys.argv[2]))
