@@ -77,6 +77,18 @@ impl Remote {
         Self::with_schemes(address, egress, &["https", "http"])
     }
 
+    /// As [`Remote::new`], but the URL may be plain HTTP if the server is on this machine and no proxy is in between.
+    pub fn with_plain_loopback(address: &str, egress: &Egress) -> Result<Self, OutboundError> {
+        let is_loopback = Url::parse(address).is_ok_and(|url| match url.host() {
+            Some(url::Host::Domain(name)) => name == "localhost",
+            Some(url::Host::Ipv4(address)) => address.is_loopback(),
+            Some(url::Host::Ipv6(address)) => address.is_loopback(),
+            None => false,
+        });
+        let schemes: &[&str] = if is_loopback && egress.proxy.is_none() { &["https", "http"] } else { &["https"] };
+        Self::with_schemes(address, egress, schemes)
+    }
+
     fn with_schemes(address: &str, egress: &Egress, schemes: &[&str]) -> Result<Self, OutboundError> {
         let unusable = || OutboundError::Address(address.to_owned());
         let base = Url::parse(address).map_err(|_| unusable())?;
@@ -232,8 +244,8 @@ impl OutboundError {
 const SYSTEM_AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// The system's own list, as one file.
-fn system_authorities() -> Option<&'static Path> {
+/// The system's list of certificate authorities, as one PEM file.
+pub fn system_authorities() -> Option<&'static Path> {
     SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.is_file())
 }
 
