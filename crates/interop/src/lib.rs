@@ -32,6 +32,7 @@ pub mod misp;
 pub mod observable;
 mod registry;
 pub mod sightings;
+pub mod spreadsheet;
 pub mod stix;
 
 pub use correction::{CorrectError, Corrected, Correction};

@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::moment::date_of;
 use super::{CriteriaError, Fields, is_true};
 use crate::observable::plain_value;
+use crate::spreadsheet::quote;
 
 /// The columns of a table.
 #[derive(Clone, Debug)]
@@ -134,15 +135,6 @@ fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Field
 fn tags(element: &Fields) -> String {
     let tags = element.get("Tag").and_then(Value::as_array).into_iter().flatten();
     tags.filter_map(|tag| tag.get("name")?.as_str()).collect::<Vec<_>>().join(",")
-}
-
-/// RFC 4180; and no cell begins as a formula, which spreadsheets would run.
-fn quote(text: &str) -> String {
-    let guard = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
-    if guard.is_empty() && !text.contains(['"', ',', '\n', '\r']) {
-        return text.to_owned();
-    }
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
 }
 
 #[cfg(test)]
