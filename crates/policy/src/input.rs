@@ -10,7 +10,9 @@ mod sector;
 mod situation;
 
 pub use class::{Findings, MarkingClass, PersonalData};
-pub use principal::{CONTRIBUTION_TIER_MAX, CarrierScope, Client, ClientKind, HubPrincipal, Principal};
+pub use principal::{
+    CONTRIBUTION_TIER_MAX, CarrierScope, Client, ClientKind, HubPrincipal, Principal, contribution_tier,
+};
 pub use sector::Sector;
 pub use situation::{Anchoring, Lane, ObjectFacts, OriginHub, Situation, Surface};
 

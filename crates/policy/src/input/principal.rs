@@ -63,13 +63,18 @@ impl HubPrincipal {
     /// The contribution tier that the officers state as a roster role, `contribution-0` to `contribution-3`. Of several the
     /// lowest counts.
     pub fn contribution(&self) -> u8 {
-        self.roles.iter().filter_map(|role| tier_of(role)).min().unwrap_or(CONTRIBUTION_TIER_MAX)
+        contribution_tier(&self.roles)
     }
 
     /// Roles that state no contribution tier.
     pub(crate) fn plain_roles(&self) -> impl Iterator<Item = &str> {
         self.roles.iter().map(String::as_str).filter(|role| tier_of(role).is_none())
     }
+}
+
+/// [`HubPrincipal::contribution`] for the roles of a roster entry.
+pub fn contribution_tier(roles: &BTreeSet<String>) -> u8 {
+    roles.iter().filter_map(|role| tier_of(role)).min().unwrap_or(CONTRIBUTION_TIER_MAX)
 }
 
 fn tier_of(role: &str) -> Option<u8> {
