@@ -1,1 +1,3 @@
 //! The web console of a hub.
+
+pub mod operations;
