@@ -30,7 +30,7 @@ const DIRECTION: [(&str, &[&str]); 28] = [
     ("crates/siem", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/alerts", &["protocol", "policy", "interop", "provenance", "hub", "gateway"]),
     ("crates/notify", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts"]),
-    ("crates/console", &["protocol", "policy", "interop", "provenance", "hub", "gateway", "alerts"]),
+    ("crates/console", &["protocol", "crypto", "cli", "policy", "interop", "provenance", "hub", "gateway", "alerts"]),
     (
         "node",
         &[

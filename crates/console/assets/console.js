@@ -1,0 +1,1 @@
+// Announces new alerts. Pages work without it.

@@ -1,0 +1,101 @@
+//! What stands between a request and a page: the session, the role, the origin, and the headers of the response.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
+use url::form_urlencoded::byte_serialize;
+
+use super::error::PageError;
+use super::sessions::Purpose;
+use super::site::Site;
+use super::viewer::{Role, Viewer};
+
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
+
+const HEADERS: [(&str, &str); 7] = [
+    ("content-security-policy", CONTENT_SECURITY_POLICY),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+    // Under `no-referrer` browsers would send `Origin: null` with our own forms.
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+/// Middleware that passes a request on with its [`Viewer`], draws errors, and logs the request.
+pub(crate) async fn require_session(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
+    let started = Instant::now();
+    let viewer = match identify(&site, request.headers()).await {
+        Ok(Some(viewer)) => viewer,
+        Ok(None) => return to_sign_in(&request),
+        Err(error) => return error.into_response(),
+    };
+    let (method, route) = (request.method().clone(), request.extensions().get::<MatchedPath>().cloned());
+    let response = if viewer.role == Role::Auditor && request.uri().path() == "/" {
+        Redirect::to("/log").into_response()
+    } else if let Err(error) = admit(&viewer, &request) {
+        error.into_response()
+    } else {
+        request.extensions_mut().insert(viewer.clone());
+        next.run(request).await
+    };
+    let (route, account) = (route.as_ref().map_or("-", MatchedPath::as_str), viewer.account.id);
+    let (status, ms) = (response.status().as_u16(), started.elapsed().as_millis() as u64);
+    tracing::info!(target: "cresset::access", %method, route, %account, status, ms, "console");
+    match response.extensions().get::<PageError>() {
+        Some(error) => error.render(&viewer),
+        None => response,
+    }
+}
+
+/// Adds the security headers that a response does not have yet.
+pub(crate) async fn secure(mut response: Response) -> Response {
+    for (name, value) in HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+async fn identify(site: &Arc<Site>, headers: &header::HeaderMap) -> Result<Option<Viewer>, PageError> {
+    let Some(session) = site.session(headers) else { return Ok(None) };
+    let site = site.clone();
+    let look_up = move || {
+        let Some(account) = site.sessions.account(Purpose::Session, &session)? else { return Ok(None) };
+        Ok(Role::of(&account).map(|role| Viewer { account, role, site, session }))
+    };
+    tokio::task::spawn_blocking(look_up).await?
+}
+
+fn admit(viewer: &Viewer, request: &Request) -> Result<(), PageError> {
+    let path = request.uri().path();
+    if viewer.role == Role::Auditor && !(path == "/log" || path.starts_with("/log/") || path == "/signout") {
+        return Err(PageError::forbidden("An auditor's account sees the log only."));
+    }
+    if !request.method().is_safe() && !viewer.site.is_same_origin(request.headers()) {
+        return Err(PageError::forbidden("The form was not sent from this console. Nothing was changed.")
+            .hint("Behind a proxy, set `url` in `[console]` to the address that people open."));
+    }
+    Ok(())
+}
+
+/// Remembers the page, so that a link in a notification leads to its alert after signing in.
+fn to_sign_in(request: &Request) -> Response {
+    if request.headers().get(header::ACCEPT).is_some_and(|accept| accept == "text/event-stream") {
+        return StatusCode::FORBIDDEN.into_response();
+    }
+    let wanted = request.uri().path_and_query().map(|target| target.as_str());
+    match wanted.filter(|target| request.method() == Method::GET && *target != "/") {
+        Some(target) => {
+            Redirect::to(&format!("/signin?next={}", byte_serialize(target.as_bytes()).collect::<String>()))
+        }
+        None => Redirect::to("/signin"),
+    }
+    .into_response()
+}

@@ -1,0 +1,61 @@
+//! The entries of the navigation.
+
+/// A section of the console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant is the name of its page")]
+pub enum Nav {
+    Situation,
+    Inbox,
+    Alerts,
+    /// Also for `/objects/{uuid}`.
+    Search,
+    Release,
+    Withdrawals,
+    Consortium,
+    Participation,
+    Health,
+    Connections,
+    Policy,
+    Log,
+}
+
+/// The entries under their headings.
+pub(super) const GROUPS: [(&str, &[Nav]); 3] = [
+    ("Watch", &[Nav::Situation, Nav::Inbox, Nav::Alerts]),
+    ("Share", &[Nav::Search, Nav::Release, Nav::Withdrawals, Nav::Consortium, Nav::Participation]),
+    ("Operate", &[Nav::Health, Nav::Connections, Nav::Policy, Nav::Log]),
+];
+
+impl Nav {
+    /// Its name.
+    pub fn label(self) -> &'static str {
+        self.entry().0
+    }
+
+    /// The path of its first page.
+    pub fn path(self) -> &'static str {
+        self.entry().1
+    }
+
+    /// The name of its icon.
+    pub fn icon(self) -> &'static str {
+        self.entry().2
+    }
+
+    fn entry(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::Situation => ("Situation", "/", "map"),
+            Self::Inbox => ("Inbox", "/inbox", "inbox"),
+            Self::Alerts => ("Alerts", "/alerts", "siren"),
+            Self::Search => ("Search", "/search", "search"),
+            Self::Release => ("Release", "/release", "send"),
+            Self::Withdrawals => ("Withdrawals", "/withdrawals", "undo-2"),
+            Self::Consortium => ("Consortium", "/consortium", "network"),
+            Self::Participation => ("Participation", "/participation", "chart-column"),
+            Self::Health => ("Health", "/health", "activity"),
+            Self::Connections => ("Connections", "/connections", "plug"),
+            Self::Policy => ("Policy", "/policy", "scale"),
+            Self::Log => ("Log", "/log", "scroll-text"),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The person who is signed in.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use cresset_gateway::accounts::Account;
+use cresset_gateway::{Caller, GatewayContext, read_as};
+use cresset_hub::access::Reader;
+use cresset_policy::{ClientKind, Surface};
+
+use super::error::PageError;
+use super::nav::Nav;
+use super::page::Page;
+use super::sessions::Secret;
+use super::site::Site;
+
+/// What an account may do in the console.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Sees the log, and no content.
+    Auditor,
+    /// A person of the hub's own organisation: sees every page, and the content that policy allows.
+    Analyst,
+    /// Such a person who publishes: also sends, acknowledges, releases and withdraws.
+    Operator,
+}
+
+impl Role {
+    /// `None` for systems and constituents, who cannot sign in.
+    pub fn of(account: &Account) -> Option<Self> {
+        match account.kind {
+            ClientKind::Person if account.publishes => Some(Self::Operator),
+            ClientKind::Person => Some(Self::Analyst),
+            ClientKind::Auditor => Some(Self::Auditor),
+            ClientKind::Organisation | ClientKind::Constituent | ClientKind::Anyone => None,
+        }
+    }
+
+    /// Its name for people.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Auditor => "Auditor",
+            Self::Analyst => "Analyst",
+            Self::Operator => "Operator",
+        }
+    }
+}
+
+/// An extractor for handlers. Auditors reach only the paths at and below `/log`.
+#[derive(Clone)]
+pub struct Viewer {
+    /// The account, as it is now.
+    pub account: Arc<Account>,
+    /// Its role.
+    pub role: Role,
+    pub(crate) site: Arc<Site>,
+    pub(crate) session: Secret,
+}
+
+impl Viewer {
+    /// The hub's services.
+    pub fn context(&self) -> &GatewayContext {
+        &self.site.context
+    }
+
+    /// The frame of a page: `nav` is its entry in the navigation, `title` its heading.
+    pub fn page(&self, nav: Nav, title: impl Into<String>) -> Page {
+        Page::new(self, Some(nav), title.into())
+    }
+
+    /// Whether this person may change anything.
+    pub fn may_act(&self) -> bool {
+        self.role == Role::Operator
+    }
+
+    /// Call it first in every handler that changes something.
+    pub fn require_operator(&self) -> Result<(), PageError> {
+        let refusal = || {
+            PageError::forbidden("Your account may read, but not change anything.")
+                .hint("An operator can add an account that may: `cresset account add --kind person --publishes`.")
+        };
+        self.may_act().then_some(()).ok_or_else(refusal)
+    }
+
+    /// Reads as this person, on a blocking thread. Scans stop when the request is dropped.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
+    ) -> Result<T, PageError> {
+        let caller = Caller::new(self.account.clone(), None);
+        read_as(&self.context().access, caller, Surface::Misp, |reader| Ok(work(reader))).await?
+    }
+
+    /// Runs other blocking work, which reads no content.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, PageError> + Send + 'static,
+    ) -> Result<T, PageError> {
+        tokio::task::spawn_blocking(work).await?
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Viewer {
+    type Rejection = PageError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageError> {
+        // A route that was mounted outside the guard must serve nobody.
+        parts.extensions.get::<Self>().cloned().ok_or_else(|| PageError::forbidden("You are not signed in."))
+    }
+}

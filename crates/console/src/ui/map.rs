@@ -1,0 +1,156 @@
+//! The map of Europe, with shaded countries, positions and areas. Pages put the same facts in a table beside it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+
+use super::projection::{HEIGHT, WIDTH, is_inside, project};
+
+/// One country a line: code, centre, whether it needs a marker to be seen, outline.
+const COUNTRIES: &str = include_str!("../../assets/europe.txt");
+
+/// How good or bad something is. It is written as the class that the stylesheet and `ui::status` know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tone {
+    /// Over, or unknown.
+    Idle,
+    /// As it should be.
+    Ok,
+    /// Neither good nor bad.
+    Info,
+    /// Needs attention.
+    Warn,
+    /// Needs action.
+    Bad,
+}
+
+impl fmt::Display for Tone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Idle => "idle",
+            Self::Ok => "ok",
+            Self::Info => "info",
+            Self::Warn => "warn",
+            Self::Bad => "bad",
+        })
+    }
+}
+
+/// The colour of a country.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shade {
+    /// An amount, from 1 (little) to 4 (most).
+    Level(u8),
+    /// A state.
+    Tone(Tone),
+}
+
+impl Shade {
+    /// The level of a value among values up to `highest`.
+    pub fn of(value: u64, highest: u64) -> Self {
+        Self::Level(value.saturating_mul(4).div_ceil(highest.max(1)).clamp(1, 4) as u8)
+    }
+}
+
+/// The map.
+#[derive(Clone, Debug, Template)]
+#[template(path = "ui/map.html")]
+pub struct Map {
+    title: String,
+    shades: BTreeMap<String, (Shade, String)>,
+    areas: Vec<Mark>,
+    points: Vec<Mark>,
+    badges: Vec<(Mark, usize)>,
+    legend: Vec<(String, String)>,
+}
+
+#[derive(Clone, Debug)]
+struct Mark {
+    /// A path for an area, a position for anything else.
+    geometry: String,
+    tone: Tone,
+    title: String,
+}
+
+struct Country<'a> {
+    code: &'static str,
+    centre: &'static str,
+    is_small: bool,
+    outline: &'static str,
+    class: String,
+    title: Option<&'a str>,
+}
+
+impl Map {
+    /// An empty map; the title is for screen readers.
+    pub fn new(title: impl Into<String>) -> Self {
+        let (areas, points, badges, legend) = Default::default();
+        Self { title: title.into(), shades: BTreeMap::new(), areas, points, badges, legend }
+    }
+
+    /// Colours a country, by its ISO 3166 code, and labels it. The title shows on hover.
+    pub fn shade(&mut self, code: &str, shade: Shade, title: impl Into<String>) {
+        self.shades.insert(code.to_owned(), (shade, title.into()));
+    }
+
+    /// Explains a colour.
+    pub fn legend(&mut self, shade: Shade, meaning: impl Into<String>) {
+        self.legend.push((class(shade), meaning.into()));
+    }
+
+    /// Puts a number on a country.
+    pub fn badge(&mut self, code: &str, count: usize, tone: Tone, title: impl Into<String>) {
+        let centre = self.countries().iter().find(|country| country.code == code).map(|country| country.centre);
+        self.badges
+            .extend(centre.map(|centre| (Mark { geometry: centre.to_owned(), tone, title: title.into() }, count)));
+    }
+
+    /// Marks a position, given as longitude and latitude; `false` if it is outside the map.
+    pub fn point(&mut self, [longitude, latitude]: [f64; 2], tone: Tone, title: impl Into<String>) -> bool {
+        let (x, y) = project(longitude, latitude);
+        if is_inside((x, y)) {
+            self.points.push(Mark { geometry: format!("{x:.0},{y:.0}"), tone, title: title.into() });
+        }
+        is_inside((x, y))
+    }
+
+    /// Draws a line, or an area if it ends where it begins.
+    pub fn outline(&mut self, positions: &[[f64; 2]], tone: Tone, title: impl Into<String>) {
+        let projected = positions.iter().map(|[longitude, latitude]| project(*longitude, *latitude));
+        let path: String = projected.map(|(x, y)| format!("{x:.1},{y:.1} ")).collect();
+        let end = if positions.first() == positions.last() { "z" } else { "" };
+        self.areas.extend((!path.is_empty()).then(|| Mark {
+            geometry: format!("M{path}{end}"),
+            tone,
+            title: title.into(),
+        }));
+    }
+
+    fn view_box() -> String {
+        format!("0 0 {WIDTH} {HEIGHT}")
+    }
+
+    fn countries(&self) -> Vec<Country<'_>> {
+        let country = |line: &'static str| {
+            let mut columns = line.splitn(4, ' ');
+            let (code, centre, size, outline) = (columns.next()?, columns.next()?, columns.next()?, columns.next()?);
+            let shade = self.shades.get(code);
+            let plain = if cresset_cli::country::is_member_state(code) { "member" } else { "" };
+            let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| class(*shade));
+            let title = shade.map(|(_, title)| title.as_str());
+            Some(Country { code, centre, is_small: size == "small", outline, class, title })
+        };
+        COUNTRIES.lines().filter(|line| !line.starts_with('#')).filter_map(country).collect()
+    }
+}
+
+fn class(shade: Shade) -> String {
+    match shade {
+        Shade::Level(level) => format!("level{level}"),
+        Shade::Tone(tone) => tone.to_string(),
+    }
+}
+
+impl HtmlSafe for Map {}
