@@ -41,6 +41,8 @@ pub(crate) struct Config {
     pub(crate) timestamps: Option<TimestampConfig>,
     /// Own organisation and constituents.
     pub(crate) national: GatewayConfig,
+    /// The web console.
+    pub(crate) console: cresset_console::ConsoleConfig,
     /// MISP servers that events are exchanged with.
     pub(crate) misp: Vec<ServerConfig>,
     /// Feeds whose events this hub publishes.
@@ -78,6 +80,8 @@ struct File {
     #[serde(default)]
     national: GatewayConfig,
     #[serde(default)]
+    console: cresset_console::ConsoleConfig,
+    #[serde(default)]
     misp: Vec<ServerConfig>,
     #[serde(default)]
     feed: Vec<FeedConfig>,
@@ -111,6 +115,7 @@ impl From<File> for Config {
             storage,
             certificate,
             national,
+            console,
             misp,
             feed,
             taxii,
@@ -139,6 +144,7 @@ impl From<File> for Config {
             metrics,
             timestamps,
             national,
+            console,
             misp,
             feed,
             taxii,

@@ -1,45 +1,111 @@
 //! Mounts all pages behind sign-in and the security headers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
+use axum::routing::post;
+use cresset_alerts::Alerts;
+use cresset_gateway::listener::Listener;
 use cresset_gateway::GatewayContext;
+use cresset_hub::error::ServiceError;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
 
+use crate::config::ConsoleConfig;
+use crate::error::OpenError;
 use crate::frame::{self, PageError, Site};
+use crate::signin::{self, Link, LinkRequest, Provider, SignIn};
+use crate::{alerts, server};
+
+/// How often ended sessions are removed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The console of one hub.
 pub struct Console {
     site: Arc<Site>,
+    sign_in: Arc<SignIn>,
+    alerts: Arc<Alerts>,
+    listener: Mutex<Option<Listener>>,
+    /// Ends the streams of open pages.
+    closing: CancellationToken,
 }
 
 impl Console {
     /// For a running hub.
-    pub fn new(context: &GatewayContext) -> Self {
-        Self { site: Arc::new(Site::new(context, None)) }
+    pub fn new(context: &GatewayContext, config: &ConsoleConfig, alerts: Arc<Alerts>) -> Result<Self, OpenError> {
+        let url = config.public_url(&context.hub.domain().unwrap_or_else(|| "localhost".to_owned()));
+        let site = Arc::new(Site::new(context, url.clone()));
+        let provider = config.oidc.as_ref().map(Provider::open).transpose()?;
+        Ok(Self {
+            sign_in: Arc::new(SignIn { site: site.clone(), url: url.unwrap_or_default(), provider }),
+            site,
+            alerts,
+            listener: Mutex::default(),
+            closing: CancellationToken::new(),
+        })
+    }
+
+    /// With the listener that it serves when it runs.
+    pub fn listening(self, listener: Listener) -> Self {
+        Self { listener: Mutex::new(Some(listener)), ..self }
+    }
+
+    /// A one-time link that signs a person in. It blocks.
+    pub fn link(&self, request: &LinkRequest) -> Result<Link, ServiceError> {
+        signin::issue_link(&self.site, &self.sign_in.url, request)
     }
 
     /// Everything that its listener serves.
     pub fn router(&self) -> Router {
         self.pages()
+            .route("/signout", post(signin::sign_out))
             .fallback(async || PageError::not_found())
             .method_not_allowed_fallback(async || PageError::not_found())
             .layer(from_fn_with_state(self.site.clone(), frame::require_session))
+            .merge(signin::routes(self.sign_in.clone()))
             .merge(frame::assets())
             .layer(CatchPanicLayer::new())
             .layer(map_response(frame::secure))
+    }
+
+    /// Serves its listener until `stop` is cancelled, or the listener fails.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let listener = self.listener.lock().take();
+        let Some(listener) = listener else { return stop.cancelled().await };
+        tracing::info!(url = self.sign_in.url, "the console runs");
+        let background = async {
+            stop.run_until_cancelled(self.sweep_sessions()).await;
+            self.closing.cancel();
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = server::serve(listener, self.router(), self.closing.clone()) => {}
+            () = background => {}
+        }
     }
 
     /// The pages for people who are signed in.
     fn pages(&self) -> Router {
         let pages = Router::new();
         // The situation, the inbox and alerts.
+        let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
 
         // Objects and the operation of the hub.
 
         // Participation.
 
         pages
+    }
+
+    async fn sweep_sessions(&self) {
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            if let Err(error) = tokio::task::block_in_place(|| self.site.sessions.sweep()) {
+                tracing::debug!(%error, "cannot remove ended sessions; they sign nobody in");
+            }
+        }
     }
 }

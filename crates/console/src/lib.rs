@@ -11,10 +11,18 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+mod alerts;
 mod app;
+mod config;
+mod error;
 #[cfg(test)]
 mod fixture;
 pub mod frame;
+pub mod server;
+mod signin;
 pub mod ui;
 
 pub use app::Console;
+pub use config::{ConsoleConfig, SignOnConfig};
+pub use error::OpenError;
+pub use signin::{Link, LinkRequest};

@@ -53,6 +53,7 @@ fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String
         ("log.gate_wait_s", config.hub.log.gate_wait_s.to_string()),
         ("log.fence_dir", config.hub.fence_dir().display().to_string()),
         ("national.listen", config.national.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
+        ("console.listen", config.console.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
         ("national.default_pap", or_none(&config.national.default_pap.entries())),
         ("storage.relay_retention_days", config.hub.storage.relay_retention_days.to_string()),
         ("storage.relay_bytes", bytes(config.hub.storage.relay_bytes)),

@@ -94,6 +94,9 @@ pub(crate) enum CommandError {
     /// The identity provider's keys are unavailable.
     #[error("the identity provider in [national.oidc] cannot be used")]
     Oidc(#[from] OidcError),
+    /// The console does not open.
+    #[error(transparent)]
+    Console(#[from] cresset_console::OpenError),
     /// The accounts cannot be read.
     #[error(transparent)]
     Accounts(#[from] AccountError),
@@ -309,6 +312,7 @@ impl CommandError {
             }
             Self::Metrics { .. } => "set [metrics] listen to a free address",
             Self::Listener(error) => error.hint(),
+            Self::Console(_) => "see docs/guides/console.md",
             Self::Oidc(_) => "see docs/guides/accounts.md",
             Self::Misp(OpenError::Taxonomies(_)) => "the hub's user must be able to read it; see [national]",
             _ => return None,

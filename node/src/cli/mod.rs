@@ -5,6 +5,7 @@ mod backup;
 mod client;
 mod config;
 mod consent;
+mod console;
 mod contacts;
 mod contribution;
 mod doctor;
@@ -205,6 +206,9 @@ pub(crate) enum Command {
     /// Manage HTTPS accounts for MISP servers, scripts and people.
     #[command(subcommand)]
     Account(AccountCommand),
+    /// Sign in to the web console.
+    #[command(subcommand)]
+    Console(console::ConsoleCommand),
     /// Synchronise with the MISP servers in the configuration.
     #[command(subcommand)]
     Misp(MispCommand),
@@ -287,6 +291,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Orders => orders::orders(&client(config)?, output),
         Command::Status => query::status(&client(config)?, output),
         Command::Account(command) => account::run(&client(config)?, command, output),
+        Command::Console(command) => console::run(&client(config)?, command, output),
         Command::Contribution(command) => contribution::run(&client(config)?, command, output),
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),

@@ -165,6 +165,9 @@ async fn live(
     let discarding =
         gateways.context.submissions.clone().discard_erased(gateways.context.access.follower("submissions"));
     servers.spawn(stop.clone().run_until_cancelled_owned(discarding).map(|_| Ok(())));
+    if let Some(console) = gateways.console.clone() {
+        servers.spawn(console.run(stop.clone()).map(Ok));
+    }
     for gateway in gateways.all() {
         node.control.status.targets.register(&gateway);
         servers.spawn(gateway.run(stop.clone()).map(Ok));
@@ -234,6 +237,7 @@ fn open_gateways(
     )?
     .with_taxii(&config.taxii)
     .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
+    let gateways = gateways.with_console(config)?;
     let listener = Listener::open(&config.national, &directory, &domain(&gateways), gateways.context.hub.now())?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     Ok((gateways, listener.map(|listener| (listener, tokens))))

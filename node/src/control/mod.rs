@@ -5,6 +5,7 @@
 pub(crate) mod accounts;
 pub(crate) mod connectors;
 pub(crate) mod consent;
+mod console;
 pub(crate) mod contacts;
 pub(crate) mod contributions;
 pub(crate) mod convert;
@@ -313,6 +314,7 @@ impl Control {
             .merge(renewal::routes(self.renewal.clone()))
             .merge(search::routes(self.search.clone()))
             .merge(subject::routes(subject::SubjectRequests::new(gateways, self.orders.clone())))
+            .merge(console::routes(gateways.console.clone()))
             .merge(accounts::routes(Arc::new(admin)))
             .merge(taxii::routes(gateways.taxii.clone()))
             .merge(connectors::routes(gateways.misp.clone()))

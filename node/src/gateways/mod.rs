@@ -1,5 +1,6 @@
 //! The list of gateways, and how they are built from the hub's services.
 
+mod console;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +27,7 @@ use utoipa::openapi::OpenApi;
 /// The gateways of a running node. They keep its database open.
 pub(crate) struct Gateways {
     pub(crate) context: GatewayContext,
+    pub(crate) console: Option<Arc<cresset_console::Console>>,
     pub(crate) misp: Arc<MispGateway>,
     pub(crate) taxii: Arc<TaxiiGateway>,
     csaf: Arc<CsafGateway>,
@@ -50,7 +52,7 @@ impl Gateways {
         let csaf = Arc::new(CsafGateway::new(&context, ProviderConfig::default(), Vec::new()));
         let intelmq = Arc::new(IntelMqGateway::new(&context));
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
-        Ok(Self { context, misp, taxii, csaf, intelmq })
+        Ok(Self { context, console: None, misp, taxii, csaf, intelmq })
     }
 
     /// With the operator's CSAF settings in place of the defaults.

@@ -10,7 +10,6 @@ use axum::response::{IntoResponse, Redirect, Response};
 use url::form_urlencoded::byte_serialize;
 
 use super::error::PageError;
-use super::sessions::Purpose;
 use super::site::Site;
 use super::viewer::{Role, Viewer};
 
@@ -32,7 +31,8 @@ const HEADERS: [(&str, &str); 7] = [
 /// Middleware that passes a request on with its [`Viewer`], draws errors, and logs the request.
 pub(crate) async fn require_session(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
     let started = Instant::now();
-    let viewer = match identify(&site, request.headers()).await {
+    let Some(session) = site.session(request.headers()) else { return to_sign_in(&request) };
+    let viewer = match Viewer::of(site, session).await {
         Ok(Some(viewer)) => viewer,
         Ok(None) => return to_sign_in(&request),
         Err(error) => return error.into_response(),
@@ -61,16 +61,6 @@ pub(crate) async fn secure(mut response: Response) -> Response {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
-}
-
-async fn identify(site: &Arc<Site>, headers: &header::HeaderMap) -> Result<Option<Viewer>, PageError> {
-    let Some(session) = site.session(headers) else { return Ok(None) };
-    let site = site.clone();
-    let look_up = move || {
-        let Some(account) = site.sessions.account(Purpose::Session, &session)? else { return Ok(None) };
-        Ok(Role::of(&account).map(|role| Viewer { account, role, site, session }))
-    };
-    tokio::task::spawn_blocking(look_up).await?
 }
 
 fn admit(viewer: &Viewer, request: &Request) -> Result<(), PageError> {

@@ -12,7 +12,7 @@ use cresset_policy::{ClientKind, Surface};
 use super::error::PageError;
 use super::nav::Nav;
 use super::page::Page;
-use super::sessions::Secret;
+use super::sessions::{Purpose, Secret};
 use super::site::Site;
 
 /// What an account may do in the console.
@@ -90,6 +90,19 @@ impl Viewer {
     ) -> Result<T, PageError> {
         let caller = Caller::new(self.account.clone(), None);
         read_as(&self.context().access, caller, Surface::Misp, |reader| Ok(work(reader))).await?
+    }
+
+    /// The same session with its account as it is now; `None` once it has ended.
+    pub(crate) async fn refreshed(&self) -> Result<Option<Self>, PageError> {
+        Self::of(self.site.clone(), self.session.clone()).await
+    }
+
+    pub(super) async fn of(site: Arc<Site>, session: Secret) -> Result<Option<Self>, PageError> {
+        let look_up = move || {
+            let Some(account) = site.sessions.account(Purpose::Session, &session)? else { return Ok(None) };
+            Ok(Role::of(&account).map(|role| Self { account, role, site, session }))
+        };
+        tokio::task::spawn_blocking(look_up).await?
     }
 
     /// Runs other blocking work, which reads no content.

@@ -62,6 +62,7 @@ fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, Command
     if let Some(directory) = &config.national.taxonomies {
         directory.read_dir().map_err(|source| CommandError::file(directory, source))?;
     }
+    cresset_console::server::check(&config.console, &config.national_dir(), domain, system_clock()())?;
     // The running node holds the real address.
     let mut probe = config.national.clone();
     probe.listen = probe.listen.map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));

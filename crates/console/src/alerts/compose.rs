@@ -1,0 +1,144 @@
+//! Sending an alert, updating it, and giving the all-clear.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use cresset_alerts::{AlertEntry, AlertForm, Alerts, Author, UpdateForm};
+
+use super::forms::{self, Options, finish, prose, reject, uuid, words};
+use super::present::ShowAlert;
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render_with};
+
+#[derive(Template)]
+#[template(path = "alerts/new.html")]
+struct NewPage {
+    page: Page,
+    form: Fields,
+    hubs: Options,
+    groups: Options,
+}
+
+#[derive(Template)]
+#[template(path = "alerts/update.html")]
+struct UpdatePage {
+    page: Page,
+    entry: AlertEntry,
+    form: Fields,
+}
+
+pub(super) async fn new(viewer: Viewer, query: Fields) -> PageResult {
+    viewer.require_operator()?;
+    // With its id in the form, a double click sends one alert.
+    let form = Fields::default().with("id", uuid::Uuid::new_v4().to_string()).with("related", query.text("related"));
+    new_page(&viewer, form)
+}
+
+pub(super) async fn send(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+    viewer.require_operator()?;
+    let text = |name| fields.text(name).to_owned();
+    let alert = AlertForm {
+        id: text("id"),
+        title: text("title"),
+        description: prose(&fields, "description"),
+        severity: text("severity"),
+        kind: text("kind"),
+        label: text("label"),
+        sectors: fields.all("sectors"),
+        countries: words(&fields, "countries"),
+        aware_at: text("aware_at"),
+        acknowledge_by: text("acknowledge_by"),
+        related: words(&fields, "related"),
+        exercise: fields.has("exercise", "yes"),
+        to: fields.all("to"),
+        groups: fields.all("groups"),
+        sensor: None,
+    };
+    match alerts.send(&Author::of(&viewer.account), alert).await {
+        Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
+        Err(error) => {
+            reject(&mut fields, error)?;
+            new_page(&viewer, fields)
+        }
+    }
+}
+
+pub(super) async fn edit(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    let entry = own_entry(&alerts, &viewer, &id).await?;
+    let form = current_values(&entry);
+    update_page(&viewer, entry, form)
+}
+
+pub(super) async fn update(
+    State(alerts): State<Arc<Alerts>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { mut fields, .. }: Form,
+) -> PageResult {
+    let entry = own_entry(&alerts, &viewer, &id).await?;
+    let update = UpdateForm {
+        note: prose(&fields, "note"),
+        title: fields.text("title").to_owned(),
+        description: prose(&fields, "description"),
+        severity: fields.text("severity").to_owned(),
+        sectors: fields.all("sectors"),
+        countries: words(&fields, "countries"),
+        related: words(&fields, "related"),
+        acknowledge_by: fields.text("acknowledge_by").to_owned(),
+        ..UpdateForm::default()
+    };
+    match alerts.update(&Author::of(&viewer.account), uuid(&id)?, update).await {
+        Ok(sent) => finish(&viewer, sent, entry.path()),
+        Err(error) => {
+            reject(&mut fields, error)?;
+            update_page(&viewer, entry, fields)
+        }
+    }
+}
+
+pub(super) async fn clear(
+    State(alerts): State<Arc<Alerts>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { fields, .. }: Form,
+) -> PageResult {
+    let entry = own_entry(&alerts, &viewer, &id).await?;
+    match alerts.clear(&Author::of(&viewer.account), uuid(&id)?, prose(&fields, "reason")).await {
+        Ok(sent) => finish(&viewer, sent, entry.path()),
+        Err(mut error) => {
+            if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {
+                invalid.0.iter_mut().filter(|fault| fault.field == "note").for_each(|fault| fault.field = "reason".into());
+            }
+            let mut form = current_values(&entry).with("reason", fields.raw("reason"));
+            reject(&mut form, error)?;
+            update_page(&viewer, entry, form)
+        }
+    }
+}
+
+async fn own_entry(alerts: &Arc<Alerts>, viewer: &Viewer, id: &str) -> Result<AlertEntry, PageError> {
+    viewer.require_operator()?;
+    let (id, alerts) = (uuid(id)?, alerts.clone());
+    let entry = viewer.read(move |reader| alerts.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
+    if entry.own { Ok(entry) } else { Err(PageError::forbidden("Only the hub that sent an alert can change it.")) }
+}
+
+/// TLP:RED stays closed: its fields are empty, which leaves them as they are.
+fn current_values(entry: &AlertEntry) -> Fields {
+    let Some(alert) = &entry.alert else { return Fields::default() };
+    let form = Fields::default()
+        .with("title", &alert.title)
+        .with("description", &alert.description)
+        .with("severity", alert.severity.name())
+        .with("countries", alert.countries.join(", "));
+    alert.sectors.iter().fold(form, |form, sector| form.with("sectors", sector))
+}
+
+fn new_page(viewer: &Viewer, form: Fields) -> PageResult {
+    let (page, hub) = (viewer.page(Nav::Alerts, "Send an alert"), &viewer.context().hub);
+    render_with(form.status(), &NewPage { page, form, hubs: forms::hubs(hub), groups: forms::groups(hub) })
+}
+
+fn update_page(viewer: &Viewer, entry: AlertEntry, form: Fields) -> PageResult {
+    render_with(form.status(), &UpdatePage { page: viewer.page(Nav::Alerts, "Update an alert"), entry, form })
+}

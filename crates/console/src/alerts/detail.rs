@@ -1,0 +1,88 @@
+//! One alert, with who has received and acknowledged it.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect};
+use cresset_alerts::{AlertDetail, AlertEntry, Alerts, Author, SensorReport};
+
+use super::forms::{page_error, uuid};
+use super::present::{self, ShowAlert, ShowMessage};
+use crate::frame::{Form, Nav, Page, PageError, PageResult, Viewer, render};
+use crate::ui::{Map, text};
+
+#[derive(Template)]
+#[template(path = "alerts/detail.html")]
+struct DetailPage {
+    page: Page,
+    entry: AlertEntry,
+    /// `None` until somebody asks to open TLP:RED.
+    detail: Option<AlertDetail>,
+    map: Option<Map>,
+}
+
+pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    let (id, listed) = (uuid(&id)?, alerts.clone());
+    let entry = viewer.read(move |reader| listed.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
+    if entry.alert.is_none() {
+        return render(&DetailPage { page: viewer.page(Nav::Alerts, entry.title()), entry, detail: None, map: None });
+    }
+    opened(alerts, &viewer, &entry.id).await
+}
+
+/// Opens TLP:RED, which is logged: so it takes a form, which no other site can send.
+pub(super) async fn open(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+    opened(alerts, &viewer, &id).await
+}
+
+pub(super) async fn acknowledge(
+    State(alerts): State<Arc<Alerts>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { fields, .. }: Form,
+) -> PageResult {
+    viewer.require_operator()?;
+    let entry = alerts.acknowledge(&Author::of(&viewer.account), uuid(&id)?).await.map_err(page_error)?;
+    let next = if fields.has("from", "inbox") { "/inbox".to_owned() } else { entry.path() };
+    Ok(Redirect::to(&next).into_response())
+}
+
+async fn opened(alerts: Arc<Alerts>, viewer: &Viewer, id: &str) -> PageResult {
+    let (id, mut page) = (uuid(id)?, viewer.page(Nav::Alerts, ""));
+    let detail = viewer.read(move |reader| alerts.show(reader, &id)?.ok_or_else(PageError::not_found)).await?;
+    let mut map = Map::new("Map of Europe with the reported position");
+    let map = present::draw_sensor(&mut map, &detail.entry).then_some(map);
+    detail.entry.title().clone_into(&mut page.title);
+    render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map })
+}
+
+impl DetailPage {
+    /// `2 of 3 acknowledged`.
+    fn tally(&self) -> String {
+        let receipts = self.detail.as_ref().map_or(&[][..], |detail| &detail.receipts);
+        let acknowledged = receipts.iter().filter(|receipt| receipt.acknowledged.is_some()).count();
+        format!("{acknowledged} of {} acknowledged", receipts.len())
+    }
+
+    fn countries(codes: &[String]) -> String {
+        codes.iter().map(text::country).collect::<Vec<_>>().join(", ")
+    }
+
+    fn sectors(names: &[String]) -> String {
+        names.iter().map(present::sector_name).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Of an area or line, its middle.
+    fn position(sensor: &SensorReport) -> Option<String> {
+        let (longitude, latitude) = sensor.geometry.as_ref()?.centre()?;
+        let (north, east) = (if latitude < 0.0 { 'S' } else { 'N' }, if longitude < 0.0 { 'W' } else { 'E' });
+        Some(format!("{:.4}° {north}, {:.4}° {east}", latitude.abs(), longitude.abs()))
+    }
+
+    /// From awareness to a time.
+    fn since_awareness(&self, time: impl text::Whole) -> Option<String> {
+        let aware_at = self.entry.alert.as_ref()?.aware_at?;
+        Some(text::duration(time.whole().saturating_sub(aware_at)))
+    }
+}

@@ -1,0 +1,52 @@
+//! Passing an alert on to the CSIRTs network and EU-CyCLONe.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use cresset_alerts::{Alerts, Author, EarlyWarningDraft, EarlyWarningForm};
+
+use super::forms::{finish, page_error, prose, reject, uuid};
+use super::present;
+use crate::frame::{Fields, Form, Nav, Page, PageResult, Viewer, render_with};
+use crate::ui::text;
+
+#[derive(Template)]
+#[template(path = "alerts/early_warning.html")]
+struct DraftPage {
+    page: Page,
+    alert: String,
+    draft: EarlyWarningDraft,
+    form: Fields,
+}
+
+pub(super) async fn prepare(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    viewer.require_operator()?;
+    draft_page(&alerts, &viewer, id, None).await
+}
+
+pub(super) async fn send(
+    State(alerts): State<Arc<Alerts>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { mut fields, .. }: Form,
+) -> PageResult {
+    viewer.require_operator()?;
+    let (description, note) = (prose(&fields, "description"), prose(&fields, "note"));
+    let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
+    match alerts.send_early_warning(&Author::of(&viewer.account), uuid(&id)?, warning).await {
+        Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
+        Err(error) => {
+            reject(&mut fields, error)?;
+            draft_page(&alerts, &viewer, id, Some(fields)).await
+        }
+    }
+}
+
+async fn draft_page(alerts: &Arc<Alerts>, viewer: &Viewer, alert: String, typed: Option<Fields>) -> PageResult {
+    let author = Author::of(&viewer.account);
+    let draft = alerts.prepare_early_warning(&author, uuid(&alert)?, EarlyWarningForm::default()).await.map_err(page_error)?;
+    let prepared = || Fields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
+    let form = typed.unwrap_or_else(prepared);
+    render_with(form.status(), &DraftPage { page: viewer.page(Nav::Alerts, "Early warning"), alert, draft, form })
+}

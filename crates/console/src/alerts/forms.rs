@@ -1,0 +1,111 @@
+//! What the forms about alerts share: their choices, and how they end.
+
+use askama::Template;
+use axum::response::{IntoResponse, Redirect};
+use cresset_alerts::{AlertError, AlertKind, SECTORS, Sent, Severity};
+use cresset_gateway::HubInfo;
+use cresset_hub::error::ErrorKind;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+
+use super::present::{kind_name, sector_name};
+use crate::frame::{Fields, Nav, Page, PageError, PageResult, Viewer, render};
+use crate::ui::text;
+
+/// Values with their texts.
+pub(super) type Options = Vec<(String, String)>;
+
+#[derive(Template)]
+#[template(path = "alerts/sent.html")]
+struct SentPage {
+    page: Page,
+    sent: Sent,
+    next: String,
+}
+
+/// Goes on to `next`, by way of a page if the sender has to know something first.
+pub(super) fn finish(viewer: &Viewer, sent: Sent, next: String) -> PageResult {
+    if sent.warnings.is_empty() {
+        return Ok(Redirect::to(&next).into_response());
+    }
+    render(&SentPage { page: viewer.page(Nav::Alerts, "Sent"), sent, next })
+}
+
+/// Puts an error into the form, so that nothing typed is lost.
+pub(super) fn reject(form: &mut Fields, error: AlertError) -> Result<(), PageError> {
+    match error {
+        AlertError::Invalid(invalid) => invalid.0.into_iter().for_each(|fault| form.reject(&fault.field, fault.reason)),
+        AlertError::Service(error) if error.kind != ErrorKind::NotFound => {
+            let PageError { message, hint, .. } = error.into();
+            form.reject("", text::sentence(message) + &hint.map(|hint| format!(" ({hint})")).unwrap_or_default());
+        }
+        other => return Err(page_error(other)),
+    }
+    Ok(())
+}
+
+pub(super) fn page_error(error: AlertError) -> PageError {
+    match error {
+        AlertError::Invalid(invalid) => PageError::bad_request(invalid.to_string()),
+        AlertError::Forbidden(reason) => PageError::forbidden(reason),
+        AlertError::Service(error) if error.kind == ErrorKind::NotFound => PageError::not_found(),
+        AlertError::Service(error) => error.into(),
+    }
+}
+
+pub(super) fn uuid(text: &str) -> Result<ObjectUuid, PageError> {
+    ObjectUuid::parse_hyphenated(text).map_err(|_| PageError::not_found())
+}
+
+/// The words of a field that holds several.
+pub(super) fn words(form: &Fields, name: &str) -> Vec<String> {
+    form.text(name).split([',', ';', ' ', '\n', '\r', '\t']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+/// The text of a text area, whose lines browsers end with CR LF.
+pub(super) fn prose(form: &Fields, name: &str) -> String {
+    form.text(name).replace("\r\n", "\n")
+}
+
+pub(super) fn severities() -> Options {
+    Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity))).collect()
+}
+
+/// Machines report sensors, and an early warning is made from an alert.
+pub(super) fn kinds() -> Options {
+    let kinds = AlertKind::ALL.iter().filter(|kind| !matches!(kind, AlertKind::Sensor | AlertKind::EarlyWarning));
+    kinds.map(|kind| (kind.to_string(), kind_name(*kind))).collect()
+}
+
+pub(super) fn sectors() -> Options {
+    SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))).collect()
+}
+
+/// No label is chosen beforehand: `none` is the text of the first, empty option.
+pub(super) fn labels(none: &str) -> Options {
+    let option = |tlp: Tlp| (tlp.label().trim_start_matches("TLP:").to_lowercase(), tlp.label().to_owned());
+    std::iter::once((String::new(), none.to_owned())).chain(Tlp::ALL.map(option)).collect()
+}
+
+pub(super) fn deadlines(default: &str) -> Options {
+    let periods = [("", default), ("15m", "15 minutes"), ("1h", "1 hour"), ("4h", "4 hours"), ("24h", "24 hours"), ("none", "No deadline")];
+    periods.into_iter().map(|(value, text)| (value.to_owned(), text.to_owned())).collect()
+}
+
+/// The other hubs.
+pub(super) fn hubs(hub: &HubInfo) -> Options {
+    let membership = hub.membership();
+    let others: Vec<_> = membership.roster.hubs().iter().filter(|other| other.id != hub.id() && other.status.in_standing()).collect();
+    let mut options = Options::new();
+    for other in &others {
+        let shares_country = others.iter().filter(|third| third.country == other.country).count() > 1;
+        let name = text::country(other.country.to_string());
+        options.push((other.domain.clone(), if shares_country { format!("{name} ({})", other.domain) } else { name }));
+    }
+    options.sort_by(|one, other| one.1.cmp(&other.1));
+    options
+}
+
+pub(super) fn groups(hub: &HubInfo) -> Options {
+    hub.membership().groups.values().map(|group| (group.name.clone(), group.name.clone())).collect()
+}

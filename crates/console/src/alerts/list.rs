@@ -1,0 +1,30 @@
+//! The list of alerts.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::State;
+use cresset_alerts::{AlertEntry, Alerts, Filter};
+
+use super::present::ShowAlert;
+use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render};
+
+const ROWS_MAX: usize = 200;
+
+#[derive(Template)]
+#[template(path = "alerts/list.html")]
+struct ListPage {
+    page: Page,
+    tab: &'static str,
+    entries: Vec<AlertEntry>,
+    is_cut: bool,
+}
+
+pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, query: Fields) -> PageResult {
+    let (page, open) = (viewer.page(Nav::Alerts, "Alerts"), !query.has("show", "all"));
+    let filter = Filter { open, since: None, limit: ROWS_MAX + 1 };
+    let mut entries = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?)).await?;
+    let is_cut = entries.len() > ROWS_MAX;
+    entries.truncate(ROWS_MAX);
+    render(&ListPage { page, tab: if open { "open" } else { "all" }, entries, is_cut })
+}

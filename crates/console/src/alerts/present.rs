@@ -1,0 +1,139 @@
+//! How alerts and messages read in lists.
+
+use cresset_alerts::{AlertEntry, AlertKind, HubName, MessageEntry, MessageKind, Severity};
+
+use crate::ui::{Tone, text};
+
+/// Characters of a message in a list.
+const EXCERPT_CHARS: usize = 140;
+
+/// For templates.
+pub(crate) trait ShowAlert {
+    fn path(&self) -> String;
+    /// A placeholder if the content is not opened, or policy withheld it.
+    fn title(&self) -> &str;
+    fn severity(&self) -> Option<Severity>;
+    fn tone(&self) -> Tone;
+    /// Sender, kind and sectors.
+    fn summary(&self) -> String;
+    /// Where it stands, for this hub.
+    fn state(&self) -> (Tone, &'static str);
+    fn awaits_acknowledgement(&self) -> bool;
+}
+
+impl ShowAlert for AlertEntry {
+    fn path(&self) -> String {
+        format!("/alerts/{}", self.id)
+    }
+
+    fn title(&self) -> &str {
+        match &self.alert {
+            None => "TLP:RED alert",
+            Some(alert) if alert.title.trim().is_empty() => "Alert with a withheld title",
+            Some(alert) => &alert.title,
+        }
+    }
+
+    fn severity(&self) -> Option<Severity> {
+        self.alert.as_ref().map(|alert| alert.severity)
+    }
+
+    fn tone(&self) -> Tone {
+        match self.severity() {
+            Some(Severity::Critical | Severity::High) => Tone::Bad,
+            Some(Severity::Medium) => Tone::Warn,
+            Some(Severity::Low) | None => Tone::Idle,
+        }
+    }
+
+    fn summary(&self) -> String {
+        let mut parts = vec![hub_name(&self.from)];
+        if let Some(alert) = &self.alert {
+            parts.push(kind_name(alert.kind));
+            let sectors: Vec<String> = alert.sectors.iter().take(3).map(sector_name).collect();
+            let more = alert.sectors.len() - sectors.len();
+            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            parts.extend((!sectors.is_empty()).then(|| sectors.join(", ") + &more));
+        }
+        parts.join(" · ")
+    }
+
+    fn state(&self) -> (Tone, &'static str) {
+        match self {
+            Self { cleared: true, .. } => (Tone::Idle, "All clear"),
+            Self { overdue: true, .. } => (Tone::Bad, "Overdue"),
+            Self { own: true, .. } => (Tone::Info, "Sent"),
+            Self { acknowledged: Some(_), .. } => (Tone::Ok, "Acknowledged"),
+            _ => (Tone::Warn, "Unacknowledged"),
+        }
+    }
+
+    fn awaits_acknowledgement(&self) -> bool {
+        !self.own && !self.cleared && self.acknowledged.is_none()
+    }
+}
+
+/// For templates.
+pub(crate) trait ShowMessage {
+    /// The page of the exchange that it belongs to.
+    fn path(&self) -> String;
+    fn kind_name(&self) -> &'static str;
+    fn excerpt(&self) -> String;
+}
+
+impl ShowMessage for MessageEntry {
+    fn path(&self) -> String {
+        let request = self.about.as_ref().filter(|_| self.kind == MessageKind::Answer);
+        format!("/alerts/requests/{}", request.unwrap_or(&self.id))
+    }
+
+    fn kind_name(&self) -> &'static str {
+        match self.kind {
+            MessageKind::Request => "Request",
+            MessageKind::Answer => "Answer",
+            MessageKind::FalsePositive => "False positive",
+            MessageKind::Receipt => "Receipt",
+            MessageKind::Acknowledgement => "Acknowledgement",
+        }
+    }
+
+    fn excerpt(&self) -> String {
+        match &self.message {
+            None => "Open TLP:RED message (logged)".to_owned(),
+            Some(message) if message.text.trim().is_empty() => "Message with a withheld text".to_owned(),
+            Some(message) => match message.text.char_indices().nth(EXCERPT_CHARS) {
+                Some((end, _)) => format!("{}…", message.text.get(..end).unwrap_or_default()),
+                None => message.text.clone(),
+            },
+        }
+    }
+}
+
+/// Its country, by name.
+pub(crate) fn hub_name(hub: &HubName) -> String {
+    if hub.country.is_empty() { "Unnamed hub".to_owned() } else { text::country(&hub.country) }
+}
+
+pub(crate) fn kind_name(kind: AlertKind) -> String {
+    match kind {
+        AlertKind::LargeScale => "Large-scale incident".to_owned(),
+        AlertKind::Sensor => "Sensor report".to_owned(),
+        other => text::label(other),
+    }
+}
+
+pub(crate) fn sector_name(sector: impl std::fmt::Display) -> String {
+    text::label(sector).replace("Ict ", "ICT ")
+}
+
+/// Draws what a sensor reported; `false` if that is nothing, or lies outside the map.
+pub(crate) fn draw_sensor(map: &mut crate::ui::Map, entry: &AlertEntry) -> bool {
+    let sensor = entry.alert.as_ref().and_then(|alert| alert.sensor.as_ref());
+    let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };
+    let (tone, prefix) = if entry.exercise { (Tone::Info, "Exercise: ") } else { (entry.tone(), "") };
+    let (outline, title) = (geometry.outline(), format!("{prefix}{}", entry.title()));
+    if outline.len() > 1 {
+        map.outline(&outline.into_iter().map(<[f64; 2]>::from).collect::<Vec<_>>(), tone, &title);
+    }
+    geometry.centre().is_some_and(|centre| map.point(centre.into(), tone, title))
+}

@@ -1,0 +1,118 @@
+//! Requests for information, their answers, and false-positive reports.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use cresset_alerts::{Alerts, Author, Filter, MessageEntry, MessageForm, MessageKind};
+use cresset_interop::alert::ALERT_MEDIA_TYPE;
+
+use super::forms::{self, Options, finish, prose, reject, uuid};
+use super::present::{self, ShowMessage};
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
+
+const ROWS_MAX: usize = 200;
+
+#[derive(Template)]
+#[template(path = "alerts/requests.html")]
+struct ListPage {
+    page: Page,
+    messages: Vec<MessageEntry>,
+}
+
+#[derive(Template)]
+#[template(path = "alerts/ask.html")]
+struct AskPage {
+    page: Page,
+    form: Fields,
+    hubs: Options,
+}
+
+#[derive(Template)]
+#[template(path = "alerts/thread.html")]
+struct ThreadPage {
+    page: Page,
+    first: MessageEntry,
+    messages: Vec<MessageEntry>,
+    /// Path and title of the object that it is about, if the viewer sees that.
+    subject: Option<(String, String)>,
+    form: Fields,
+}
+
+pub(super) async fn list(State(alerts): State<Arc<Alerts>>, viewer: Viewer) -> PageResult {
+    let (page, filter) = (viewer.page(Nav::Alerts, "Alerts"), Filter { limit: ROWS_MAX, ..Filter::default() });
+    render(&ListPage { page, messages: viewer.read(move |reader| Ok(alerts.messages(reader, &filter)?)).await? })
+}
+
+/// Links fill in `about`, `unit` and `kind`.
+pub(super) async fn new(viewer: Viewer, query: Fields) -> PageResult {
+    viewer.require_operator()?;
+    let kind = if query.has("kind", MessageKind::FalsePositive) { MessageKind::FalsePositive } else { MessageKind::Request };
+    let form = Fields::default().with("about", query.text("about")).with("unit", query.text("unit"));
+    ask_page(&viewer, form.with("kind", kind.name()))
+}
+
+pub(super) async fn send(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+    viewer.require_operator()?;
+    let [kind, about, unit, label] = ["kind", "about", "unit", "label"].map(|name| fields.text(name).to_owned());
+    let message = MessageForm { kind, about, unit, label, text: prose(&fields, "text"), to: fields.all("to") };
+    match alerts.send_message(&Author::of(&viewer.account), message).await {
+        Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
+        Err(error) => {
+            reject(&mut fields, error)?;
+            ask_page(&viewer, fields)
+        }
+    }
+}
+
+pub(super) async fn thread(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    thread_page(alerts, &viewer, &id, Fields::default()).await
+}
+
+pub(super) async fn answer(
+    State(alerts): State<Arc<Alerts>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { mut fields, .. }: Form,
+) -> PageResult {
+    viewer.require_operator()?;
+    let (kind, about) = (MessageKind::Answer.to_string(), uuid(&id)?.hyphenated());
+    let (text, label) = (prose(&fields, "text"), fields.text("label").to_owned());
+    let message = MessageForm { kind, about: about.clone(), text, label, to: fields.all("to"), unit: String::new() };
+    match alerts.send_message(&Author::of(&viewer.account), message).await {
+        Ok(sent) => finish(&viewer, sent, format!("/alerts/requests/{about}")),
+        Err(error) => {
+            reject(&mut fields, error)?;
+            thread_page(alerts, &viewer, &id, fields).await
+        }
+    }
+}
+
+fn ask_page(viewer: &Viewer, form: Fields) -> PageResult {
+    let title = if form.has("kind", MessageKind::FalsePositive) { "Report a false positive" } else { "Ask other hubs" };
+    let (page, hubs) = (viewer.page(Nav::Alerts, title), forms::hubs(&viewer.context().hub));
+    render_with(form.status(), &AskPage { page, form, hubs })
+}
+
+async fn thread_page(alerts: Arc<Alerts>, viewer: &Viewer, id: &str, form: Fields) -> PageResult {
+    let (id, mut page) = (uuid(id)?, viewer.page(Nav::Alerts, ""));
+    let read = viewer.read(move |reader| {
+        let messages = alerts.thread(reader, &id)?;
+        let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
+        let first = first.ok_or_else(PageError::not_found)?;
+        let subject = first.about.as_deref().map(|about| subject(reader, about)).transpose()?.flatten();
+        Ok((first, messages, subject))
+    });
+    let (first, messages, subject) = read.await?;
+    page.title = format!("{} from {}", first.kind_name(), present::hub_name(&first.from));
+    render_with(form.status(), &ThreadPage { page, first, messages, subject, form })
+}
+
+fn subject(reader: &cresset_hub::access::Reader<'_>, about: &str) -> Result<Option<(String, String)>, PageError> {
+    let Some(handle) = reader.current(&uuid(about)?)? else { return Ok(None) };
+    let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
+    let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
+    let is_red = grant.strictest_tlp() == cresset_protocol::object::marking::Tlp::Red;
+    let title = if is_red { None } else { reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) };
+    Ok(Some((format!("/{section}/{about}"), title.unwrap_or(about).to_owned())))
+}

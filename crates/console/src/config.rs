@@ -1,0 +1,116 @@
+//! The `[console]` section of the configuration.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use ipnet::IpNet;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+use url::Url;
+
+/// `[console]`
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ConsoleConfig {
+    /// Address of the console; without one it is off. A loopback address without certificates serves plain HTTP, any other HTTPS.
+    pub listen: Option<SocketAddr>,
+    /// The address that people open, if that is not the hub's domain and this port.
+    #[serde(deserialize_with = "origin")]
+    pub url: Option<String>,
+    /// Certificate chain in PEM; without one, the hub's self-signed certificate.
+    pub certificate: Option<PathBuf>,
+    /// Its private key in PEM.
+    pub key: Option<PathBuf>,
+    /// Authorities whose client certificates may identify an account, in PEM.
+    pub client_ca: Option<PathBuf>,
+    /// Single sign-on.
+    pub oidc: Option<SignOnConfig>,
+}
+
+/// `[console.oidc]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SignOnConfig {
+    /// The identity provider, as its `iss` claim names it. Its endpoints and keys are discovered from there.
+    pub issuer: String,
+    /// This console's name at the provider.
+    pub client_id: String,
+    /// File with the client secret; none for a public client.
+    #[serde(default)]
+    pub client_secret_file: Option<PathBuf>,
+    /// The claim that equals an account's subject.
+    #[serde(default = "default_claim")]
+    pub claim: String,
+    /// The provider's certificate or authority in PEM; the system's authorities if absent.
+    #[serde(default)]
+    pub ca: Option<PathBuf>,
+    /// Non-public networks that the provider may be in.
+    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
+    pub networks: Vec<IpNet>,
+    /// HTTP proxy for requests to the provider.
+    #[serde(default)]
+    pub proxy: Option<String>,
+}
+
+impl ConsoleConfig {
+    /// The address that people open, without a final slash; `None` if the console is off.
+    pub fn public_url(&self, domain: &str) -> Option<String> {
+        let address = self.listen?;
+        Some(self.url.clone().unwrap_or_else(|| match (self.is_plain(), address.ip().is_loopback()) {
+            (true, _) => format!("http://{address}"),
+            (false, true) => format!("https://{address}"),
+            (false, false) => format!("https://{domain}:{}", address.port()),
+        }))
+    }
+
+    /// The files that it names.
+    pub fn paths(&mut self) -> impl Iterator<Item = &mut Option<PathBuf>> {
+        let oidc = self.oidc.iter_mut().flat_map(|oidc| [&mut oidc.client_secret_file, &mut oidc.ca]);
+        [&mut self.certificate, &mut self.key, &mut self.client_ca].into_iter().chain(oidc)
+    }
+
+    pub(crate) fn is_plain(&self) -> bool {
+        let has_tls_settings = self.certificate.is_some() || self.key.is_some() || self.client_ca.is_some();
+        self.listen.is_some_and(|address| address.ip().is_loopback()) && !has_tls_settings
+    }
+}
+
+fn default_claim() -> String {
+    "sub".to_owned()
+}
+
+/// Browsers keep our cookies only for HTTPS and for loopback hosts.
+fn origin<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let is_local = |url: &Url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+    let is_secure = |url: &Url| url.scheme() == "https" || (url.scheme() == "http" && is_local(url));
+    let url = Url::parse(&text).ok().filter(|url| is_secure(url) && url.path() == "/" && url.query().is_none());
+    let invalid = || D::Error::custom(format!("invalid URL `{text}`: expected one like https://console.example, without a path"));
+    Ok(Some(url.ok_or_else(invalid)?.origin().ascii_serialization()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn url(settings: Value) -> Option<String> {
+        serde_json::from_value::<ConsoleConfig>(settings).ok()?.public_url("hub.example")
+    }
+
+    #[test]
+    fn plain_http_is_for_loopback_only() {
+        assert_eq!(url(json!({})), None);
+        assert_eq!(url(json!({"listen": "127.0.0.1:8444"})).unwrap(), "http://127.0.0.1:8444");
+        assert_eq!(url(json!({"listen": "127.0.0.1:8444", "client_ca": "ca.pem"})).unwrap(), "https://127.0.0.1:8444");
+        assert_eq!(url(json!({"listen": "0.0.0.0:8444"})).unwrap(), "https://hub.example:8444");
+    }
+
+    #[test]
+    fn the_url_is_a_secure_origin() {
+        let with = |text: &str| url(json!({"listen": "127.0.0.1:8444", "url": text}));
+        assert_eq!(with("https://Console.example:443/").unwrap(), "https://console.example");
+        assert_eq!(["http://console.example", "https://console.example/hub", "console"].map(with), [None, None, None]);
+    }
+}

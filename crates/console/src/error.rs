@@ -1,0 +1,32 @@
+//! Why the console does not open.
+
+use std::path::PathBuf;
+
+use cresset_gateway::listener::ListenerError;
+use cresset_gateway::outbound::OutboundError;
+use thiserror::Error;
+
+/// Why the console does not open.
+#[derive(Debug, Error)]
+pub enum OpenError {
+    /// Only one of certificate and key is configured.
+    #[error("[console] needs both `certificate` and `key`, or neither")]
+    IncompleteIdentity,
+    /// The address or a certificate is unusable.
+    #[error("the listener in [console] cannot be used")]
+    Listener(#[from] ListenerError),
+    /// The identity provider's address or settings are invalid.
+    #[error("the identity provider in [console.oidc] cannot be used")]
+    Provider(#[from] OutboundError),
+    /// Accounts have one subject, so two providers could sign each other's people in.
+    #[error("[console.oidc] and [national.oidc] must name the same `issuer` and `claim`")]
+    TwoProviders,
+    /// The client secret cannot be read.
+    #[error("cannot read the client secret `{}`", path.display())]
+    Secret {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
+}

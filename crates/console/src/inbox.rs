@@ -1,0 +1,102 @@
+//! Everything that waits for a person, by deadline.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
+use cresset_alerts::{AlertEntry, Alerts, Escalation, Filter, MessageEntry};
+use cresset_protocol::object::marking::Tlp;
+
+use crate::alerts::present::{self, ShowAlert, ShowMessage};
+use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::operations::{Queue, Waiting};
+
+/// Rows of each kind.
+const ROWS_MAX: usize = 100;
+/// Open alerts that are searched for those without an acknowledgement.
+const OPEN_ALERTS_MAX: usize = 2_000;
+
+#[derive(Template)]
+#[template(path = "inbox.html")]
+struct InboxPage {
+    page: Page,
+    /// Own alerts that others have not acknowledged in time.
+    escalations: Vec<Escalation>,
+    warnings: Vec<AlertEntry>,
+    tasks: Vec<Task>,
+    is_cut: bool,
+}
+
+/// A request to answer, or something to decide.
+struct Task {
+    kind: &'static str,
+    path: String,
+    title: String,
+    summary: String,
+    tlp: Tlp,
+    since: u64,
+    due: Option<u64>,
+}
+
+/// Without a queue, it shows warnings and requests only.
+pub(crate) fn routes(alerts: Arc<Alerts>, queue: Option<Arc<dyn Queue>>) -> Router {
+    Router::new().route("/inbox", get(show)).with_state(Sources { alerts, queue })
+}
+
+#[derive(Clone)]
+struct Sources {
+    alerts: Arc<Alerts>,
+    queue: Option<Arc<dyn Queue>>,
+}
+
+async fn show(State(Sources { alerts, queue }): State<Sources>, viewer: Viewer) -> PageResult {
+    let page = viewer.page(Nav::Inbox, "Inbox");
+    let reading = viewer.read(move |reader| {
+        let open = |limit| Filter { open: true, since: None, limit };
+        let (mut escalations, mut warnings) = (alerts.escalations(reader)?, alerts.list(reader, &open(OPEN_ALERTS_MAX))?);
+        escalations.retain(|escalation| escalation.entry.own);
+        warnings.retain(ShowAlert::awaits_acknowledgement);
+        warnings.sort_by_key(|entry| (entry.acknowledge_by.unwrap_or(u64::MAX), std::cmp::Reverse(entry.severity())));
+        let waiting = queue.map(|queue| queue.waiting(reader, ROWS_MAX + 1)).transpose()?.unwrap_or_default();
+        let requests = alerts.messages(reader, &open(ROWS_MAX + 1))?;
+        let mut tasks: Vec<Task> = waiting.into_iter().map(Task::from).chain(requests.into_iter().map(Task::from)).collect();
+        tasks.sort_by_key(|task| (task.due.unwrap_or(u64::MAX), task.since));
+        let is_cut = escalations.len().max(warnings.len()).max(tasks.len()) > ROWS_MAX;
+        escalations.truncate(ROWS_MAX);
+        warnings.truncate(ROWS_MAX);
+        tasks.truncate(ROWS_MAX);
+        Ok(InboxPage { page, escalations, warnings, tasks, is_cut })
+    });
+    render(&reading.await?)
+}
+
+impl From<Waiting> for Task {
+    fn from(item: Waiting) -> Self {
+        let parts = [item.source.clone(), crate::ui::text::sentence(&item.reason)];
+        Self {
+            kind: item.kind.label(),
+            path: item.path(),
+            summary: parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" · "),
+            title: item.title,
+            tlp: item.tlp,
+            since: item.since.0,
+            due: item.due.map(|due| due.0),
+        }
+    }
+}
+
+impl From<MessageEntry> for Task {
+    fn from(request: MessageEntry) -> Self {
+        Self {
+            kind: request.kind_name(),
+            path: request.path(),
+            title: request.excerpt(),
+            summary: format!("{} · Waits for your answer", present::hub_name(&request.from)),
+            tlp: request.tlp,
+            since: request.stored,
+            due: None,
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The console's own listener.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use axum::Router;
+use cresset_gateway::config::GatewayConfig;
+use cresset_gateway::listener::Listener;
+use cresset_protocol::ids::UnixSeconds;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::ConsoleConfig;
+use crate::error::OpenError;
+use crate::signin::Provider;
+
+/// A whole team may come through one proxy, each browser with up to six connections.
+const CONNECTIONS_PER_ADDRESS: usize = 256;
+/// Answers under way at the end get this long.
+const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Binds the configured address; `None` if the console is off. `directory` holds the hub's self-signed certificate.
+pub fn bind(
+    config: &ConsoleConfig,
+    directory: &Path,
+    domain: &str,
+    now: UnixSeconds,
+) -> Result<Option<Listener>, OpenError> {
+    let ConsoleConfig { listen, certificate, key, client_ca, .. } = config.clone();
+    if certificate.is_some() != key.is_some() {
+        return Err(OpenError::IncompleteIdentity);
+    }
+    if let Some(address) = listen.filter(|_| config.is_plain()) {
+        return Ok(Listener::on_loopback(address, CONNECTIONS_PER_ADDRESS)?);
+    }
+    let connections_per_address = CONNECTIONS_PER_ADDRESS;
+    let https = GatewayConfig { listen, certificate, key, client_ca, connections_per_address, ..Default::default() };
+    Ok(Listener::open(&https, directory, domain, now)?)
+}
+
+/// Reads every file that the section names, without taking its address.
+pub fn check(config: &ConsoleConfig, directory: &Path, domain: &str, now: UnixSeconds) -> Result<(), OpenError> {
+    config.oidc.as_ref().map(Provider::open).transpose()?;
+    let listen = config.listen.map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    bind(&ConsoleConfig { listen, ..config.clone() }, directory, domain, now).map(drop)
+}
+
+/// Serves until `stop` is cancelled.
+pub(crate) async fn serve(listener: Listener, routes: Router, stop: CancellationToken) {
+    let handle = axum_server::Handle::new();
+    let stopping = async {
+        stop.cancelled().await;
+        handle.graceful_shutdown(Some(DRAIN_DEADLINE));
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        served = listener.serve(routes, handle.clone()) => {
+            if let Err(error) = served {
+                tracing::error!(%error, "the console's listener failed");
+            }
+        }
+        () = stopping => {}
+    }
+}

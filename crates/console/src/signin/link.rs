@@ -1,0 +1,62 @@
+//! One-time links, which the operator makes on the command line.
+
+use std::sync::Arc;
+
+use cresset_gateway::accounts::{Account, AccountIndex};
+use cresset_hub::error::ServiceError;
+use serde::{Deserialize, Serialize};
+
+use crate::frame::{Purpose, Role, Site};
+
+/// Accounts that an error lists.
+const LISTED_MAX: usize = 20;
+
+/// Whom a link is for.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LinkRequest {
+    /// Id or name of an account; may be absent if only one can sign in.
+    pub account: Option<String>,
+}
+
+/// A link that signs somebody in.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Link {
+    /// It works once.
+    pub url: String,
+    /// Id of the account.
+    pub account: String,
+    /// Name of the person.
+    pub name: String,
+    /// When it stops working, in POSIX seconds.
+    pub expires: u64,
+}
+
+/// It blocks.
+pub(crate) fn issue(site: &Site, url: &str, request: &LinkRequest) -> Result<Link, ServiceError> {
+    let account = find(&site.context.accounts.snapshot(), request.account.as_deref())?;
+    let expires = site.context.hub.now().0.saturating_add(Purpose::Link.lifetime_s());
+    let url = format!("{url}/signin/link?code={}", site.sessions.issue(Purpose::Link, &account.id)?.reveal());
+    Ok(Link { url, account: account.id.to_string(), name: account.name.clone(), expires })
+}
+
+fn find(accounts: &AccountIndex, wanted: Option<&str>) -> Result<Arc<Account>, ServiceError> {
+    let is_wanted = |account: &&Arc<Account>| {
+        wanted.is_none_or(|wanted| account.id.to_string() == wanted || account.name.eq_ignore_ascii_case(wanted))
+    };
+    let people = accounts.all().filter(|account| account.is_enabled() && Role::of(account).is_some());
+    match people.filter(is_wanted).collect::<Vec<_>>().as_slice() {
+        [account] => Ok(Arc::clone(account)),
+        [] => {
+            let named = wanted.map(|wanted| format!(" with the id or name `{wanted}`")).unwrap_or_default();
+            Err(ServiceError::not_found_text(format!("there is no enabled account of a person or auditor{named}"))
+                .hint("cresset account add NAME --kind person --organisation ORGANISATION --publishes"))
+        }
+        several => {
+            let names: Vec<_> =
+                several.iter().take(LISTED_MAX).map(|account| format!("{} ({})", account.name, account.id)).collect();
+            Err(ServiceError::usage(format!("{} accounts can sign in: {}", several.len(), names.join(", ")))
+                .hint("name one: cresset console link ACCOUNT"))
+        }
+    }
+}

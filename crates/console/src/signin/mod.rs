@@ -1,0 +1,12 @@
+//! Signing in and out.
+
+mod link;
+mod oidc;
+mod routes;
+#[cfg(test)]
+mod tests;
+
+pub use link::{Link, LinkRequest};
+pub(crate) use link::issue as issue_link;
+pub(crate) use oidc::Provider;
+pub(crate) use routes::{SignIn, routes, sign_out};

@@ -1,0 +1,143 @@
+//! Single sign-on: the authorization code flow of OpenID Connect, with PKCE (RFC 7636).
+//!
+//! State, nonce and verifier are all derived from one secret in a cookie, so a stranger who begins a sign-in costs no memory.
+
+use std::time::{Duration, Instant};
+
+use axum::http::{Method, header};
+use cresset_gateway::config::OidcConfig;
+use cresset_gateway::oidc::TokenVerifier;
+use cresset_gateway::outbound::{AllowList, Egress, Remote};
+use data_encoding::{BASE64, BASE64URL_NOPAD};
+use serde::Deserialize;
+use sha2::{Digest, Sha256};
+use tokio::sync::{Mutex, OnceCell};
+use url::Url;
+use url::form_urlencoded::{Serializer, byte_serialize};
+
+use crate::config::SignOnConfig;
+use crate::error::OpenError;
+use crate::frame::Secret;
+
+/// Largest answer of the provider.
+const ANSWER_BYTES_MAX: usize = 256 << 10;
+/// Somebody is waiting in front of a browser.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Keeps strangers from using the console to flood a provider that is down.
+const DISCOVERY_PAUSE: Duration = Duration::from_secs(2);
+
+/// The organisation's identity provider. Errors are for the operator's log and quote no token.
+pub(crate) struct Provider {
+    settings: SignOnConfig,
+    client_secret: Option<String>,
+    egress: Egress,
+    issuer: Remote,
+    endpoints: OnceCell<Endpoints>,
+    last_discovery: Mutex<Option<Instant>>,
+}
+
+struct Endpoints {
+    authorization: Url,
+    token: Remote,
+    verifier: TokenVerifier,
+}
+
+#[derive(Deserialize)]
+struct Discovery {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: String,
+    jwks_uri: String,
+}
+
+#[derive(Deserialize)]
+struct Tokens {
+    id_token: String,
+}
+
+impl Provider {
+    /// Checks the settings. The provider is asked at the first sign-in, so that a hub starts without it.
+    pub(crate) fn open(settings: &SignOnConfig) -> Result<Self, OpenError> {
+        let SignOnConfig { ca, networks, proxy, client_secret_file, .. } = settings.clone();
+        let egress = Egress { ca, allow_list: AllowList(networks), proxy };
+        let read = |path| std::fs::read_to_string(&path).map_err(|source| OpenError::Secret { path, source });
+        Ok(Self {
+            client_secret: client_secret_file.map(read).transpose()?.map(|secret| secret.trim().to_owned()),
+            issuer: Remote::new(&settings.issuer, &egress)?,
+            settings: settings.clone(),
+            egress,
+            endpoints: OnceCell::new(),
+            last_discovery: Mutex::new(None),
+        })
+    }
+
+    /// Where the browser goes to sign in.
+    pub(super) async fn authorization_url(&self, attempt: &Secret, callback: &str) -> Result<String, String> {
+        let mut url = self.endpoints().await?.authorization.clone();
+        let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derive("verifier")));
+        url.query_pairs_mut().extend_pairs([
+            ("response_type", "code"),
+            ("scope", if self.settings.claim == "sub" { "openid" } else { "openid profile email" }),
+            ("client_id", &self.settings.client_id),
+            ("redirect_uri", callback),
+            ("state", &attempt.derive("state")),
+            ("nonce", &attempt.derive("nonce")),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+        ]);
+        Ok(url.into())
+    }
+
+    /// Exchanges the code that the browser brought back for the person's subject.
+    pub(super) async fn subject(&self, attempt: &Secret, callback: &str, code: &str) -> Result<String, String> {
+        let Endpoints { token, verifier, .. } = self.endpoints().await?;
+        let body = Serializer::new(String::new())
+            .append_pair("grant_type", "authorization_code")
+            .append_pair("code", code)
+            .append_pair("redirect_uri", callback)
+            .append_pair("client_id", &self.settings.client_id)
+            .append_pair("code_verifier", &attempt.derive("verifier"))
+            .finish();
+        let mut request = token.post().header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(body);
+        if let Some(secret) = &self.client_secret {
+            // RFC 6749 section 2.3.1 encodes both parts.
+            let [id, secret] = [&self.settings.client_id, secret].map(|part| String::from_iter(byte_serialize(part.as_bytes())));
+            let credentials = BASE64.encode(format!("{id}:{secret}").as_bytes());
+            request = request.header(header::AUTHORIZATION, format!("Basic {credentials}"));
+        }
+        let answer = token.send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
+        let tokens: Tokens = serde_json::from_slice(&answer.body).map_err(|_| {
+            format!("the token endpoint answers {} without an ID token: check `client_id` and the secret", answer.status)
+        })?;
+        let subject = verifier.signed_in_subject(&tokens.id_token, &attempt.derive("nonce")).await;
+        subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
+    }
+
+    async fn endpoints(&self) -> Result<&Endpoints, String> {
+        self.endpoints.get_or_try_init(|| self.discover()).await
+    }
+
+    async fn discover(&self) -> Result<Endpoints, String> {
+        let mut last = self.last_discovery.lock().await;
+        if last.is_some_and(|last| last.elapsed() < DISCOVERY_PAUSE) {
+            return Err("its configuration could not be read a moment ago".to_owned());
+        }
+        let request = self.issuer.request(Method::GET, ".well-known/openid-configuration").timeout(ANSWER_TIMEOUT);
+        let answer = self.issuer.send(request, ANSWER_BYTES_MAX).await;
+        *last = Some(Instant::now());
+        let answer = answer.map_err(|error| error.to_string())?;
+        let found: Discovery = serde_json::from_slice(&answer.body)
+            .map_err(|_| format!("`issuer` answers {} without an OpenID configuration", answer.status))?;
+        let SignOnConfig { issuer, client_id: audience, claim, ca, networks, proxy, .. } = self.settings.clone();
+        if found.issuer != issuer {
+            return Err(format!("it calls itself `{}`: set `issuer` to that", found.issuer));
+        }
+        let keys = OidcConfig { issuer, audience, claim, keys: None, keys_url: Some(found.jwks_uri), ca, networks, proxy };
+        let authorization = Url::parse(&found.authorization_endpoint).ok().filter(|url| url.scheme() == "https");
+        Ok(Endpoints {
+            authorization: authorization.ok_or("its authorization endpoint is not an HTTPS URL")?,
+            token: Remote::new(&found.token_endpoint, &self.egress).map_err(|error| error.to_string())?,
+            verifier: TokenVerifier::open(&keys).map_err(|error| error.to_string())?,
+        })
+    }
+}

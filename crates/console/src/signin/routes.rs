@@ -1,0 +1,173 @@
+//! The pages for people who are not signed in.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::{Extensions, HeaderMap, StatusCode};
+use axum::response::{AppendHeaders, IntoResponse, Redirect};
+use axum::routing::{get, post};
+use axum::Router;
+use axum_server::tls::TlsInfo;
+use cresset_gateway::accounts::Account;
+use data_encoding::BASE64URL_NOPAD;
+
+use super::oidc::Provider;
+use crate::frame::{Fields, Form, PageError, PageResult, Purpose, Role, Secret, Site, Viewer, render, render_with};
+
+/// Largest form of somebody who is not signed in.
+const FORM_BYTES_MAX: usize = 8 << 10;
+/// Longest address to return to; it travels in a cookie.
+const NEXT_BYTES_MAX: usize = 1_024;
+const USED_LINK: &str = "This link has expired or was used before. Ask for a new one.";
+
+/// The ways in.
+pub(crate) struct SignIn {
+    pub(crate) site: Arc<Site>,
+    pub(crate) url: String,
+    pub(crate) provider: Option<Provider>,
+}
+
+#[derive(Default, Template)]
+#[template(path = "signin.html")]
+struct SignInPage<'a> {
+    hub: String,
+    next: &'a str,
+    has_provider: bool,
+    /// Whose client certificate the browser has shown.
+    certificate: Option<String>,
+    /// The code of a valid link, and whose it is.
+    link: Option<(&'a str, String)>,
+    problem: Option<&'a str>,
+}
+
+pub(crate) fn routes(state: Arc<SignIn>) -> Router {
+    Router::new()
+        .route("/signin", get(choose))
+        .route("/signin/link", get(confirm_link).post(by_link))
+        .route("/signin/certificate", post(by_certificate))
+        .route("/signin/oidc", get(to_provider))
+        .route("/signin/callback", get(from_provider))
+        .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
+        .with_state(state)
+}
+
+pub(crate) async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
+    let (site, session) = (viewer.site.clone(), viewer.session.clone());
+    viewer.blocking(move || Ok(site.sessions.end(Purpose::Session, &session)?)).await?;
+    Ok(([viewer.site.set_cookie("session", "")], Redirect::to("/signin")).into_response())
+}
+
+async fn choose(State(door): State<Arc<SignIn>>, extensions: Extensions, query: Fields) -> PageResult {
+    let certificate = door.certificate_holder(&extensions).map(|account| account.name.clone());
+    render(&SignInPage { next: local_path(query.text("next")), certificate, ..door.page() })
+}
+
+/// Only asks: chat programs and mail filters fetch the links that they see.
+async fn confirm_link(State(door): State<Arc<SignIn>>, query: Fields) -> PageResult {
+    let (site, Some(link)) = (door.site.clone(), Secret::parse(query.text("code"))) else { return door.refuse(USED_LINK) };
+    match tokio::task::spawn_blocking(move || site.sessions.account(Purpose::Link, &link)).await?? {
+        Some(account) => render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..door.page() }),
+        None => door.refuse(USED_LINK),
+    }
+}
+
+async fn by_link(State(door): State<Arc<SignIn>>, headers: HeaderMap, body: Bytes) -> PageResult {
+    let form = door.form(&headers, &body)?;
+    let (site, Some(link)) = (door.site.clone(), Secret::parse(form.text("code"))) else { return door.refuse(USED_LINK) };
+    match tokio::task::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
+        Some(account) => door.admit(account, "link", "/").await,
+        None => door.refuse(USED_LINK),
+    }
+}
+
+async fn by_certificate(
+    State(door): State<Arc<SignIn>>,
+    extensions: Extensions,
+    headers: HeaderMap,
+    body: Bytes,
+) -> PageResult {
+    let form = door.form(&headers, &body)?;
+    match door.certificate_holder(&extensions) {
+        Some(account) => door.admit(account, "certificate", form.text("next")).await,
+        None => door.refuse("Your browser has shown no certificate that belongs to an account here."),
+    }
+}
+
+async fn to_provider(State(door): State<Arc<SignIn>>, query: Fields) -> PageResult {
+    let (provider, attempt) = (door.provider.as_ref().ok_or_else(PageError::not_found)?, Secret::generate()?);
+    let next = BASE64URL_NOPAD.encode(local_path(query.text("next")).as_bytes());
+    let cookie = door.site.set_cookie("signin", &format!("{}.{next}", attempt.reveal()));
+    match provider.authorization_url(&attempt, &door.callback()).await {
+        Ok(url) => Ok(([cookie], Redirect::to(&url)).into_response()),
+        Err(reason) => door.provider_failed(&reason),
+    }
+}
+
+async fn from_provider(State(door): State<Arc<SignIn>>, headers: HeaderMap, query: Fields) -> PageResult {
+    let provider = door.provider.as_ref().ok_or_else(PageError::not_found)?;
+    let (attempt, next) = door.site.cookie(&headers, "signin").and_then(|value| value.split_once('.')).unwrap_or_default();
+    let Some(attempt) = Secret::parse(attempt).filter(|attempt| attempt.derives("state", query.text("state"))) else {
+        return door.refuse("This sign-in was not begun in this browser. Try again.");
+    };
+    let Some(code) = query.optional("code") else { return door.refuse("The identity provider did not sign you in.") };
+    let subject = match provider.subject(&attempt, &door.callback(), &code).await {
+        Ok(subject) => subject,
+        Err(reason) => return door.provider_failed(&reason),
+    };
+    let Some(account) = door.site.context.accounts.snapshot().by_subject(&subject).cloned() else {
+        return door.refuse(&format!("No enabled account has your subject, {subject}. Ask the hub's operator for one."));
+    };
+    let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
+    door.admit(account, "oidc", str::from_utf8(&next).unwrap_or_default()).await
+}
+
+impl SignIn {
+    fn page<'a>(&self) -> SignInPage<'a> {
+        let (hub, has_provider) = (self.site.context.hub.name(), self.provider.is_some());
+        SignInPage { hub, has_provider, next: "/", ..SignInPage::default() }
+    }
+
+    fn callback(&self) -> String {
+        format!("{}/signin/callback", self.url)
+    }
+
+    /// There is no session for a token yet, so the origin alone keeps another site from signing somebody in as a stranger.
+    fn form(&self, headers: &HeaderMap, body: &[u8]) -> Result<Fields, PageError> {
+        let foreign = || PageError::forbidden("The form was not sent from this console. Behind a proxy, set `url` in [console].");
+        self.site.is_same_origin(headers).then(|| Fields::decode(body)).ok_or_else(foreign)
+    }
+
+    fn certificate_holder(&self, extensions: &Extensions) -> Option<Arc<Account>> {
+        let certificate = extensions.get::<Arc<TlsInfo>>()?.peer_certificates.first()?;
+        self.site.context.accounts.snapshot().by_client_certificate(certificate).cloned()
+    }
+
+    async fn admit(&self, account: Arc<Account>, method: &str, next: &str) -> PageResult {
+        if Role::of(&account).is_none() {
+            return self.refuse("The console is for people of the hub's own organisation and for auditors.");
+        }
+        let (site, id) = (self.site.clone(), account.id);
+        let session = tokio::task::spawn_blocking(move || site.sessions.issue(Purpose::Session, &id)).await??;
+        tracing::info!(target: "cresset::access", account = %id, method, "signed in to the console");
+        let cookies = [self.site.set_cookie("session", &session.reveal()), self.site.set_cookie("signin", "")];
+        Ok((AppendHeaders(cookies), Redirect::to(local_path(next))).into_response())
+    }
+
+    fn refuse(&self, problem: &str) -> PageResult {
+        render_with(StatusCode::FORBIDDEN, &SignInPage { problem: Some(problem), ..self.page() })
+    }
+
+    fn provider_failed(&self, reason: &str) -> PageResult {
+        tracing::warn!(reason, "single sign-on with the identity provider failed");
+        let problem = "Single sign-on failed. The hub's operator finds the reason in its log.";
+        render_with(StatusCode::BAD_GATEWAY, &SignInPage { problem: Some(problem), ..self.page() })
+    }
+}
+
+/// A path of this console, so that signing in never leads to another site.
+pub(super) fn local_path(next: &str) -> &str {
+    let is_plain = next.len() <= NEXT_BYTES_MAX && next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
+}

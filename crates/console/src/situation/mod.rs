@@ -1,0 +1,127 @@
+//! The situation: open warnings, and what was shared in a period. It prints on one page, and holds nothing that is TLP:RED.
+
+mod trends;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
+use cresset_alerts::{AlertEntry, Alerts, Filter};
+use cresset_protocol::object::marking::Tlp;
+
+use self::trends::Trends;
+use crate::activity::Activity;
+use crate::alerts::present::{self, ShowAlert};
+use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render};
+use crate::ui::{Map, Shade, Tone, text};
+
+/// The periods on offer, in days.
+const PERIODS: [u64; 3] = [7, 30, 90];
+const DEFAULT_PERIOD: u64 = 30;
+/// Open alerts that are counted, that are drawn on the map, and that are listed.
+const COUNTED_MAX: usize = 2_000;
+const DRAWN_MAX: usize = 100;
+const LISTED_MAX: usize = 6;
+
+#[derive(Template)]
+#[template(path = "situation.html")]
+struct SituationPage {
+    page: Page,
+    days: u64,
+    /// The strictest label of anything on the page.
+    marking: Tlp,
+    /// The most severe first; exercises last.
+    warnings: Vec<AlertEntry>,
+    /// Open TLP:RED alerts, which are left out.
+    closed: usize,
+    map: Map,
+    /// `None` while the first count is under way.
+    trends: Option<Trends>,
+}
+
+pub(crate) fn routes(alerts: Arc<Alerts>, activity: Arc<Activity>) -> Router {
+    Router::new().route("/", get(show)).with_state((alerts, activity))
+}
+
+async fn show(State((alerts, activity)): State<(Arc<Alerts>, Arc<Activity>)>, viewer: Viewer, query: Fields) -> PageResult {
+    let (page, hub) = (viewer.page(Nav::Situation, "Situation"), &viewer.context().hub);
+    let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
+    let filter = Filter { open: true, since: None, limit: COUNTED_MAX };
+    let reading = viewer.read(move |reader| Ok(alerts.list(reader, &filter)?));
+    let (open, counted) = tokio::join!(reading, activity.counted(viewer.account.principal()));
+    let (closed, mut warnings): (Vec<_>, Vec<_>) = open?.into_iter().partition(|entry| entry.tlp == Tlp::Red);
+    // An early warning repeats its alert.
+    let ids: HashSet<String> = warnings.iter().map(|entry| entry.id.clone()).collect();
+    warnings.retain(|entry| !entry.alert.as_ref().and_then(|alert| alert.warns_of.as_ref()).is_some_and(|id| ids.contains(id)));
+    warnings.sort_by_key(|entry| (entry.exercise, Reverse(entry.severity())));
+    let trends = counted?.map(|counted| Trends::of(&counted.days, hub, page.now, days));
+    let labels = warnings.iter().map(|entry| entry.tlp).chain(trends.as_ref().map(|trends| trends.marking));
+    let (marking, map) = (labels.max().unwrap_or(Tlp::Clear), map(&warnings, trends.as_ref()));
+    render(&SituationPage { page, days, marking, warnings, closed: closed.len(), map, trends })
+}
+
+fn map(warnings: &[AlertEntry], trends: Option<&Trends>) -> Map {
+    let mut map = Map::new("Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports");
+    let shared = trends.map(|trends| &trends.by_country).into_iter().flatten();
+    let highest = shared.clone().map(|(_, objects)| *objects).max().unwrap_or(0);
+    for (code, objects) in shared {
+        let title = format!("{}: {} shared", text::country(code), text::counted(objects, "object"));
+        map.shade(code, Shade::of(*objects, highest), title);
+    }
+    for level in 1..=4u8 {
+        let (above, up_to) = (highest * u64::from(level - 1) / 4, highest * u64::from(level) / 4);
+        if up_to > above {
+            let unit = if level == 4 { " objects" } else { "" };
+            map.legend(Shade::Level(level), format!("≤ {}{unit}", text::number(up_to)));
+        }
+    }
+    let mut affected = BTreeMap::<&str, (usize, Tone)>::new();
+    for entry in warnings.iter().filter(|entry| !entry.exercise) {
+        let named = entry.alert.as_ref().map_or(&[][..], |alert| &alert.countries);
+        for code in if named.is_empty() { std::slice::from_ref(&entry.from.country) } else { named } {
+            let (count, tone) = affected.entry(code).or_insert((0, Tone::Idle));
+            (*count, *tone) = (*count + 1, entry.tone().max(*tone));
+        }
+    }
+    for (code, (count, tone)) in affected {
+        map.badge(code, count, tone, format!("{}: {}", text::country(code), text::counted(count, "open warning")));
+    }
+    for entry in warnings.iter().take(DRAWN_MAX).rev() {
+        present::draw_sensor(&mut map, entry);
+    }
+    map
+}
+
+impl SituationPage {
+    fn listed(&self) -> impl Iterator<Item = &AlertEntry> {
+        self.warnings.iter().take(LISTED_MAX)
+    }
+
+    fn real(&self) -> impl Iterator<Item = &AlertEntry> {
+        self.warnings.iter().filter(|entry| !entry.exercise)
+    }
+
+    fn severe(&self) -> usize {
+        self.real().filter(|entry| entry.tone() == Tone::Bad).count()
+    }
+
+    fn unacknowledged(&self) -> usize {
+        self.real().filter(|entry| entry.awaits_acknowledgement()).count()
+    }
+
+    fn overdue(&self) -> usize {
+        self.real().filter(|entry| entry.awaits_acknowledgement() && entry.overdue).count()
+    }
+
+    fn unacknowledged_tone(&self) -> &'static str {
+        if self.overdue() > 0 { "bad" } else { "" }
+    }
+
+    fn periods(&self) -> [(u64, bool); 3] {
+        PERIODS.map(|days| (days, days == self.days))
+    }
+}

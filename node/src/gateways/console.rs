@@ -1,0 +1,26 @@
+//! Opens the web console on top of the gateways.
+
+use std::sync::Arc;
+
+use cresset_console::{Console, OpenError, server};
+
+use super::Gateways;
+use crate::config::Config;
+
+impl Gateways {
+    /// With the console and its listener, if one is configured. Call it last: the console reports on the other gateways.
+    pub(crate) fn with_console(self, config: &Config) -> Result<Self, OpenError> {
+        if let (Some(console), Some(api)) = (&config.console.oidc, &config.national.oidc)
+            && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
+        {
+            return Err(OpenError::TwoProviders);
+        }
+        let hub = &self.context.hub;
+        let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
+        let Some(listener) = server::bind(&config.console, &config.national_dir(), &domain, hub.now())? else {
+            return Ok(self);
+        };
+        let console = Console::new(&self.context, &config.console, self.alerts.clone())?;
+        Ok(Self { console: Some(Arc::new(console.listening(listener))), ..self })
+    }
+}
