@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 
+use crate::console;
 use crate::founding;
 use crate::hub::Hub;
 use crate::load;
@@ -264,10 +265,12 @@ fn up(hubs: usize, directory: &Path, group: &str, with_samples: bool) -> Result<
     let founded = founding::found(&story, &programs, &topology, Some(group))?;
     let group = founded.group.context("the roster has no group")?;
     story.say(&format!("The sharing group has the UUID {}.", crate::fixture::hyphenated(&group)?));
+    topology.hubs.iter().try_for_each(console::configure)?;
     let mut network = story.step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, Lifetime::Detached)?;
         network.wait_until_connected()?;
         for hub in network.hubs() {
+            console::add_accounts(hub)?;
             story.say(&format!("{}: cresset --config {}", hub.site.name, hub.site.config().display()));
         }
         Ok(network)

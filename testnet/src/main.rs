@@ -6,6 +6,7 @@
 mod answers;
 mod audit;
 mod cli;
+mod console;
 mod control;
 mod crash;
 mod disk;

@@ -44,6 +44,7 @@ pub(crate) fn suggestions(topology: &Topology, has_samples: bool) -> Vec<String>
     let (from, to) = (first.country.to_lowercase(), last.country.to_lowercase());
     let mut lines =
         vec![format!("cd {}", topology.root.display()), format!("cresset --config {from}/cresset.toml peers")];
+    lines.push(format!("cresset --config {from}/cresset.toml console link {}", crate::console::DUTY_OFFICER));
     if has_samples {
         lines.extend([
             format!("cresset --config {from}/cresset.toml marking beacon-event.json"),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::routing::post;
-use cresset_alerts::Alerts;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::GatewayContext;
 use cresset_hub::error::ServiceError;
@@ -18,7 +17,7 @@ use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::frame::{self, PageError, Site};
 use crate::signin::{self, Link, LinkRequest, Provider, SignIn};
-use crate::{alerts, server};
+use crate::server;
 
 /// How often ended sessions are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,7 +26,6 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Console {
     site: Arc<Site>,
     sign_in: Arc<SignIn>,
-    alerts: Arc<Alerts>,
     listener: Mutex<Option<Listener>>,
     /// Ends the streams of open pages.
     closing: CancellationToken,
@@ -35,14 +33,13 @@ pub struct Console {
 
 impl Console {
     /// For a running hub.
-    pub fn new(context: &GatewayContext, config: &ConsoleConfig, alerts: Arc<Alerts>) -> Result<Self, OpenError> {
+    pub fn new(context: &GatewayContext, config: &ConsoleConfig) -> Result<Self, OpenError> {
         let url = config.public_url(&context.hub.domain().unwrap_or_else(|| "localhost".to_owned()));
         let site = Arc::new(Site::new(context, url.clone()));
         let provider = config.oidc.as_ref().map(Provider::open).transpose()?;
         Ok(Self {
             sign_in: Arc::new(SignIn { site: site.clone(), url: url.unwrap_or_default(), provider }),
             site,
-            alerts,
             listener: Mutex::default(),
             closing: CancellationToken::new(),
         })
@@ -91,7 +88,6 @@ impl Console {
     fn pages(&self) -> Router {
         let pages = Router::new();
         // The situation, the inbox and alerts.
-        let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
 
         // Objects and the operation of the hub.
 

@@ -11,7 +11,6 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-mod alerts;
 mod app;
 mod config;
 mod error;

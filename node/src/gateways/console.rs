@@ -20,7 +20,7 @@ impl Gateways {
         let Some(listener) = server::bind(&config.console, &config.national_dir(), &domain, hub.now())? else {
             return Ok(self);
         };
-        let console = Console::new(&self.context, &config.console, self.alerts.clone())?;
+        let console = Console::new(&self.context, &config.console)?;
         Ok(Self { console: Some(Arc::new(console.listening(listener))), ..self })
     }
 }

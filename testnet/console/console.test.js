@@ -1,0 +1,44 @@
+// The console in Chromium, against three real hubs. Run it with .ci/test-console.
+import { after, before, describe, it } from "node:test";
+import { launch } from "./browser.js";
+import * as duty from "./duty.js";
+import { up } from "./network.js";
+import * as pages from "./pages.js";
+import * as sharing from "./sharing.js";
+import * as signin from "./signin.js";
+import { populate } from "./traffic.js";
+
+// In this order: later ones change what earlier ones look at.
+const TESTS = [
+  duty.anOverdueAlertShowsWhomToCall,
+  pages.everyPageIsAccessible,
+  pages.hostileTextStaysText,
+  pages.theSituationPrintsOnOnePage,
+  pages.hiddenObjectsChangeNoPage,
+  pages.theMapShowsRecognisedBorders,
+  duty.redOpensOnRequest,
+  duty.aRequestIsAnswered,
+  duty.aWarningRingsAndIsAcknowledged,
+  sharing.searchFindsADefangedValue,
+  sharing.aSecondPersonReleasesAndTheFirstWithdraws,
+  signin.aLinkWorksOnce,
+  signin.disablingAnAccountEndsItsSession,
+  signin.anAuditorSeesTheLogOnly,
+  signin.certificatesAndSingleSignOnWork,
+];
+
+describe("the console", () => {
+  const world = {};
+  before(async () => {
+    Object.assign(world, await up());
+    world.browser = await launch();
+    world.ids = await populate(world);
+  });
+  after(async () => {
+    await world.browser?.close();
+    await world.down?.();
+  });
+  for (const test of TESTS) {
+    it(test.name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`), (context) => test(world, context));
+  }
+});

@@ -1,0 +1,85 @@
+// A duty officer's work on alerts.
+import assert from "node:assert/strict";
+import { NARROW, close, press, signIn, text } from "./browser.js";
+import { eventually } from "./network.js";
+import { inspect } from "./pages.js";
+
+/** Neither scripts nor a wide screen; `press` uses the keyboard. */
+export const BARE = { javaScriptEnabled: false, viewport: NARROW };
+
+const shows = (page, pattern) => eventually(`the page shows ${pattern}`, async () => (await page.reload()) && pattern.test(await text(page)));
+
+export async function aWarningRingsAndIsAcknowledged({ browser, at, ee }) {
+  const [estonia, austria] = [await signIn(browser, ee, "duty-officer", BARE), await signIn(browser, at, "duty-officer")];
+  await estonia.goto("/alerts/new");
+  await estonia.getByLabel("Title").fill("Floods of requests against border control");
+  await estonia.getByLabel("High").press("Space");
+  await estonia.getByLabel("Affected countries").fill("Estonia");
+  await estonia.getByLabel("TLP label").selectOption("green");
+  await press(estonia, "Send the alert");
+  assert.match(await estonia.getByRole("alert").innerText(), /Countries: .*two letters/i);
+  assert.equal(await estonia.getByLabel("Title").inputValue(), "Floods of requests against border control");
+
+  await austria.goto("/inbox");
+  const rows = () => austria.locator("main li").evaluateAll((rows) => rows.map((row) => row.getBoundingClientRect().top));
+  const before = await rows();
+  await estonia.getByLabel("Affected countries").fill("EE, LV");
+  await press(estonia, "Send the alert");
+  await austria.getByRole("status").getByText("1 new").waitFor();
+  assert.deepEqual(await rows(), before);
+  assert.match(await austria.title(), /^\(1 new\) Inbox/);
+
+  await press(austria, "1 new", "link");
+  await press(austria, "Acknowledge Floods of requests");
+  assert.doesNotMatch(await text(austria), /Floods of requests/);
+  await shows(estonia, /1 of 2 acknowledged/);
+
+  await press(estonia, "Update or clear", "link");
+  await estonia.getByLabel("What changed").fill("The floods have halved.");
+  await press(estonia, "Send the update");
+  assert.match(await text(estonia), /Latest update\. The floods have halved/);
+  await press(estonia, "Update or clear", "link");
+  await estonia.getByLabel("Why it is over").fill("Traffic is normal.");
+  await press(estonia, "Give the all-clear");
+  await austria.goto(new URL(estonia.url()).pathname);
+  await shows(austria, /All clear\. Traffic is normal/);
+  await close(estonia, austria);
+}
+
+export async function anOverdueAlertShowsWhomToCall({ browser, at }) {
+  const page = await signIn(browser, at, "duty-officer", BARE);
+  await page.goto("/inbox");
+  await shows(page, /Hubs to call[^]*Luxembourg\s+Duty desk.*\+352/);
+  await close(page);
+}
+
+export async function redOpensOnRequest({ browser, at, ids }) {
+  const page = await signIn(browser, at, "duty-officer", BARE);
+  for (const path of ["/inbox", "/alerts", `/alerts/${ids.red}`]) {
+    await page.goto(path);
+    assert.doesNotMatch(await page.content(), /Named victim/);
+  }
+  await press(page, "Open the alert");
+  assert.match(await text(page), /Named victim/);
+  await close(page);
+}
+
+export async function aRequestIsAnswered({ browser, at, ee, ids }) {
+  const [austria, estonia] = [await signIn(browser, at, "duty-officer"), await signIn(browser, ee, "duty-officer", BARE)];
+  await austria.goto("/inbox");
+  await press(austria, "Have your grid operators seen", "link");
+  await press(austria, "Send the answer");
+  assert.match(await austria.getByRole("alert").innerText(), /Text: /);
+  assert.deepEqual(await inspect(austria, "form-error"), []);
+  await austria.getByLabel("Your answer").fill("Two of them, since Monday.");
+  await press(austria, "Send the answer");
+  await estonia.goto(`/alerts/requests/${ids.request}`);
+  await shows(estonia, /Two of them, since Monday/);
+
+  await austria.goto(`/alerts/requests/new?kind=false-positive&about=${ids.phishing}`);
+  await austria.getByLabel("Text").fill("The second address is the operator's own.");
+  await press(austria, "Send");
+  await estonia.goto("/alerts/requests");
+  await shows(estonia, /operator's own\.\s+Austria · False positive/);
+  await close(austria, estonia);
+}

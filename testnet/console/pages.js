@@ -1,0 +1,146 @@
+// What holds for every page.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { NARROW, WIDE, accessibilityFindings, close, press, signIn, text } from "./browser.js";
+import { eventually } from "./network.js";
+import { HOSTILE, alert, event, publish } from "./traffic.js";
+
+/** Names and paths: the navigation's, and one of each kind behind it. */
+async function allPages(page, ids) {
+  const links = await page.locator("#menu a").evaluateAll((links) => links.map((link) => [link.textContent.toLowerCase(), link.pathname]));
+  return {
+    ...Object.fromEntries(links),
+    alert: `/alerts/${ids.warning}`,
+    "alert-sensor": `/alerts/${ids.sensor}`,
+    "alert-overdue": `/alerts/${ids.overdue}`,
+    "alert-exercise": `/alerts/${ids.exercise}`,
+    "alert-red": `/alerts/${ids.red}`,
+    "alert-new": "/alerts/new",
+    "alert-update": `/alerts/${ids.overdue}/update`,
+    "early-warning": `/alerts/${ids.warning}/early-warning`,
+    requests: "/alerts/requests",
+    request: `/alerts/requests/${ids.request}`,
+    "request-new": "/alerts/requests/new",
+    object: `/objects/${ids.phishing}`,
+    "sign-in": "/signin",
+  };
+}
+
+/** Checks the page as it is now in both themes and widths, and saves screenshots if that was asked for. */
+export async function inspect(page, name) {
+  const findings = [];
+  // Layout and colour are independent, so all rules run once for each theme and once for each width.
+  for (const [colorScheme, width, isChecked] of [["light", "wide", true], ["dark", "wide"], ["dark", "narrow", true], ["light", "narrow"]]) {
+    if (!isChecked && !process.env.CRESSET_SCREENSHOTS) continue;
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize(width === "wide" ? WIDE : NARROW);
+    const found = isChecked ? await accessibilityFindings(page) : [];
+    if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) found.push("the page scrolls sideways");
+    findings.push(...found.map((finding) => `${name}, ${colorScheme}, ${width}: ${finding}`));
+    if (process.env.CRESSET_SCREENSHOTS) {
+      await page.screenshot({ path: join(process.env.CRESSET_SCREENSHOTS, `${name}-${colorScheme}-${width}.png`), fullPage: true });
+    }
+  }
+  await page.setViewportSize(WIDE);
+  return findings;
+}
+
+const counted = (page) => eventually("the hub has counted", async () => (await page.goto("/")) && !/Counting/.test(await text(page)));
+
+export async function everyPageIsAccessible({ browser, at, ids }) {
+  const page = await signIn(browser, at, "duty-officer");
+  await counted(page);
+  const findings = [];
+  for (const [name, path] of Object.entries(await allPages(page, ids))) {
+    const status = (await page.goto(path)).status();
+    findings.push(...(status === 200 ? [] : [`${name}: status ${status}`]), ...(await inspect(page, name)));
+  }
+  assert.equal((await page.goto("/nowhere")).status(), 404);
+  assert.deepEqual([...findings, ...(await inspect(page, "not-found"))], []);
+  await close(page);
+}
+
+export async function hostileTextStaysText({ browser, at, ids }) {
+  const page = await signIn(browser, at, "duty-officer");
+  const check = async (expected) => {
+    const shown = await text(page);
+    expected.forEach((hostile) => assert.ok(shown.includes(hostile), `${page.url()} does not show ${hostile}`));
+    assert.doesNotMatch(shown, /\u202e/);
+    assert.equal(await page.locator("main :is(script, img, #hostile, [href^=javascript])").count(), 0, page.url());
+  };
+  for (const [path, expected] of [
+    ["/", [HOSTILE[1]]],
+    ["/inbox", [HOSTILE[1], HOSTILE[2]]],
+    ["/alerts", [HOSTILE[1]]],
+    [`/alerts/${ids.hostileAlert}`, [...HOSTILE, "invoice\\u{202e}fdp.exe"]],
+    [`/alerts/${ids.hostileAlert}/early-warning`, []],
+    [`/alerts/requests/${ids.hostileRequest}`, [HOSTILE[2]]],
+    [`/objects/${ids.hostileEvent}`, [HOSTILE[0], HOSTILE[1]]],
+    ["/search", []],
+  ]) {
+    await page.setViewportSize(NARROW);
+    await page.goto(path);
+    await check(expected);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${path} scrolls sideways`);
+  }
+  await page.locator("main textarea").fill(`hostile.example\n${HOSTILE[1]}`);
+  await press(page, "Search");
+  await check([HOSTILE[0]]);
+  await close(page);
+}
+
+export async function hiddenObjectsChangeNoPage({ browser, at, ee, ids }) {
+  const [page, open] = [await signIn(browser, at, "analyst"), await signIn(browser, at, "analyst")];
+  await counted(page);
+  // The log shows every leaf to everybody, without content.
+  const paths = Object.values(await allPages(page, ids)).filter((path) => path !== "/log");
+  const snapshot = async () => {
+    const pages = {};
+    for (const path of paths) {
+      await page.goto(path);
+      await page.locator("main time").evaluateAll((times) => times.forEach((time) => time.remove()));
+      pages[path] = (await page.locator("main").textContent()).replace(/\d+ (s|min)\b|just now/g, "").replace(/\s+/g, " ");
+    }
+    return pages;
+  };
+  const before = await snapshot();
+  await open.reload();
+  const secret = event("Hidden intrusion", "red", [["domain", "login.grid-portal.example"]], ['misp-galaxy:sector="Space"']);
+  const hidden = [await publish(ee, secret, "--to", "AT"), await alert(ee, "Hidden alert", "critical", "red", "--to", "AT", "--country", "MT")];
+  await Promise.all(hidden.map((id) => at.receive(id)));
+  assert.deepEqual(await snapshot(), before);
+  assert.equal(await open.getByRole("status").innerText(), "");
+  for (const path of [`/objects/${hidden[0]}`, `/alerts/${hidden[1]}`]) assert.equal((await page.goto(path)).status(), 404);
+  await close(page, open);
+}
+
+export async function theMapShowsRecognisedBorders({ browser, at }) {
+  const page = await signIn(browser, at, "analyst");
+  // Positions of towns as the hub's own projection draws a sensor there.
+  const towns = { UA: [34.1, 44.95], CY: [33.32, 35.27], EE: [26.72, 58.38] };
+  for (const [country, coordinates] of Object.entries(towns)) {
+    const geometry = await at.write("town.json", { type: "Point", coordinates });
+    const id = await alert(at, `A town in ${country}`, "low", "clear", "--exercise", "--sensor", "test", "--geometry", geometry);
+    await page.goto(`/alerts/${id}`);
+    const found = await page.locator(".map .position").evaluate((marker) => {
+      const { e: x, f: y } = marker.transform.baseVal[0].matrix;
+      const countries = [...document.querySelectorAll("[data-country]")];
+      return countries.filter((path) => path.isPointInFill(new DOMPoint(x, y))).map((path) => path.dataset.country);
+    });
+    assert.deepEqual(found, [country]);
+    await at.cresset("alert", "clear", id, "--note", "Done");
+  }
+  await close(page);
+}
+
+export async function theSituationPrintsOnOnePage({ browser, at }) {
+  const page = await signIn(browser, at, "duty-officer");
+  await counted(page);
+  const path = process.env.CRESSET_SCREENSHOTS ? join(process.env.CRESSET_SCREENSHOTS, "situation.pdf") : undefined;
+  const pdf = await page.pdf({ preferCSSPageSize: true, path });
+  assert.equal(pdf.toString("latin1").match(/\/Type \/Page\b/g).length, 1);
+  await page.emulateMedia({ media: "print" });
+  assert.match(await text(page), /^Situation\s+TLP:AMBER /);
+  assert.doesNotMatch(await text(page), /Named victim|open alert/);
+  await close(page);
+}
