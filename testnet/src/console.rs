@@ -28,5 +28,7 @@ pub(crate) fn configure(site: &HubSite) -> Result<()> {
 
 /// Adds the people who sign in.
 pub(crate) fn add_accounts(hub: Hub<'_>) -> Result<()> {
-    ACCOUNTS.into_iter().try_for_each(|(name, options)| hub.run(&[&["account", "add", name], options].concat(), &[0]).map(drop))
+    ACCOUNTS
+        .into_iter()
+        .try_for_each(|(name, options)| hub.run(&[&["account", "add", name], options].concat(), &[0]).map(drop))
 }

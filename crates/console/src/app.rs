@@ -6,8 +6,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::routing::post;
-use cresset_gateway::listener::Listener;
 use cresset_gateway::GatewayContext;
+use cresset_gateway::listener::Listener;
 use cresset_hub::error::ServiceError;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -16,8 +16,9 @@ use tower_http::catch_panic::CatchPanicLayer;
 use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::frame::{self, PageError, Site};
-use crate::signin::{self, Link, LinkRequest, Provider, SignIn};
+use crate::operations::Operations;
 use crate::server;
+use crate::signin::{self, Link, LinkRequest, Provider, SignIn};
 
 /// How often ended sessions are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -26,6 +27,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Console {
     site: Arc<Site>,
     sign_in: Arc<SignIn>,
+    /// `None` in a process that has only a [`GatewayContext`].
+    operations: Option<Operations>,
     listener: Mutex<Option<Listener>>,
     /// Ends the streams of open pages.
     closing: CancellationToken,
@@ -40,9 +43,15 @@ impl Console {
         Ok(Self {
             sign_in: Arc::new(SignIn { site: site.clone(), url: url.unwrap_or_default(), provider }),
             site,
+            operations: None,
             listener: Mutex::default(),
             closing: CancellationToken::new(),
         })
+    }
+
+    /// With the pages that need the node's own services.
+    pub fn with_operations(self, operations: Operations) -> Self {
+        Self { operations: Some(operations), ..self }
     }
 
     /// With the listener that it serves when it runs.

@@ -85,7 +85,8 @@ fn origin<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, 
     let is_local = |url: &Url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
     let is_secure = |url: &Url| url.scheme() == "https" || (url.scheme() == "http" && is_local(url));
     let url = Url::parse(&text).ok().filter(|url| is_secure(url) && url.path() == "/" && url.query().is_none());
-    let invalid = || D::Error::custom(format!("invalid URL `{text}`: expected one like https://console.example, without a path"));
+    let invalid =
+        || D::Error::custom(format!("invalid URL `{text}`: expected one like https://console.example, without a path"));
     Ok(Some(url.ok_or_else(invalid)?.origin().ascii_serialization()))
 }
 

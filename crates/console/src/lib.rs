@@ -17,6 +17,7 @@ mod error;
 #[cfg(test)]
 mod fixture;
 pub mod frame;
+pub mod operations;
 pub mod server;
 mod signin;
 pub mod ui;

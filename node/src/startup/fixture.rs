@@ -35,6 +35,7 @@ impl TestNode {
             metrics,
             timestamps: None,
             national,
+            console: Default::default(),
             misp: Vec::new(),
             feed: Vec::new(),
             taxii: Vec::new(),

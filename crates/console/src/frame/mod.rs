@@ -17,7 +17,7 @@ pub use form::{Fields, Form, Upload};
 pub(crate) use guard::{require_session, secure};
 pub use nav::Nav;
 pub use page::{Page, render, render_with};
-pub(crate) use sessions::{Purpose, Secret, Sessions};
+pub(crate) use sessions::{Purpose, Secret};
 pub(crate) use site::Site;
 pub use viewer::{Role, Viewer};
 

@@ -6,7 +6,7 @@ mod routes;
 #[cfg(test)]
 mod tests;
 
-pub use link::{Link, LinkRequest};
 pub(crate) use link::issue as issue_link;
+pub use link::{Link, LinkRequest};
 pub(crate) use oidc::Provider;
 pub(crate) use routes::{SignIn, routes, sign_out};

@@ -101,13 +101,18 @@ impl Provider {
         let mut request = token.post().header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(body);
         if let Some(secret) = &self.client_secret {
             // RFC 6749 section 2.3.1 encodes both parts.
-            let [id, secret] = [&self.settings.client_id, secret].map(|part| String::from_iter(byte_serialize(part.as_bytes())));
+            let [id, secret] =
+                [&self.settings.client_id, secret].map(|part| String::from_iter(byte_serialize(part.as_bytes())));
             let credentials = BASE64.encode(format!("{id}:{secret}").as_bytes());
             request = request.header(header::AUTHORIZATION, format!("Basic {credentials}"));
         }
-        let answer = token.send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
+        let answer =
+            token.send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
         let tokens: Tokens = serde_json::from_slice(&answer.body).map_err(|_| {
-            format!("the token endpoint answers {} without an ID token: check `client_id` and the secret", answer.status)
+            format!(
+                "the token endpoint answers {} without an ID token: check `client_id` and the secret",
+                answer.status
+            )
         })?;
         let subject = verifier.signed_in_subject(&tokens.id_token, &attempt.derive("nonce")).await;
         subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
@@ -132,7 +137,8 @@ impl Provider {
         if found.issuer != issuer {
             return Err(format!("it calls itself `{}`: set `issuer` to that", found.issuer));
         }
-        let keys = OidcConfig { issuer, audience, claim, keys: None, keys_url: Some(found.jwks_uri), ca, networks, proxy };
+        let keys =
+            OidcConfig { issuer, audience, claim, keys: None, keys_url: Some(found.jwks_uri), ca, networks, proxy };
         let authorization = Url::parse(&found.authorization_endpoint).ok().filter(|url| url.scheme() == "https");
         Ok(Endpoints {
             authorization: authorization.ok_or("its authorization endpoint is not an HTTPS URL")?,

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use askama::Template;
+use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{Extensions, HeaderMap, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse, Redirect};
 use axum::routing::{get, post};
-use axum::Router;
 use axum_server::tls::TlsInfo;
 use cresset_gateway::accounts::Account;
 use data_encoding::BASE64URL_NOPAD;
@@ -66,7 +66,9 @@ async fn choose(State(door): State<Arc<SignIn>>, extensions: Extensions, query: 
 
 /// Only asks: chat programs and mail filters fetch the links that they see.
 async fn confirm_link(State(door): State<Arc<SignIn>>, query: Fields) -> PageResult {
-    let (site, Some(link)) = (door.site.clone(), Secret::parse(query.text("code"))) else { return door.refuse(USED_LINK) };
+    let (site, Some(link)) = (door.site.clone(), Secret::parse(query.text("code"))) else {
+        return door.refuse(USED_LINK);
+    };
     match tokio::task::spawn_blocking(move || site.sessions.account(Purpose::Link, &link)).await?? {
         Some(account) => render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..door.page() }),
         None => door.refuse(USED_LINK),
@@ -75,7 +77,9 @@ async fn confirm_link(State(door): State<Arc<SignIn>>, query: Fields) -> PageRes
 
 async fn by_link(State(door): State<Arc<SignIn>>, headers: HeaderMap, body: Bytes) -> PageResult {
     let form = door.form(&headers, &body)?;
-    let (site, Some(link)) = (door.site.clone(), Secret::parse(form.text("code"))) else { return door.refuse(USED_LINK) };
+    let (site, Some(link)) = (door.site.clone(), Secret::parse(form.text("code"))) else {
+        return door.refuse(USED_LINK);
+    };
     match tokio::task::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
         Some(account) => door.admit(account, "link", "/").await,
         None => door.refuse(USED_LINK),
@@ -107,7 +111,8 @@ async fn to_provider(State(door): State<Arc<SignIn>>, query: Fields) -> PageResu
 
 async fn from_provider(State(door): State<Arc<SignIn>>, headers: HeaderMap, query: Fields) -> PageResult {
     let provider = door.provider.as_ref().ok_or_else(PageError::not_found)?;
-    let (attempt, next) = door.site.cookie(&headers, "signin").and_then(|value| value.split_once('.')).unwrap_or_default();
+    let (attempt, next) =
+        door.site.cookie(&headers, "signin").and_then(|value| value.split_once('.')).unwrap_or_default();
     let Some(attempt) = Secret::parse(attempt).filter(|attempt| attempt.derives("state", query.text("state"))) else {
         return door.refuse("This sign-in was not begun in this browser. Try again.");
     };
@@ -117,7 +122,8 @@ async fn from_provider(State(door): State<Arc<SignIn>>, headers: HeaderMap, quer
         Err(reason) => return door.provider_failed(&reason),
     };
     let Some(account) = door.site.context.accounts.snapshot().by_subject(&subject).cloned() else {
-        return door.refuse(&format!("No enabled account has your subject, {subject}. Ask the hub's operator for one."));
+        return door
+            .refuse(&format!("No enabled account has your subject, {subject}. Ask the hub's operator for one."));
     };
     let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
     door.admit(account, "oidc", str::from_utf8(&next).unwrap_or_default()).await
@@ -135,7 +141,8 @@ impl SignIn {
 
     /// There is no session for a token yet, so the origin alone keeps another site from signing somebody in as a stranger.
     fn form(&self, headers: &HeaderMap, body: &[u8]) -> Result<Fields, PageError> {
-        let foreign = || PageError::forbidden("The form was not sent from this console. Behind a proxy, set `url` in [console].");
+        let foreign =
+            || PageError::forbidden("The form was not sent from this console. Behind a proxy, set `url` in [console].");
         self.site.is_same_origin(headers).then(|| Fields::decode(body)).ok_or_else(foreign)
     }
 

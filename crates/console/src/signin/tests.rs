@@ -1,7 +1,5 @@
 //! Signing in, roles, and the guards around forms.
 
-use std::sync::Arc;
-
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
@@ -68,7 +66,8 @@ async fn a_session_ends_at_sign_out_and_with_its_account() {
 async fn roles_limit_pages_and_actions() {
     let hub = TestGateway::start().await;
     let (_, router) = console(&hub);
-    let browser = |kind, rights: &[Right]| Browser::signed_in(router.clone(), &hub.context, &account(&hub, kind, rights));
+    let browser =
+        |kind, rights: &[Right]| Browser::signed_in(router.clone(), &hub.context, &account(&hub, kind, rights));
     let (auditor, analyst) = (browser(AccountKind::Auditor, &[]), browser(AccountKind::Person, &[]));
     assert_eq!(auditor.get("/").await.header("location"), "/log");
     for path in ["/alerts", "/inbox", "/events", "/search", "/logs"] {
@@ -84,8 +83,12 @@ async fn a_form_needs_its_token_and_our_origin() {
     let hub = TestGateway::start().await;
     let browser = Browser::signed_in(console(&hub).1, &hub.context, &account(&hub, AccountKind::Person, &[]));
     let own = browser.token.as_str();
-    for (origin, token) in [(Some("https://other.example"), own), (Some("null"), own), (None, own), (Some("https://hub.example"), "x")] {
-        let request = origin.into_iter().fold(Request::post("/signout"), |request, origin| request.header(header::ORIGIN, origin));
+    for (origin, token) in
+        [(Some("https://other.example"), own), (Some("null"), own), (None, own), (Some("https://hub.example"), "x")]
+    {
+        let request = origin
+            .into_iter()
+            .fold(Request::post("/signout"), |request, origin| request.header(header::ORIGIN, origin));
         let reply = browser.send(request.body(Body::from(format!("token={token}"))).unwrap()).await;
         assert_eq!(reply.status, StatusCode::FORBIDDEN, "{origin:?}");
     }
