@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
+use crate::alert::{AlertFormat, MessageFormat};
 use crate::csaf::CsafFormat;
 use crate::files::{FileFormat, FileKind};
 use crate::format::{Format, RebuildError};
@@ -27,6 +28,8 @@ impl Default for Formats {
             .with(StixFormat)
             .with(IntelMqFormat)
             .with(CsafFormat)
+            .with(AlertFormat)
+            .with(MessageFormat)
             .with(FileFormat(FileKind::Yara))
             .with(FileFormat(FileKind::Sigma))
             .with(FileFormat(FileKind::File))

@@ -43,7 +43,7 @@ pub enum RecordKind {
     Sighting = 36,
     /// An analyst's note.
     Note = 37,
-    /// An alert was acknowledged.
+    /// An alert was sent, acknowledged, passed on or cleared.
     AlertAck = 38,
     /// Head of the unreplicated log of reads and refusals.
     AccessHead = 39,

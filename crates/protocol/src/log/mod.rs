@@ -1,5 +1,6 @@
 //! The append-only Merkle log of a hub (`protocol-spec/02-log.md`).
 
+pub mod alert;
 pub mod backup;
 pub mod bundle;
 pub mod bundle_signature;

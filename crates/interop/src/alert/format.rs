@@ -1,0 +1,202 @@
+//! Alerts and messages as objects: one container each, and a unit for each text of a sensor that may need a stricter marking.
+
+use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::marking::{Handling, Marking, Tlp};
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::view::VerifiedView;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::document::Alert;
+use super::message::Message;
+use super::schema::AlertSchema;
+use super::validate::Invalid;
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::intake::{Context, IntakeError, Normalised, Sample};
+use crate::json::{self, Part, Step};
+
+/// Media type of alerts.
+pub const ALERT_MEDIA_TYPE: &str = "application/vnd.cresset.alert+json";
+/// Media type of messages.
+pub const MESSAGE_MEDIA_TYPE: &str = "application/vnd.cresset.message+json";
+
+/// Bytes of a document: more than all its fields at their limits.
+const DOCUMENT_BYTES_MAX: usize = 1 << 20;
+
+/// The format of [`Alert`]s.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AlertFormat;
+
+/// The format of [`Message`]s.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MessageFormat;
+
+impl Alert {
+    /// What a view shows of an alert. Identity and label are those that the log commits to, whatever the document says.
+    ///
+    /// `None` for another format, an invalid document, and the empty version that tells of a superseded one.
+    pub fn from_view(view: &VerifiedView) -> Option<Self> {
+        let (alert, share) = (document_of::<Self>(view, ALERT_MEDIA_TYPE)?, view.share());
+        let (tlp, exercise) = label_of(view)?;
+        let alert = Self { id: share.uuid.hyphenated(), version: share.version.0, tlp, exercise, ..alert };
+        alert.faults_as_received().0.is_empty().then_some(alert)
+    }
+}
+
+impl Message {
+    /// What a view shows of a message, as [`Alert::from_view`].
+    pub fn from_view(view: &VerifiedView) -> Option<Self> {
+        let (message, (tlp, exercise)) = (document_of::<Self>(view, MESSAGE_MEDIA_TYPE)?, label_of(view)?);
+        let message = Self { id: view.share().uuid.hyphenated(), tlp, exercise, ..message };
+        message.faults_as_received().0.is_empty().then_some(message)
+    }
+}
+
+impl Format for AlertFormat {
+    fn media_type(&self) -> &'static str {
+        ALERT_MEDIA_TYPE
+    }
+
+    fn recognises(&self, sample: &Sample<'_>) -> bool {
+        ["severity", "aware_at", "tlp"].iter().all(|key| sample.has(key))
+    }
+
+    fn normalise(&self, text: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+        let hint = "`cresset alert send` writes a valid alert";
+        read(&text, Alert::faults).map_err(|faults| IntakeError::new(format!("invalid alert: {faults}"), hint))?;
+        Ok(Normalised { document: text, lacks_timestamp: false })
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+        let alert = read(native, Alert::faults).map_err(|_| invalid("alert"))?;
+        let handling = Handling { exercise: alert.exercise, ..Handling::new(alert.tlp) };
+        parse(native, ALERT_MEDIA_TYPE, (&alert.id, alert.version), handling)
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        rebuild_if(view, Alert::from_view(view).is_some())
+    }
+
+    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
+        Vec::new()
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        &AlertSchema
+    }
+}
+
+impl Format for MessageFormat {
+    fn media_type(&self) -> &'static str {
+        MESSAGE_MEDIA_TYPE
+    }
+
+    /// A file would bypass the marking and audience of the object that it is about.
+    fn normalise(&self, _: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
+        Err(IntakeError::new("messages are not published from files", "`cresset alert ask` sends one"))
+    }
+
+    fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
+        let message = read(native, Message::faults).map_err(|_| invalid("message"))?;
+        let handling = Handling { exercise: message.exercise, ..Handling::new(message.tlp) };
+        parse(native, MESSAGE_MEDIA_TYPE, (&message.id, 1), handling)
+    }
+
+    fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+        rebuild_if(view, Message::from_view(view).is_some())
+    }
+
+    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
+        Vec::new()
+    }
+
+    fn schema(&self) -> &dyn Schema {
+        &AlertSchema
+    }
+}
+
+fn invalid(format: &'static str) -> ParseError {
+    ParseError::NotThisFormat { format, reason: "a field is missing, unknown or invalid" }
+}
+
+/// Reads a document of this hub. Unknown fields are refused: they would travel unchecked.
+fn read<T: Serialize + DeserializeOwned>(native: &[u8], faults: fn(&T) -> Invalid) -> Result<T, Invalid> {
+    if native.len() > DOCUMENT_BYTES_MAX {
+        return Err(Invalid::of("document", format!("has more than {DOCUMENT_BYTES_MAX} bytes")));
+    }
+    let unreadable = |error: serde_json::Error| Invalid::of("document", error.to_string());
+    let document: T = serde_json::from_slice(native).map_err(unreadable)?;
+    let stated: Value = serde_json::from_slice(native).map_err(unreadable)?;
+    let mut faults = faults(&document);
+    if let Some(key) = unknown_key(&stated, &serde_json::to_value(&document).map_err(unreadable)?) {
+        faults.add("document", format!("unknown field `{}`", key.escape_debug().take(40).collect::<String>()));
+    }
+    faults.into_result().map(|()| document)
+}
+
+/// A key with content that was lost in reading.
+fn unknown_key<'v>(stated: &'v Value, known: &Value) -> Option<&'v str> {
+    stated.as_object()?.iter().find_map(|(key, value)| match known.get(key) {
+        Some(known) => unknown_key(value, known),
+        None if value.is_null() || *value == false || *value == "" => None,
+        None => value.as_array().is_none_or(|list| !list.is_empty()).then_some(key.as_str()),
+    })
+}
+
+fn parse(
+    native: &[u8],
+    media_type: &'static str,
+    (id, version): (&str, u64),
+    handling: Handling,
+) -> Result<Vec<Parsed>, ParseError> {
+    let name = crate::short_name(media_type);
+    let uuid = ObjectUuid::parse_hyphenated(id).map_err(|_| ParseError::NoUuid(name))?;
+    let marking = Marking::stated(handling)?;
+    let container = Part::new(UnitKind::Container, name, marking.clone()).with_uuid(uuid);
+    // The detectors would otherwise hold back the position together with a link that names an internal host.
+    let units = json::cut(&json::parse(native)?, container, |place, _| {
+        Ok(match place {
+            [Step::Key("sensor"), Step::Key(key @ ("asset" | "imagery"))] => {
+                Some(Part::new(UnitKind::Other, *key, marking.clone()))
+            }
+            _ => None,
+        })
+    })?;
+    let object = CtiObject {
+        uuid,
+        version: ObjectVersion(version),
+        media_type: media_type.to_owned(),
+        kind: ObjectKind::Intelligence,
+        source: None,
+        marking,
+        units,
+        native_digest: NATIVE.digest(&[native]),
+    };
+    Ok(vec![Parsed { object, warnings: Vec::new() }])
+}
+
+/// An invalid document from another hub fails here, and so waits for review instead of being stored unseen.
+fn rebuild_if(view: &VerifiedView, is_valid: bool) -> Result<Vec<u8>, RebuildError> {
+    match json::rebuild(view.units())?.finish() {
+        None => Ok(b"{}".to_vec()),
+        Some(document) if is_valid => Ok(document),
+        Some(_) => Err(RebuildError::MediaType(view.share().media_type.clone())),
+    }
+}
+
+fn document_of<T: DeserializeOwned>(view: &VerifiedView, media_type: &str) -> Option<T> {
+    if view.share().media_type != media_type {
+        return None;
+    }
+    let document = json::rebuild(view.units()).ok()?.finish().filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?;
+    serde_json::from_slice(&document).ok()
+}
+
+/// The strictest TLP of a view, and whether it is part of an exercise.
+fn label_of(view: &VerifiedView) -> Option<(Tlp, bool)> {
+    let markings = || view.units().markings();
+    Some((markings().map(|marking| marking.tlp).max()?, markings().any(|marking| marking.exercise)))
+}

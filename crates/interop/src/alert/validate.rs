@@ -1,0 +1,183 @@
+//! The rules for alerts and messages. Every fault names its field.
+
+use std::fmt;
+
+use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Serialize};
+
+use super::document::{Alert, SensorReport};
+use super::message::Message;
+use super::vocabulary::{AlertKind, MessageKind, SECTORS};
+
+/// Characters of a title, an asset or a kind of sensor.
+pub const TITLE_CHARS_MAX: usize = 300;
+/// Characters of a description, a note or a message.
+pub const TEXT_CHARS_MAX: usize = 20_000;
+/// Members of a list.
+pub const LIST_MAX: usize = 256;
+/// Characters of a reference to imagery.
+const REFERENCE_CHARS_MAX: usize = 2_048;
+/// The end of the year 9999.
+const TIME_MAX: u64 = 253_402_300_799;
+
+/// What is wrong with one field.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldError {
+    /// Its name, such as `title` or `sensor.geometry`.
+    pub field: String,
+    /// The reason, as a fragment that can stand beside the field.
+    pub reason: String,
+}
+
+/// All faults of a document or form.
+#[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
+pub struct Invalid(pub Vec<FieldError>);
+
+impl Invalid {
+    /// A single fault.
+    pub fn of(field: &str, reason: impl Into<String>) -> Self {
+        Self(vec![FieldError { field: field.to_owned(), reason: reason.into() }])
+    }
+
+    /// Adds a fault, unless the field has one.
+    pub fn add(&mut self, field: &str, reason: impl Into<String>) {
+        if self.reason(field).is_none() {
+            self.0.push(FieldError { field: field.to_owned(), reason: reason.into() });
+        }
+    }
+
+    /// The fault of a field.
+    pub fn reason(&self, field: &str) -> Option<&str> {
+        self.0.iter().find(|fault| fault.field == field).map(|fault| fault.reason.as_str())
+    }
+
+    /// `Ok` if there is no fault.
+    ///
+    /// # Errors
+    /// Itself otherwise.
+    pub fn into_result(self) -> Result<(), Self> {
+        if self.0.is_empty() { Ok(()) } else { Err(self) }
+    }
+
+    fn require(&mut self, field: &str, holds: bool, reason: &str) {
+        if !holds {
+            self.add(field, reason);
+        }
+    }
+
+    fn text(&mut self, field: &str, text: &str, chars_max: usize) {
+        let chars = text.chars().count();
+        if chars > chars_max {
+            self.add(field, format!("has {chars} characters; at most {chars_max} are allowed"));
+        }
+        let is_control = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\r' | '\t');
+        self.require(field, !text.contains(is_control), "must not contain control characters");
+    }
+
+    fn line(&mut self, field: &str, text: &str, chars_max: usize) {
+        self.text(field, text, chars_max);
+        self.require(field, !text.contains(['\n', '\r']), "must be one line");
+    }
+
+    fn list(&mut self, field: &str, members: &[String], is_valid: impl Fn(&str) -> bool, expected: &str) {
+        if members.len() > LIST_MAX {
+            self.add(field, format!("has {} entries; at most {LIST_MAX} are allowed", members.len()));
+        }
+        if let Some(member) = members.iter().find(|member| !is_valid(member)) {
+            let shown: String = member.chars().take(40).flat_map(char::escape_debug).collect();
+            self.add(field, format!("invalid entry `{shown}`: expected {expected}"));
+        }
+    }
+
+    fn uuid(&mut self, field: &str, text: Option<&str>) {
+        self.require(field, text.is_none_or(is_uuid), "must be a UUID");
+    }
+}
+
+impl fmt::Display for Invalid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let faults: Vec<String> = self.0.iter().map(|fault| format!("{}: {}", fault.field, fault.reason)).collect();
+        f.write_str(&faults.join("; "))
+    }
+}
+
+impl Alert {
+    /// The faults of an alert that is about to be sent.
+    pub fn faults(&self) -> Invalid {
+        let mut faults = self.faults_as_received();
+        faults.require("title", !self.title.trim().is_empty(), "must not be empty");
+        faults.require("aware_at", self.aware_at.is_some(), "is required");
+        let expected = format!("one of {}", SECTORS.join(", "));
+        faults.list("sectors", &self.sectors, |sector| SECTORS.contains(&sector), &expected);
+        let is_early_warning = self.kind == AlertKind::EarlyWarning;
+        faults.require("kind", is_early_warning == self.warns_of.is_some(), "an early warning is made from an alert");
+        match &self.sensor {
+            Some(sensor) => {
+                faults.require("sensor.kind", !sensor.kind.trim().is_empty(), "must not be empty");
+                faults.require("sensor.geometry", sensor.geometry.is_some(), "is required");
+            }
+            None => faults.require("sensor", self.kind != AlertKind::Sensor, "is required in a sensor report"),
+        }
+        faults
+    }
+
+    /// Policy may have removed fields, and a later release may know more sectors.
+    pub(super) fn faults_as_received(&self) -> Invalid {
+        let mut faults = Invalid::default();
+        faults.uuid("id", Some(&self.id));
+        faults.require("version", self.version > 0, "starts at 1");
+        faults.line("title", &self.title, TITLE_CHARS_MAX);
+        faults.text("description", &self.description, TEXT_CHARS_MAX);
+        faults.text("note", &self.note, TEXT_CHARS_MAX);
+        let is_name =
+            |name: &str| name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+        faults.list("sectors", &self.sectors, is_name, &format!("one of {}", SECTORS.join(", ")));
+        let is_country = |code: &str| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
+        faults.list("countries", &self.countries, is_country, "two letters, such as EE");
+        faults.list("related", &self.related, is_uuid, "the UUID of an object");
+        faults.uuid("warns_of", self.warns_of.as_deref());
+        faults.require("aware_at", self.aware_at <= Some(TIME_MAX), "must be in POSIX seconds");
+        faults.require("acknowledge_by", self.acknowledge_by <= Some(TIME_MAX), "must be in POSIX seconds");
+        if let Some(SensorReport { kind, asset, geometry, imagery }) = &self.sensor {
+            faults.line("sensor.kind", kind, TITLE_CHARS_MAX);
+            faults.line("sensor.asset", asset, TITLE_CHARS_MAX);
+            if let Some(reason) = geometry.as_ref().and_then(|geometry| geometry.fault()) {
+                faults.add("sensor.geometry", reason);
+            }
+            let is_reference = |text: &str| text.len() <= REFERENCE_CHARS_MAX && !text.contains(char::is_control);
+            faults.list("sensor.imagery", imagery, is_reference, "one line of at most 2,048 bytes");
+        }
+        faults
+    }
+}
+
+impl Message {
+    /// The faults of a message that is about to be sent.
+    pub fn faults(&self) -> Invalid {
+        let mut faults = self.faults_as_received();
+        faults.require("text", self.is_receipt() || !self.text.trim().is_empty(), "must not be empty");
+        faults
+    }
+
+    /// Whether it is a receipt or an acknowledgement.
+    pub fn is_receipt(&self) -> bool {
+        matches!(self.kind, MessageKind::Receipt | MessageKind::Acknowledgement)
+    }
+
+    pub(super) fn faults_as_received(&self) -> Invalid {
+        let mut faults = Invalid::default();
+        faults.uuid("id", Some(&self.id));
+        faults.uuid("about", self.about.as_deref());
+        faults.uuid("unit", self.unit.as_deref());
+        faults.require("about", self.about.is_some() || self.kind == MessageKind::Request, "is required");
+        faults.require("unit", self.unit.is_none() || self.about.is_some(), "needs the object that holds it");
+        faults.require("at", self.at <= TIME_MAX, "must be in POSIX seconds");
+        faults.text("text", &self.text, TEXT_CHARS_MAX);
+        faults.require("text", !self.is_receipt() || self.text.is_empty(), "must be empty in an acknowledgement");
+        faults
+    }
+}
+
+fn is_uuid(text: &str) -> bool {
+    ObjectUuid::parse_hyphenated(text).is_ok()
+}

@@ -1,0 +1,137 @@
+//! The words that alerts and messages choose from.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The sectors of NIS2 (Directive 2022/2555, annexes I and II) as policies name them, and `undersea` for cables and pipelines.
+pub const SECTORS: [&str; 19] = [
+    "energy",
+    "transport",
+    "banking",
+    "financial-market",
+    "health",
+    "drinking-water",
+    "waste-water",
+    "digital-infrastructure",
+    "ict-services",
+    "public-administration",
+    "space",
+    "postal",
+    "waste",
+    "chemicals",
+    "food",
+    "manufacturing",
+    "digital-providers",
+    "research",
+    "undersea",
+];
+
+macro_rules! vocabulary {
+    ($(#[$doc:meta])* $name:ident { $($(#[$attribute:meta])* $variant:ident = $word:literal,)+ }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        pub enum $name {
+            $($(#[$attribute])* #[serde(rename = $word)] $variant,)+
+        }
+
+        impl $name {
+            /// All of them, in order.
+            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
+
+            /// Its name in documents and on the command line.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)+
+                }
+            }
+
+            /// The one with this name.
+            pub fn from_name(name: &str) -> Option<Self> {
+                Self::ALL.iter().copied().find(|known| known.name() == name)
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.pad(self.name())
+            }
+        }
+    };
+}
+
+vocabulary! {
+    /// How serious an alert is, ascending.
+    Severity {
+        /// For information.
+        Low = "low",
+        /// Needs attention during office hours.
+        Medium = "medium",
+        /// Needs the duty officer.
+        High = "high",
+        /// Needs action now.
+        Critical = "critical",
+    }
+}
+
+vocabulary! {
+    /// What an alert is about.
+    AlertKind {
+        /// A threat that has not caused damage yet.
+        Threat = "threat",
+        /// A vulnerability that is, or will soon be, exploited.
+        Vulnerability = "vulnerability",
+        /// An incident.
+        Incident = "incident",
+        /// A potential or ongoing large-scale incident (Regulation 2025/38, article 7).
+        LargeScale = "large-scale",
+        /// The report of a sensor.
+        Sensor = "sensor",
+        /// The early warning that passes another alert on to the CSIRTs network and EU-CyCLONe.
+        EarlyWarning = "early-warning",
+        /// Anything else, and every kind that a later release adds.
+        #[serde(other)]
+        Other = "other",
+    }
+}
+
+vocabulary! {
+    /// What a message says.
+    MessageKind {
+        /// The hub has stored an alert. No person has seen it yet.
+        Receipt = "receipt",
+        /// Somebody at the hub has acknowledged an alert.
+        Acknowledgement = "acknowledgement",
+        /// A request for information.
+        Request = "request",
+        /// An answer to a request.
+        Answer = "answer",
+        /// An object, or one of its units, is a false positive.
+        FalsePositive = "false-positive",
+    }
+}
+
+/// A TLP as FIRST writes it, for `#[serde(with)]`.
+pub mod tlp_label {
+    use cresset_protocol::object::marking::Tlp;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    /// Writes the label.
+    ///
+    /// # Errors
+    /// Those of the serializer.
+    pub fn serialize<S: Serializer>(tlp: &Tlp, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(tlp.label())
+    }
+
+    /// Reads the label.
+    ///
+    /// # Errors
+    /// Any other spelling.
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
+        let label = String::deserialize(deserializer)?;
+        let tlp = Tlp::ALL.into_iter().find(|tlp| tlp.label() == label);
+        tlp.ok_or_else(|| D::Error::custom("invalid TLP label, expected one such as `TLP:GREEN`"))
+    }
+}

@@ -1,0 +1,81 @@
+//! The record of one step in the life of an alert (`protocol-spec/17-alerts.md`). It holds no content: the auditor reads it.
+
+use minicbor::{Decode, Encode};
+
+use crate::codec::{self, CodecError};
+use crate::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use crate::limits::SHARE_BYTES_MAX;
+use crate::log::kinds::{KindTag, RecordKind};
+use crate::suite::Suite;
+
+/// Share of an `AlertAck` record. The time of the step is that of its leaf.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct AlertShare {
+    /// Kind.
+    #[n(0)]
+    pub kind: KindTag<{ RecordKind::AlertAck.code() }>,
+    /// Suite.
+    #[n(1)]
+    pub suite: Suite,
+    /// The alert.
+    #[n(2)]
+    pub alert: ObjectUuid,
+    /// The early warning that passes it on, if the step is about that.
+    #[n(3)]
+    pub warning: Option<ObjectUuid>,
+    /// The version of the warning, or else of the alert.
+    #[n(4)]
+    pub version: ObjectVersion,
+    /// What happened.
+    #[n(5)]
+    pub step: AlertStep,
+    /// The time of awareness that the alert states.
+    #[n(6)]
+    pub aware: Option<UnixSeconds>,
+    /// Whether it is part of an exercise.
+    #[n(7)]
+    pub exercise: bool,
+    /// Of an acknowledgement: the hub that gave it.
+    #[n(8)]
+    pub hub: Option<HubId>,
+    /// Of a delivery: the operator's name for the address.
+    #[n(9)]
+    pub channel: Option<String>,
+}
+
+/// What happened to an alert or early warning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(index_only)]
+pub enum AlertStep {
+    /// This hub sent its first version.
+    #[n(0)]
+    Sent,
+    /// This hub sent an update.
+    #[n(1)]
+    Updated,
+    /// This hub gave the all-clear.
+    #[n(2)]
+    Cleared,
+    /// This hub acknowledged it, or received a recipient's acknowledgement.
+    #[n(3)]
+    Acknowledged,
+    /// An address outside the consortium accepted it.
+    #[n(4)]
+    Delivered,
+}
+
+impl AlertShare {
+    /// The canonical bytes.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes canonical bytes.
+    ///
+    /// # Errors
+    /// Anything but the one encoding, which includes the steps of a later release.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        codec::decode(bytes, SHARE_BYTES_MAX)
+    }
+}
