@@ -1,1 +1,44 @@
-//! Alerts, acknowledgements, early warnings and requests for information.
+//! Alerts, acknowledgements, early warnings and requests for information (`protocol-spec/17-alerts.md`).
+//!
+//! All of them are objects: policy decides who gets them, the log proves them, and withdrawal takes them back. [`Alerts`] keeps an
+//! index of them in memory, without their texts, and reads content only through the caller's `Reader`. It sends no mail and draws no
+//! page.
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod acknowledge;
+mod author;
+mod background;
+mod compose;
+mod early_warning;
+mod error;
+mod forms;
+mod index;
+mod journal;
+mod messages;
+mod read;
+mod release;
+mod routes;
+mod send;
+mod service;
+#[cfg(test)]
+mod tests;
+mod views;
+
+pub use author::Author;
+pub use cresset_interop::alert::{
+    Alert, AlertKind, FieldError, Geometry, Invalid, Message, MessageKind, SECTORS, SensorReport, Severity,
+};
+pub use early_warning::EARLY_WARNING_ROLES;
+pub use error::AlertError;
+pub use forms::{
+    AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm, form_from_json,
+};
+pub use service::Alerts;
+pub use views::{
+    AlertDetail, AlertEntry, Channel, Delivery, DutyContact, EarlyWarningDraft, Escalation, Filter, HubName, LIMIT_MAX,
+    MessageEntry, Receipt, Sent,
+};

@@ -64,6 +64,29 @@ impl Access {
         self.catalog.decode_cursor(text)
     }
 
+    /// [`Self::changed_objects`] for some formats only. `limit` counts the changes of all formats.
+    pub fn changed_objects_in(
+        &self,
+        formats: &[&str],
+        cursor: &str,
+        limit: usize,
+    ) -> Result<ChangedObjects, StoreError> {
+        let page = self.catalog.changes(self.catalog.decode_cursor(cursor)?.unwrap_or(Cursor::START), limit)?;
+        let records = page.items.iter().map(|change| &change.record);
+        let objects =
+            records.filter(|record| formats.contains(&record.format.as_str())).map(|record| record.object.uuid);
+        Ok(ChangedObjects {
+            objects: objects.collect(),
+            cursor: self.catalog.encode_cursor(page.next)?,
+            more: page.more,
+        })
+    }
+
+    /// Is notified after each commit that adds to the change feed.
+    pub fn commits(&self) -> tokio::sync::watch::Receiver<()> {
+        self.catalog.subscribe()
+    }
+
     /// `None` if the object is absent or withdrawn.
     pub fn live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live() else { return Ok(None) };

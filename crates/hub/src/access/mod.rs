@@ -9,6 +9,7 @@ mod account_id;
 mod audit;
 mod cache;
 mod changes;
+mod contacts;
 mod decision;
 mod default_pap;
 mod handle;

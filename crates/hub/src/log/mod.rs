@@ -1,5 +1,6 @@
 //! The log that this hub writes: its writer, its status, and what makes leaves for it.
 
+mod alerts;
 pub mod anchoring;
 pub mod audiences;
 pub mod departure;

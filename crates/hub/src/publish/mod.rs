@@ -6,6 +6,7 @@ mod destroy_by;
 pub mod embargo;
 mod error;
 pub mod file;
+mod follow_up;
 mod gateways;
 pub mod history;
 pub mod hold;

@@ -1,0 +1,77 @@
+//! Tells the sender of an alert, and nobody else, that it has arrived and that somebody has seen it.
+
+use std::sync::Arc;
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishOrder;
+use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, Message, MessageKind};
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::author::Author;
+use crate::compose::new_id;
+use crate::error::{AlertError, no_alert};
+use crate::index::AlertRow;
+use crate::release::{Release, only, urgent};
+use crate::service::Alerts;
+use crate::views::AlertEntry;
+
+impl Alerts {
+    /// Acknowledges another hub's alert. Doing it again changes nothing.
+    pub async fn acknowledge(self: &Arc<Self>, by: &Author, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
+        if !by.may_acknowledge() {
+            return Err(AlertError::Forbidden(
+                "only persons and publishing systems of the hub's own organisation acknowledge",
+            ));
+        }
+        let by = by.clone();
+        Ok(self.blocking(move |alerts| alerts.acknowledge_once(&by, &id)).await?)
+    }
+
+    /// Sends this hub's receipt for an alert, and says whether one was due.
+    pub(crate) fn send_receipt(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        let index = self.index.lock();
+        let due = index.alerts.get(id).filter(|row| index.received(row, &self.hub.id()).is_none()).cloned();
+        drop(index);
+        let Some(row) = due else { return Ok(false) };
+        let release = self.plan_reply(&row, MessageKind::Receipt)?;
+        self.check_reaches(&release)?;
+        self.release(&Author::service(), release).map(|_| true)
+    }
+
+    fn acknowledge_once(&self, by: &Author, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
+        let (_writing, reader) = (self.writing.lock(), self.reader(by));
+        let row = self.row(id)?.ok_or_else(no_alert)?;
+        let entry = self.entry_of(&reader, &row)?.ok_or_else(no_alert)?;
+        if entry.own {
+            let error = ServiceError::usage("this hub sent the alert; its recipients acknowledge it");
+            return Err(error.hint("`cresset alert show` says who has"));
+        }
+        if entry.acknowledged.is_some() {
+            return Ok(entry);
+        }
+        let release = self.plan_reply(&row, MessageKind::Acknowledgement)?;
+        self.check_reaches(&release)?;
+        self.release(by, release)?;
+        self.entry(&reader, id)?.ok_or_else(no_alert)
+    }
+
+    fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<Release, ServiceError> {
+        let message = Message {
+            id: new_id().hyphenated(),
+            kind,
+            tlp: row.tlp,
+            exercise: row.exercise,
+            at: self.now(),
+            about: Some(row.id().hyphenated()),
+            about_version: Some(row.handle.object.version.0),
+            deadline: row.acknowledge_by.filter(|_| kind == MessageKind::Acknowledgement),
+            unit: None,
+            text: String::new(),
+        };
+        let order = || urgent(MESSAGE_MEDIA_TYPE, only([row.handle.origin]));
+        // Every member sees the urgent flag of a leaf, and could tell from it who got an alert. A single object is signed at once
+        // anyway, so the flag is needed only where a contribution tier would withhold the reply.
+        let quiet = self.plan(&message, None, PublishOrder { urgent: false, ..order() })?;
+        if quiet.recipients().next().is_some() { Ok(quiet) } else { self.plan(&message, None, order()) }
+    }
+}

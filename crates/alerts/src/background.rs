@@ -1,0 +1,86 @@
+//! The background work: announcing changes at once, and then logging steps and sending receipts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_hub::error::{ErrorKind, ServiceError};
+use tokio::time::{sleep, timeout};
+
+use crate::service::Alerts;
+
+/// How often deadlines and the policy are looked at.
+const TICK: Duration = Duration::from_secs(1);
+/// Before each receipt: notifications go first, and a flood of alerts cannot use up the signatures of the urgent lane.
+const RECEIPT_PAUSE: Duration = Duration::from_millis(250);
+const ERROR_PAUSE: Duration = Duration::from_secs(5);
+
+impl Alerts {
+    /// Runs until it is dropped.
+    pub(crate) async fn work(self: Arc<Self>) {
+        tokio::join!(self.announce(), self.follow_up());
+    }
+
+    /// It never waits for the log, so that a slow signature delays no notification.
+    async fn announce(self: &Arc<Self>) {
+        let (mut commits, mut seen, mut deadline) = (self.access.commits(), None, None::<u64>);
+        loop {
+            let look = move |alerts: &Self| {
+                let (index, now) = (alerts.refreshed()?, alerts.now());
+                let is_news = seen != Some(index.generation) || deadline.is_some_and(|deadline| deadline <= now);
+                Ok::<_, ServiceError>(is_news.then(|| (Some(index.generation), index.next_deadline(now))))
+            };
+            match self.blocking(look).await {
+                Ok(Some(state)) => {
+                    (seen, deadline) = state;
+                    self.changed.send_replace(());
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read new alerts; trying again");
+                    sleep(ERROR_PAUSE).await;
+                }
+            }
+            // The catalog, which sends, lives as long as this service.
+            let _ = timeout(TICK, commits.changed()).await;
+        }
+    }
+
+    async fn follow_up(self: &Arc<Self>) {
+        let (mut changed, mut is_failing) = (self.subscribe(), false);
+        loop {
+            sleep(RECEIPT_PAUSE).await;
+            let round = self.blocking(Self::catch_up).await;
+            let was_failing = std::mem::replace(&mut is_failing, round.is_err());
+            match round {
+                Ok(true) => {}
+                Ok(false) => drop(changed.changed().await),
+                Err(error) => {
+                    if !was_failing {
+                        tracing::warn!(%error, "receipts and records of alerts wait, and are tried again");
+                    }
+                    sleep(ERROR_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Logs the missing steps and sends one receipt, the newest first. Returns whether there may be more.
+    pub(crate) fn catch_up(&self) -> Result<bool, ServiceError> {
+        self.log_steps()?;
+        loop {
+            let Some(id) = self.index.lock().unreceipted.pop_last() else { return Ok(false) };
+            match self.send_receipt(&id) {
+                Ok(false) => {}
+                Ok(true) => return Ok(true),
+                // Policy or an operator forbids it now, which must not hold up the other receipts.
+                Err(error) if error.kind == ErrorKind::Invalid && self.publisher.check_ready().is_ok() => {
+                    tracing::warn!(alert = %id.hyphenated(), %error, "no receipt is sent for this alert");
+                }
+                Err(error) => {
+                    self.index.lock().unreceipted.insert(id);
+                    return Err(error);
+                }
+            }
+        }
+    }
+}

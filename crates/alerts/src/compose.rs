@@ -1,0 +1,186 @@
+//! Turns forms into documents, and collects every fault on the way.
+
+use cresset_hub::duration;
+use cresset_hub::publish::submit::options;
+use cresset_interop::alert::{Alert, AlertKind, Geometry, Invalid, SensorReport, Severity};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use serde::Deserialize;
+
+use crate::forms::{AlertForm, SensorForm, UpdateForm};
+
+/// How far the sender's clock may be ahead.
+const CLOCK_SKEW_S: u64 = 300;
+const TIME_FORMS: &str = "expected a time such as 2027-03-01T08:30:00Z or a period such as 30m";
+
+/// Reads the fields of one form.
+pub(crate) struct Composer {
+    now: u64,
+    pub(crate) faults: Invalid,
+}
+
+impl Composer {
+    pub(crate) fn new(now: u64) -> Self {
+        Self { now, faults: Invalid::default() }
+    }
+
+    /// The first version of an alert. It is valid if there are no faults.
+    pub(crate) fn alert(&mut self, form: &AlertForm) -> Alert {
+        let severity = self.severity(&form.severity);
+        let severity = self.required("severity", severity).unwrap_or(Severity::Low);
+        let tlp = self.label(&form.label);
+        let default_kind = if form.sensor.is_some() { AlertKind::Sensor } else { AlertKind::Threat };
+        let alert = Alert {
+            id: self.uuid("id", &form.id).unwrap_or_else(new_id).hyphenated(),
+            version: 1,
+            tlp: self.required("label", tlp).unwrap_or(Tlp::Red),
+            exercise: form.exercise,
+            kind: self.kind(&form.kind).unwrap_or(default_kind),
+            severity,
+            cleared: false,
+            title: form.title.trim().to_owned(),
+            description: form.description.trim().to_owned(),
+            note: String::new(),
+            sectors: words(&form.sectors, str::to_lowercase),
+            countries: words(&form.countries, str::to_uppercase),
+            aware_at: Some(self.awareness(&form.aware_at)),
+            acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(default_deadline(severity, self.now)),
+            related: words(&form.related, str::to_lowercase),
+            warns_of: None,
+            sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)),
+        };
+        self.add(alert.faults());
+        alert
+    }
+
+    /// The version after `before`.
+    pub(crate) fn update(&mut self, before: Alert, form: &UpdateForm) -> Alert {
+        let list = |new: Vec<String>, old: Vec<String>| if new.is_empty() { old } else { new };
+        let alert = Alert {
+            version: before.version.saturating_add(1),
+            kind: self.kind(&form.kind).unwrap_or(before.kind),
+            severity: self.severity(&form.severity).unwrap_or(before.severity),
+            title: stated(&form.title).map_or(before.title, str::to_owned),
+            description: stated(&form.description).map_or(before.description, str::to_owned),
+            note: form.note.trim().to_owned(),
+            sectors: list(words(&form.sectors, str::to_lowercase), before.sectors),
+            countries: list(words(&form.countries, str::to_uppercase), before.countries),
+            acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(before.acknowledge_by),
+            related: words(&[before.related, form.related.clone()].concat(), str::to_lowercase),
+            sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)).or(before.sensor),
+            ..before
+        };
+        self.add(alert.faults());
+        alert
+    }
+
+    pub(crate) fn add(&mut self, faults: Invalid) {
+        faults.0.into_iter().for_each(|fault| self.faults.add(&fault.field, fault.reason));
+    }
+
+    pub(crate) fn required<T>(&mut self, field: &str, value: Option<T>) -> Option<T> {
+        if value.is_none() {
+            self.faults.add(field, "is required");
+        }
+        value
+    }
+
+    pub(crate) fn label(&mut self, text: &str) -> Option<Tlp> {
+        let parse = |text: &str| options(Some(text), None).ok()?.label;
+        self.read("label", text, parse, "expected clear, green, amber, amber+strict or red")
+    }
+
+    pub(crate) fn uuid(&mut self, field: &str, text: &str) -> Option<ObjectUuid> {
+        self.read(field, text, |text| ObjectUuid::parse_hyphenated(text).ok(), "must be a UUID")
+    }
+
+    /// `None` if the field is empty or faulty.
+    pub(crate) fn read<T>(
+        &mut self,
+        field: &str,
+        text: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+        reason: &str,
+    ) -> Option<T> {
+        let value = parse(stated(text)?);
+        if value.is_none() {
+            self.faults.add(field, reason);
+        }
+        value
+    }
+
+    fn severity(&mut self, text: &str) -> Option<Severity> {
+        self.read("severity", &text.to_lowercase(), Severity::from_name, "expected low, medium, high or critical")
+    }
+
+    fn kind(&mut self, text: &str) -> Option<AlertKind> {
+        let reason = "expected threat, vulnerability, incident, large-scale, sensor or other";
+        self.read("kind", &text.to_lowercase(), AlertKind::from_name, reason)
+    }
+
+    fn awareness(&mut self, text: &str) -> u64 {
+        let now = self.now;
+        let parse = |text: &str| time(text).or_else(|| now.checked_sub(duration::seconds(text).ok()?));
+        let aware = self.read("aware_at", text, parse, TIME_FORMS).unwrap_or(now);
+        if aware > now + CLOCK_SKEW_S {
+            self.faults.add("aware_at", "is in the future; a time without an offset is UTC");
+        }
+        aware.min(now)
+    }
+
+    /// `Some(None)` for `none`.
+    fn deadline(&mut self, text: &str) -> Option<Option<u64>> {
+        if text.trim().eq_ignore_ascii_case("none") {
+            return Some(None);
+        }
+        let now = self.now;
+        let parse = |text: &str| time(text).or_else(|| now.checked_add(duration::seconds(text).ok()?));
+        let deadline = self.read("acknowledge_by", text, parse, TIME_FORMS)?;
+        if deadline <= now {
+            self.faults.add("acknowledge_by", "has passed already; a time without an offset is UTC");
+        }
+        Some(Some(deadline))
+    }
+
+    fn sensor(&mut self, form: &SensorForm) -> SensorReport {
+        let stated = form.geometry.get("geometry").unwrap_or(&form.geometry);
+        let geometry = Geometry::deserialize(stated).ok();
+        if geometry.is_none() && !stated.is_null() {
+            self.faults.add("sensor.geometry", "expected a GeoJSON Point, LineString or Polygon");
+        }
+        let imagery = form.imagery.iter().filter_map(|reference| self::stated(reference)).map(str::to_owned).collect();
+        SensorReport { kind: form.kind.trim().to_owned(), asset: form.asset.trim().to_owned(), geometry, imagery }
+    }
+}
+
+/// Ordered by time, which keeps the alerts of one second in order.
+pub(crate) fn new_id() -> ObjectUuid {
+    ObjectUuid(uuid::Uuid::now_v7().into_bytes())
+}
+
+pub(crate) fn default_deadline(severity: Severity, now: u64) -> Option<u64> {
+    match severity {
+        Severity::Critical => Some(now + 15 * 60),
+        Severity::High => Some(now + 3_600),
+        Severity::Medium | Severity::Low => None,
+    }
+}
+
+pub(crate) fn stated(text: &str) -> Option<&str> {
+    Some(text.trim()).filter(|text| !text.is_empty())
+}
+
+/// The distinct words of a list, whose entries may hold several separated by commas.
+pub(crate) fn words(list: &[String], spell: fn(&str) -> String) -> Vec<String> {
+    let mut seen = std::collections::BTreeSet::new();
+    let words = list.iter().flat_map(|entry| entry.split(',')).filter_map(stated).map(spell);
+    words.filter(|word| seen.insert(word.clone())).collect()
+}
+
+fn time(text: &str) -> Option<u64> {
+    let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    u64::try_from(text.parse::<Timestamp>().ok().or_else(in_utc)?.as_second()).ok()
+}

@@ -1,0 +1,190 @@
+//! The early warning of a large-scale incident for the CSIRTs network and EU-CyCLONe (Regulation 2025/38, article 7).
+//!
+//! It is an alert of its own that passes another one on. Members with those roles get it like any alert; configured addresses get it
+//! from whoever delivers notifications, who reports each delivery here.
+
+use std::sync::Arc;
+
+use cresset_hub::error::ServiceError;
+use cresset_hub::text::time;
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, SECTORS};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
+
+use crate::author::Author;
+use crate::compose::{default_deadline, new_id, stated};
+use crate::error::{AlertError, no_alert};
+use crate::forms::EarlyWarningForm;
+use crate::release::{Release, only, urgent};
+use crate::service::Alerts;
+use crate::views::{Channel, EarlyWarningDraft, Sent};
+
+/// The roster roles of the members that get early warnings.
+pub const EARLY_WARNING_ROLES: [&str; 2] = ["csirts-network", "eu-cyclone"];
+
+impl Alerts {
+    /// Sets the configured addresses that early warnings are delivered to.
+    pub fn set_early_warning_channels(&self, channels: Vec<Channel>) {
+        *self.channels.lock() = channels;
+    }
+
+    /// What the early warning for an alert would say, and who would get it. Nothing is sent.
+    pub async fn prepare_early_warning(
+        self: &Arc<Self>,
+        by: &Author,
+        alert: ObjectUuid,
+        form: EarlyWarningForm,
+    ) -> Result<EarlyWarningDraft, AlertError> {
+        if !by.may_acknowledge() {
+            by.check_sends()?;
+        }
+        let by = by.clone();
+        self.blocking(move |alerts| Ok(alerts.draft(&by, &alert, &form)?.0)).await
+    }
+
+    /// Sends the early warning for an alert.
+    pub async fn send_early_warning(
+        self: &Arc<Self>,
+        by: &Author,
+        alert: ObjectUuid,
+        form: EarlyWarningForm,
+    ) -> Result<Sent, AlertError> {
+        by.check_sends()?;
+        let by = by.clone();
+        self.blocking(move |alerts| {
+            let _writing = alerts.writing.lock();
+            let (draft, release) = alerts.draft(&by, &alert, &form)?;
+            if let Some(obstacle) = draft.obstacle {
+                return Err(ServiceError::usage(format!("nothing was sent: {obstacle}")).into());
+            }
+            Ok(Sent { warnings: draft.withheld, ..alerts.release(&by, release)? })
+        })
+        .await
+    }
+
+    fn draft(
+        &self,
+        by: &Author,
+        id: &ObjectUuid,
+        form: &EarlyWarningForm,
+    ) -> Result<(EarlyWarningDraft, Release), AlertError> {
+        let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert)?;
+        let source = Alert::from_view(opened.view()).ok_or_else(no_alert)?;
+        let floor = opened.view().units().first().ok_or_else(no_alert)?.marking.clone();
+        let (now, members) = (self.now(), self.members());
+        let mut warning = Alert {
+            id: new_id().hyphenated(),
+            version: 1,
+            kind: AlertKind::EarlyWarning,
+            cleared: false,
+            title: stated(&form.title).unwrap_or(&source.title).to_owned(),
+            description: stated(&form.description).unwrap_or(&source.description).to_owned(),
+            note: form.note.trim().to_owned(),
+            aware_at: source.aware_at.or(Some(opened.handle().stored.0)),
+            acknowledge_by: default_deadline(source.severity, now).filter(|_| !members.is_empty()),
+            warns_of: Some(source.id.clone()),
+            ..source.clone()
+        };
+        // This hub sends only what its own release knows, and what policy has left whole.
+        warning.sectors.retain(|sector| SECTORS.contains(&sector.as_str()));
+        warning.sensor.take_if(|sensor| sensor.geometry.is_none() || sensor.kind.is_empty());
+        warning.faults().into_result()?;
+        let plan = |warning: &Alert| self.plan(warning, Some(&floor), urgent(ALERT_MEDIA_TYPE, only(members.clone())));
+        // A configured address gets the object as it is stored here, so what no hub may get must not be in it.
+        let mut withheld = Vec::new();
+        for field in identifying_fields(&plan(&warning)?) {
+            if remove(&mut warning, &field) {
+                withheld.push(format!("`{field}` is left out: it may identify a victim or a person"));
+            }
+        }
+        let release = plan(&warning)?;
+        withheld.extend(self.withheld(&release));
+        let channels = self.open_channels(warning.tlp, &mut withheld);
+        let hubs = self.names_of(release.recipients());
+        let obstacle = if let Some(field) = identifying_fields(&release).first() {
+            Some(format!("`{field}` may identify a victim or a person; word it differently"))
+        } else if is_limited(&floor) {
+            Some("the alert is limited to certain countries, hubs or groups, so it cannot be passed on".to_owned())
+        } else if let Some(obstacle) = self.obstacle(id, &source, self.is_own(opened.handle()))? {
+            Some(obstacle)
+        } else if hubs.is_empty() && channels.is_empty() {
+            let roles = EARLY_WARNING_ROLES.join(" or ");
+            Some(format!(
+                "nobody can get it; it needs a member with the roster role {roles}, or a channel for `early-warning` whose ceiling allows {}",
+                warning.tlp
+            ))
+        } else {
+            None
+        };
+        let elapsed_s = now.saturating_sub(warning.aware_at.unwrap_or(now));
+        Ok((EarlyWarningDraft { warning, elapsed_s, hubs, channels, withheld, obstacle }, release))
+    }
+
+    fn obstacle(&self, id: &ObjectUuid, source: &Alert, is_own: bool) -> Result<Option<String>, ServiceError> {
+        let sent = self.refreshed()?.warnings_of(id).find(|row| self.is_own(&row.handle) && !row.cleared).cloned();
+        Ok(if source.warns_of.is_some() {
+            Some("this is an early warning already".to_owned())
+        } else if source.cleared {
+            Some("the alert has its all-clear".to_owned())
+        } else if let Some(sent) = sent {
+            let (id, at) = (sent.id().hyphenated(), time(sent.handle.stored.0));
+            Some(format!("early warning {id} was sent at {at}; update that one"))
+        } else if !is_own && source.tlp > Tlp::Green {
+            Some(format!(
+                "another hub's {} alert must not be passed on; ask that hub to send the early warning",
+                source.tlp
+            ))
+        } else {
+            self.publisher.check_ready().err()
+        })
+    }
+
+    fn members(&self) -> Vec<HubId> {
+        let snapshot = self.hub.membership();
+        let others = snapshot.active().into_iter().filter(|hub| hub.id != self.hub.id());
+        others
+            .filter(|hub| EARLY_WARNING_ROLES.iter().any(|role| hub.roles.contains(*role)))
+            .map(|hub| hub.id)
+            .collect()
+    }
+
+    fn open_channels(&self, tlp: Tlp, withheld: &mut Vec<String>) -> Vec<String> {
+        let mut open = Vec::new();
+        for Channel { name, ceiling } in self.channels.lock().iter() {
+            if tlp == Tlp::Red {
+                withheld.push(format!("channel `{name}` gets no content: TLP:RED goes to members only"));
+            } else if tlp > *ceiling {
+                withheld.push(format!("channel `{name}` gets no content: its ceiling is {ceiling}"));
+            } else {
+                open.push(name.clone());
+            }
+        }
+        open
+    }
+}
+
+/// The fields in which the detectors found somebody else than an attacker.
+pub(crate) fn identifying_fields(release: &Release) -> Vec<String> {
+    let units = release.planned.plan.units.iter();
+    let found = units.filter(|unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker));
+    found.map(|unit| unit.type_name.to_string()).collect()
+}
+
+/// Empties a field that the author did not write and the warning can do without.
+fn remove(warning: &mut Alert, field: &str) -> bool {
+    match (field, &mut warning.sensor) {
+        ("description", _) => warning.description.clear(),
+        ("asset", Some(sensor)) => sensor.asset.clear(),
+        ("imagery", Some(sensor)) => sensor.imagery.clear(),
+        _ => return false,
+    }
+    true
+}
+
+fn is_limited(marking: &Marking) -> bool {
+    marking.groups.is_some()
+        || marking.releasable_to.is_some()
+        || marking.releasable_to_hubs.is_some()
+        || !marking.not_releasable_to.is_empty()
+        || !marking.not_releasable_to_hubs.is_empty()
+}

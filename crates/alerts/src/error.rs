@@ -1,0 +1,42 @@
+//! Why nothing was sent.
+
+use cresset_gateway::HttpError;
+use cresset_hub::error::ServiceError;
+use cresset_interop::alert::Invalid;
+
+/// A request that was not carried out.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AlertError {
+    /// Faults of the form, by field.
+    #[error(transparent)]
+    Invalid(#[from] Invalid),
+    /// The account lacks the right.
+    #[error("{0}")]
+    Forbidden(&'static str),
+    /// Anything else. A hidden object is reported like an absent one.
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+}
+
+impl From<AlertError> for ServiceError {
+    fn from(error: AlertError) -> Self {
+        match error {
+            AlertError::Service(error) => error,
+            error => Self::usage(error.to_string()),
+        }
+    }
+}
+
+impl From<AlertError> for HttpError {
+    fn from(error: AlertError) -> Self {
+        match error {
+            AlertError::Invalid(faults) => Self::bad_request(faults.to_string()),
+            AlertError::Forbidden(reason) => Self::forbidden(reason),
+            AlertError::Service(error) => error.into(),
+        }
+    }
+}
+
+pub(crate) fn no_alert() -> ServiceError {
+    ServiceError::not_found_text("there is no such alert").hint("`cresset alert list` lists them")
+}

@@ -1,0 +1,141 @@
+//! What is known of every alert and message without opening it. It holds no text, and nothing of it is served without asking a reader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cresset_hub::access::ObjectHandle;
+use cresset_interop::alert::MessageKind;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::Tlp;
+
+/// The current version of an alert.
+pub(crate) struct AlertRow {
+    pub(crate) handle: ObjectHandle,
+    /// The strictest of its units.
+    pub(crate) tlp: Tlp,
+    pub(crate) exercise: bool,
+    pub(crate) cleared: bool,
+    pub(crate) aware_at: Option<u64>,
+    pub(crate) acknowledge_by: Option<u64>,
+    pub(crate) warns_of: Option<ObjectUuid>,
+    /// A sensor may report every minute, and every hub would answer each report.
+    pub(crate) wants_receipt: bool,
+    /// Of an own alert.
+    pub(crate) recipients: BTreeSet<HubId>,
+}
+
+/// A message.
+pub(crate) struct MessageRow {
+    pub(crate) handle: ObjectHandle,
+    pub(crate) tlp: Tlp,
+    pub(crate) kind: MessageKind,
+    pub(crate) about: Option<ObjectUuid>,
+    pub(crate) about_version: Option<u64>,
+    pub(crate) deadline: Option<u64>,
+    /// As stated, but no later than it was stored here.
+    pub(crate) at: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Index {
+    pub(crate) alerts: BTreeMap<ObjectUuid, Arc<AlertRow>>,
+    pub(crate) messages: BTreeMap<ObjectUuid, Arc<MessageRow>>,
+    /// An object, and a message or early warning about it.
+    references: BTreeSet<(ObjectUuid, ObjectUuid)>,
+    /// The position in the change feed, and the rules that were in force; `None` before the first scan.
+    pub(crate) position: Option<(String, Vec<Vec<u8>>)>,
+    /// Counts the changes.
+    pub(crate) generation: u64,
+    /// Alerts with steps that may be missing in the log.
+    pub(crate) unlogged: BTreeSet<ObjectUuid>,
+    /// Alerts that may need this hub's receipt.
+    pub(crate) unreceipted: BTreeSet<ObjectUuid>,
+}
+
+impl AlertRow {
+    pub(crate) fn id(&self) -> ObjectUuid {
+        self.handle.object.uuid
+    }
+
+    pub(crate) fn is_past_deadline(&self, now: u64) -> bool {
+        !self.cleared && self.acknowledge_by.is_some_and(|deadline| deadline <= now)
+    }
+}
+
+impl MessageRow {
+    pub(crate) fn is_receipt(&self) -> bool {
+        matches!(self.kind, MessageKind::Receipt | MessageKind::Acknowledgement)
+    }
+}
+
+impl Index {
+    pub(crate) fn add_alert(&mut self, row: AlertRow) {
+        let id = row.id();
+        self.references.extend(row.warns_of.map(|alert| (alert, id)));
+        self.unlogged.insert(id);
+        self.unreceipted.extend(row.wants_receipt.then_some(id));
+        self.alerts.insert(id, Arc::new(row));
+        self.generation += 1;
+    }
+
+    pub(crate) fn add_message(&mut self, row: MessageRow) {
+        let id = row.handle.object.uuid;
+        self.references.extend(row.about.map(|about| (about, id)));
+        self.unlogged.extend(row.about.filter(|_| row.kind == MessageKind::Acknowledgement));
+        self.messages.insert(id, Arc::new(row));
+        self.generation += 1;
+    }
+
+    pub(crate) fn remove(&mut self, id: &ObjectUuid) {
+        let warns_of = self.alerts.remove(id).map(|row| row.warns_of);
+        if let Some(about) = warns_of.or(self.messages.remove(id).map(|row| row.about)) {
+            about.map(|about| self.references.remove(&(about, *id)));
+            self.generation += 1;
+        }
+    }
+
+    /// Whether it has this version.
+    pub(crate) fn has(&self, handle: &ObjectHandle) -> bool {
+        let id = &handle.object.uuid;
+        let known = self.alerts.get(id).map(|row| &row.handle).or(self.messages.get(id).map(|row| &row.handle));
+        known.is_some_and(|known| known.object == handle.object)
+    }
+
+    pub(crate) fn messages_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<MessageRow>> + use<'_> {
+        self.referring_to(*id).filter_map(|id| self.messages.get(id))
+    }
+
+    pub(crate) fn warnings_of(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<AlertRow>> {
+        self.referring_to(*id).filter_map(|id| self.alerts.get(id))
+    }
+
+    /// When a hub first said that it has an alert.
+    pub(crate) fn received(&self, alert: &AlertRow, hub: &HubId) -> Option<u64> {
+        let said = self.messages_about(&alert.id()).filter(|row| row.handle.origin == *hub && row.is_receipt());
+        said.map(|row| row.at).min()
+    }
+
+    /// A hub's first acknowledgement that answers the deadline in force.
+    pub(crate) fn acknowledgement(&self, alert: &AlertRow, hub: &HubId) -> Option<&Arc<MessageRow>> {
+        let counts = |row: &&Arc<MessageRow>| {
+            row.handle.origin == *hub
+                && row.kind == MessageKind::Acknowledgement
+                && (alert.acknowledge_by.is_none() || row.deadline == alert.acknowledge_by)
+        };
+        self.messages_about(&alert.id()).filter(counts).min_by_key(|row| row.at)
+    }
+
+    /// The first deadline after a time.
+    pub(crate) fn next_deadline(&self, now: u64) -> Option<u64> {
+        self.alerts
+            .values()
+            .filter(|row| !row.cleared)
+            .filter_map(|row| row.acknowledge_by)
+            .filter(|at| *at > now)
+            .min()
+    }
+
+    fn referring_to(&self, id: ObjectUuid) -> impl Iterator<Item = &ObjectUuid> {
+        self.references.range((id, ObjectUuid([0; 16]))..=(id, ObjectUuid([u8::MAX; 16]))).map(|(_, child)| child)
+    }
+}

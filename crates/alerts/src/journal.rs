@@ -1,0 +1,90 @@
+//! Writes the steps in the life of each alert to the log, where the auditor finds the times.
+//!
+//! Steps are derived from stored objects, so one that a crash interrupted is logged after the restart.
+
+use cresset_hub::access::ObjectHandle;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::log::alert::{AlertShare, AlertStep};
+use cresset_protocol::log::kinds::KindTag;
+use cresset_protocol::suite::Suite;
+
+use crate::error::no_alert;
+use crate::index::{AlertRow, Index};
+use crate::service::Alerts;
+use crate::views::Delivery;
+
+/// Characters of a channel's name that are logged.
+const CHANNEL_CHARS_MAX: usize = 100;
+/// Deliveries of one early warning that are listed.
+const DELIVERIES_MAX: usize = 1_000;
+
+impl Alerts {
+    /// Logs that a configured address has accepted an own early warning. Doing it again changes nothing. It blocks.
+    pub fn record_delivery(&self, warning: &ObjectUuid, channel: &str) -> Result<(), ServiceError> {
+        let row = self.row(warning)?.filter(|row| self.is_own(&row.handle)).ok_or_else(no_alert)?;
+        let name = format!("{warning}/{channel}");
+        if self.deliveries.get(&name)?.is_none() {
+            let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());
+            self.publisher.log.log_alert_steps(&[AlertShare { channel, ..share(&row, AlertStep::Delivered) }])?;
+            self.deliveries.set(&name, &self.now().to_be_bytes())?;
+            self.changed.send_replace(());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn deliveries_of(&self, warning: &ObjectUuid) -> Result<Vec<Delivery>, ServiceError> {
+        let rows = self.deliveries.range(&format!("{warning}/"), "", DELIVERIES_MAX)?;
+        let delivery =
+            |(channel, at): (String, Vec<u8>)| Some(Delivery { channel, at: u64::from_be_bytes(at.try_into().ok()?) });
+        Ok(rows.into_iter().filter_map(delivery).collect())
+    }
+
+    /// Logs every step that is missing.
+    pub(crate) fn log_steps(&self) -> Result<(), ServiceError> {
+        let _logging = self.logging.lock();
+        let mut index = self.refreshed()?;
+        let ids = std::mem::take(&mut index.unlogged);
+        let rows = ids.iter().filter_map(|id| index.alerts.get(id));
+        let steps: Vec<AlertShare> = rows.flat_map(|row| self.steps(&index, row)).collect();
+        drop(index);
+        self.publisher.log.log_alert_steps(&steps).inspect_err(|_| self.index.lock().unlogged.extend(ids))
+    }
+
+    fn steps(&self, index: &Index, row: &AlertRow) -> Vec<AlertShare> {
+        let (log, version) = (self.publisher.log.id, row.handle.object.version);
+        // An earlier generation of the log has the steps of its time; logging them now would give them today's.
+        let is_of_earlier_log = |object: &ObjectHandle| self.is_own(object) && object.object.log != log;
+        if is_of_earlier_log(&row.handle) {
+            return Vec::new();
+        }
+        let step = match version.0 {
+            _ if row.cleared => AlertStep::Cleared,
+            1 => AlertStep::Sent,
+            _ => AlertStep::Updated,
+        };
+        let mut steps = Vec::from_iter(self.is_own(&row.handle).then(|| share(row, step)));
+        for hub in self.acknowledgers(row) {
+            if let Some(message) = index.acknowledgement(row, &hub).filter(|it| !is_of_earlier_log(&it.handle)) {
+                let version = message.about_version.map_or(version, |stated| version.min(ObjectVersion(stated)));
+                steps.push(AlertShare { hub: Some(hub), version, ..share(row, AlertStep::Acknowledged) });
+            }
+        }
+        steps
+    }
+}
+
+fn share(row: &AlertRow, step: AlertStep) -> AlertShare {
+    AlertShare {
+        kind: KindTag,
+        suite: Suite::Hybrid2026,
+        alert: row.warns_of.unwrap_or(row.id()),
+        warning: row.warns_of.map(|_| row.id()),
+        version: row.handle.object.version,
+        step,
+        aware: row.aware_at.map(UnixSeconds),
+        exercise: row.exercise,
+        hub: None,
+        channel: None,
+    }
+}

@@ -1,0 +1,192 @@
+//! Requests for information, answers and false-positive reports. Each stays within the marking and the audience of its object.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishOrder;
+use cresset_interop::alert::{Invalid, MESSAGE_MEDIA_TYPE, Message, MessageKind};
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::{Marking, Tlp};
+
+use crate::author::Author;
+use crate::compose::{Composer, new_id};
+use crate::error::AlertError;
+use crate::forms::MessageForm;
+use crate::index::MessageRow;
+use crate::read::{grant, is_staff};
+use crate::release::{only, urgent};
+use crate::send::check_addressed;
+use crate::service::Alerts;
+use crate::views::{Filter, LIMIT_MAX, MessageEntry, Sent};
+
+/// Messages of one thread that are shown: the newest.
+const THREAD_MAX: usize = 1_000;
+
+/// What a message inherits from its object.
+struct Subject {
+    version: u64,
+    marking: Marking,
+    tlp: Tlp,
+    audience: BTreeSet<HubId>,
+}
+
+impl Alerts {
+    /// Requests, answers and false-positive reports, newest first. Only the own organisation sees any.
+    pub fn messages(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Vec<MessageEntry>, ServiceError> {
+        let index = self.refreshed()?;
+        let is_open = |row: &MessageRow| {
+            let is_own_answer = |row: &Arc<MessageRow>| row.kind == MessageKind::Answer && self.is_own(&row.handle);
+            row.kind == MessageKind::Request
+                && !self.is_own(&row.handle)
+                && !index.messages_about(&row.handle.object.uuid).any(is_own_answer)
+        };
+        let fits = |row: &&Arc<MessageRow>| {
+            !row.is_receipt() && filter.since <= Some(row.handle.stored.0) && (!filter.open || is_open(row))
+        };
+        let rows = index.messages.values().filter(fits).cloned().collect();
+        drop(index);
+        self.newest(reader, rows, filter.limit.min(LIMIT_MAX), Tlp::AmberStrict)
+    }
+
+    /// The messages about an object with the answers to them, oldest first; of a message, itself too. Reading TLP:RED is logged.
+    pub fn thread(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<MessageEntry>, ServiceError> {
+        let index = self.refreshed()?;
+        let direct = index.messages_about(about).filter(|row| !row.is_receipt());
+        let replies = direct.flat_map(|row| std::iter::once(row).chain(index.messages_about(&row.handle.object.uuid)));
+        let rows = replies.chain(index.messages.get(about)).filter(|row| !row.is_receipt()).cloned().collect();
+        drop(index);
+        let mut entries = self.newest(reader, rows, THREAD_MAX, Tlp::Red)?;
+        entries.reverse();
+        Ok(entries)
+    }
+
+    /// Sends a request, an answer or a false-positive report.
+    ///
+    /// About another hub's object it goes to that hub, which alone knows who else has the object. About an own object it goes to the
+    /// hubs that were given it.
+    pub async fn send_message(self: &Arc<Self>, by: &Author, form: MessageForm) -> Result<Sent, AlertError> {
+        by.check_sends()?;
+        let by = by.clone();
+        self.blocking(move |alerts| alerts.send_form(&by, &form)).await
+    }
+
+    /// The newest of some messages, with their content up to a label.
+    fn newest(
+        &self,
+        reader: &Reader<'_>,
+        mut rows: Vec<Arc<MessageRow>>,
+        limit: usize,
+        opens: Tlp,
+    ) -> Result<Vec<MessageEntry>, ServiceError> {
+        rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.handle.object.uuid)));
+        rows.dedup_by_key(|row| row.handle.object.uuid);
+        let entry = |row: &Arc<MessageRow>| -> Result<Option<MessageEntry>, ServiceError> {
+            let Some(grant) = grant(reader, &row.handle)? else { return Ok(None) };
+            let opened = if row.tlp <= opens { reader.open(&row.handle)? } else { None };
+            Ok(Some(MessageEntry {
+                id: row.handle.object.uuid.hyphenated(),
+                kind: row.kind,
+                from: self.sender(&row.handle, &grant),
+                own: self.is_own(&row.handle),
+                tlp: row.tlp,
+                stored: row.handle.stored.0,
+                about: row.about.map(|about| about.hyphenated()),
+                message: opened.and_then(|opened| Message::from_view(opened.view())),
+            }))
+        };
+        rows.iter().filter(|_| is_staff(reader)).filter_map(|row| entry(row).transpose()).take(limit).collect()
+    }
+
+    fn send_form(&self, by: &Author, form: &MessageForm) -> Result<Sent, AlertError> {
+        let mut composer = Composer::new(self.now());
+        let is_written = |kind: &MessageKind| !matches!(kind, MessageKind::Receipt | MessageKind::Acknowledgement);
+        let parse = |name: &str| MessageKind::from_name(name).filter(is_written);
+        let kind = composer.read("kind", &form.kind, parse, "expected request, answer or false-positive");
+        let (about, unit) = (composer.uuid("about", &form.about), composer.uuid("unit", &form.unit));
+        let label = composer.label(&form.label);
+        let mut message = Message {
+            id: new_id().hyphenated(),
+            kind: composer.required("kind", kind).unwrap_or(MessageKind::Request),
+            tlp: label.unwrap_or(Tlp::Clear),
+            exercise: false,
+            at: self.now(),
+            about: about.map(|about| about.hyphenated()),
+            about_version: None,
+            deadline: None,
+            unit: unit.map(|unit| unit.hyphenated()),
+            text: form.text.trim().to_owned(),
+        };
+        composer.add(message.faults());
+        let mut addressing = self.address(&form.to, &[], &mut composer.faults);
+        if about.is_none() && composer.faults.reason("about").is_none() {
+            composer.required("label", label);
+            check_addressed(message.tlp, &addressing, &mut composer.faults);
+        }
+        composer.faults.into_result()?;
+        let subject = about.map(|about| self.subject(by, message.kind, &about, unit.as_ref())).transpose()?;
+        if let Some(Subject { version, marking, tlp, audience }) = &subject {
+            if label.is_some_and(|label| label < *tlp) {
+                return Err(Invalid::of("label", format!("is weaker than the object's {tlp}")).into());
+            }
+            if !addressing.to.is_subset(audience) {
+                let hubs: Vec<String> = self.names_of(audience).into_iter().map(|hub| hub.country).collect();
+                return Err(Invalid::of(
+                    "to",
+                    format!("a message about this object may go to {} only", hubs.join(", ")),
+                )
+                .into());
+            }
+            addressing = only(if addressing.only { addressing.to } else { audience.clone() });
+            (message.tlp, message.exercise, message.about_version) =
+                (message.tlp.max(*tlp), marking.exercise, Some(*version));
+        }
+        let order = PublishOrder { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, addressing) };
+        let release = self.plan(&message, subject.as_ref().map(|subject| &subject.marking), order)?;
+        self.check_reaches(&release)?;
+        // Without its text a message says nothing, so the author has to write it again.
+        if release.planned.plan.hubs.iter().any(|hub| hub.view.is_some() && !hub.held.is_empty()) {
+            return Err(Invalid::of("text", self.withheld(&release).join("; ")).into());
+        }
+        Ok(self.release(by, release)?)
+    }
+
+    fn subject(
+        &self,
+        by: &Author,
+        kind: MessageKind,
+        id: &ObjectUuid,
+        unit: Option<&ObjectUuid>,
+    ) -> Result<Subject, AlertError> {
+        let unknown = || Invalid::of("about", "there is no such object");
+        let opened = self.reader(by).get(id).map_err(ServiceError::from)?.ok_or_else(unknown)?;
+        let (handle, units) = (opened.handle(), opened.view().units());
+        let is_request = Message::from_view(opened.view()).is_some_and(|it| it.kind == MessageKind::Request);
+        if kind == MessageKind::Answer && !is_request {
+            return Err(Invalid::of("about", "must be a request for information").into());
+        }
+        let mut marking = units.first().ok_or_else(unknown)?.marking.clone();
+        if unit.is_some() {
+            let found = units.iter().find(|known| known.uuid.as_ref() == unit);
+            marking = marking.merge(&found.ok_or_else(|| Invalid::of("unit", "is not in this object"))?.marking);
+        }
+        let mut holders = if self.is_own(handle) {
+            self.publisher.holders(id, unit)?
+        } else {
+            [(handle.origin, units.markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max))].into()
+        };
+        let snapshot = self.hub.membership();
+        holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
+        // The text may quote any part of the object, unless it is about one unit.
+        let strictest = holders.values().copied().max().filter(|_| unit.is_none());
+        let audience: BTreeSet<HubId> =
+            holders.into_iter().filter(|(_, tlp)| strictest <= Some(*tlp)).map(|(hub, _)| hub).collect();
+        if audience.is_empty() {
+            return Err(Invalid::of("about", "no other hub has this object").into());
+        }
+        let tlp = marking.tlp.max(strictest.unwrap_or(Tlp::Clear));
+        Ok(Subject { version: handle.object.version.0, marking, tlp, audience })
+    }
+}

@@ -1,0 +1,158 @@
+//! Lists and shows alerts. The index selects; the caller's reader decides.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use cresset_hub::access::{Grant, Memo, ObjectHandle, Reader};
+use cresset_hub::error::ServiceError;
+use cresset_interop::alert::Alert;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::membership::contacts::Contact;
+use cresset_protocol::object::marking::Tlp;
+
+use crate::index::{AlertRow, Index};
+use crate::service::Alerts;
+use crate::views::{AlertDetail, AlertEntry, DutyContact, Escalation, Filter, HubName, LIMIT_MAX, Receipt};
+
+/// The visible part of an alert, cached with its object.
+struct Content(Alert);
+
+impl Memo for Content {
+    fn bytes(&self) -> usize {
+        serde_json::to_vec(&self.0).map_or(0, |text| 2 * text.len())
+    }
+}
+
+impl Alerts {
+    /// The alerts that the reader sees, newest first.
+    pub fn list(&self, reader: &Reader<'_>, filter: &Filter) -> Result<Vec<AlertEntry>, ServiceError> {
+        let fits = |row: &&Arc<AlertRow>| !(filter.open && row.cleared) && filter.since <= Some(row.handle.stored.0);
+        let mut rows: Vec<Arc<AlertRow>> = self.refreshed()?.alerts.values().filter(fits).cloned().collect();
+        rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.id())));
+        let entries = rows.iter().filter_map(|row| self.entry_of(reader, row).transpose());
+        entries.take(filter.limit.min(LIMIT_MAX)).collect()
+    }
+
+    /// One alert as a list has it; `None` if it is absent or hidden.
+    pub fn entry(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertEntry>, ServiceError> {
+        self.row(id)?.map_or(Ok(None), |row| self.entry_of(reader, &row))
+    }
+
+    /// One alert with its content, receipts, early warnings and messages. Reading TLP:RED is logged.
+    pub fn show(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertDetail>, ServiceError> {
+        let Some(row) = self.row(id)? else { return Ok(None) };
+        let Some(mut entry) = self.entry_of(reader, &row)? else { return Ok(None) };
+        if entry.alert.is_none() {
+            entry.alert = reader.open(&row.handle)?.and_then(|opened| Alert::from_view(opened.view()));
+        }
+        let mut warnings: Vec<Arc<AlertRow>> = self.index.lock().warnings_of(id).cloned().collect();
+        warnings.sort_unstable_by_key(|row| (row.handle.stored, row.id()));
+        let early_warnings = warnings.iter().filter_map(|row| self.entry_of(reader, row).transpose());
+        let is_sender = entry.own && is_staff(reader);
+        Ok(Some(AlertDetail {
+            receipts: if is_sender { self.receipts(reader, &row)? } else { Vec::new() },
+            early_warnings: early_warnings.collect::<Result<_, _>>()?,
+            deliveries: if is_sender { self.deliveries_of(id)? } else { Vec::new() },
+            messages: self.thread(reader, id)?,
+            entry,
+        }))
+    }
+
+    /// The open alerts that were not acknowledged in time, by deadline. Only the own organisation sees any.
+    pub fn escalations(&self, reader: &Reader<'_>) -> Result<Vec<Escalation>, ServiceError> {
+        let index = self.refreshed()?;
+        let mut rows: Vec<_> = index.alerts.values().filter(|row| self.is_overdue(&index, row)).cloned().collect();
+        drop(index);
+        rows.sort_unstable_by_key(|row| (row.acknowledge_by, row.id()));
+        let mut escalations = Vec::new();
+        for row in rows {
+            if let Some(entry) = self.entry_of(reader, &row)?.filter(|entry| entry.overdue) {
+                let missing = self.receipts(reader, &row)?.into_iter().filter(|receipt| receipt.overdue).collect();
+                escalations.push(Escalation { entry, missing });
+            }
+        }
+        Ok(escalations)
+    }
+
+    pub(crate) fn row(&self, id: &ObjectUuid) -> Result<Option<Arc<AlertRow>>, ServiceError> {
+        Ok(self.refreshed()?.alerts.get(id).cloned())
+    }
+
+    pub(crate) fn entry_of(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Option<AlertEntry>, ServiceError> {
+        let Some(grant) = grant(reader, &row.handle)? else { return Ok(None) };
+        let alert = match row.tlp {
+            Tlp::Red => None,
+            _ => reader.derive(&row.handle, |opened| Alert::from_view(opened.view()).map(Content))?,
+        };
+        let (index, own) = (self.index.lock(), self.is_own(&row.handle));
+        let acknowledgement = index.acknowledgement(row, &self.hub.id()).filter(|_| is_staff(reader));
+        Ok(Some(AlertEntry {
+            id: row.id().hyphenated(),
+            version: row.handle.object.version.0,
+            from: self.sender(&row.handle, &grant),
+            own,
+            tlp: alert.as_ref().map_or(row.tlp, |content| content.0.tlp),
+            exercise: row.exercise,
+            early_warning: row.warns_of.is_some(),
+            cleared: row.cleared,
+            stored: row.handle.stored.0,
+            acknowledge_by: row.acknowledge_by,
+            acknowledged: acknowledgement.map(|message| message.at),
+            overdue: is_staff(reader) && self.is_overdue(&index, row),
+            alert: alert.map(|content| content.0.clone()),
+        }))
+    }
+
+    pub(crate) fn sender(&self, handle: &ObjectHandle, grant: &Grant) -> HubName {
+        if grant.is_anonymous() { HubName::default() } else { self.name_of(&handle.origin) }
+    }
+
+    /// The hubs whose acknowledgements this hub learns of.
+    pub(crate) fn acknowledgers(&self, row: &AlertRow) -> Vec<HubId> {
+        if self.is_own(&row.handle) { row.recipients.iter().copied().collect() } else { vec![self.hub.id()] }
+    }
+
+    fn is_overdue(&self, index: &Index, row: &AlertRow) -> bool {
+        row.is_past_deadline(self.now()) && self.acknowledgers(row).iter().any(|hub| self.is_late(index, row, hub))
+    }
+
+    /// A hub that has left or is blocked cannot answer any more.
+    fn is_late(&self, index: &Index, row: &AlertRow, hub: &HubId) -> bool {
+        row.is_past_deadline(self.now())
+            && index.acknowledgement(row, hub).is_none()
+            && (*hub == self.hub.id() || self.hub.membership().may_receive(hub))
+    }
+
+    fn receipts(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Vec<Receipt>, ServiceError> {
+        let (contacts, index) = (reader.duty_contacts()?, self.index.lock());
+        let receipt = |hub: &HubId| {
+            let overdue = self.is_late(&index, row, hub);
+            Receipt {
+                hub: self.name_of(hub),
+                received: if *hub == self.hub.id() { Some(row.handle.stored.0) } else { index.received(row, hub) },
+                acknowledged: index.acknowledgement(row, hub).map(|message| message.at),
+                overdue,
+                contacts: contacts.get(hub).filter(|_| overdue).into_iter().flatten().map(duty_contact).collect(),
+            }
+        };
+        let mut receipts: Vec<Receipt> = self.acknowledgers(row).iter().map(receipt).collect();
+        receipts.sort_by(|a, b| a.hub.cmp(&b.hub));
+        Ok(receipts)
+    }
+}
+
+/// `None` if the version is hidden, or no longer the current one.
+pub(crate) fn grant(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<Grant>, ServiceError> {
+    let current = reader.current(&handle.object.uuid)?.filter(|current| current.object == handle.object);
+    Ok(current.map(|current| reader.visibility(&current)).transpose()?.and_then(|visibility| visibility.grant()))
+}
+
+/// How hubs deal with each other is not for their constituents.
+pub(crate) fn is_staff(reader: &Reader<'_>) -> bool {
+    reader.principal().client.kind.is_own()
+}
+
+fn duty_contact(contact: &Contact) -> DutyContact {
+    let Contact { role, name, phones, emails, hours, .. } = contact.clone();
+    DutyContact { role, name, phones, emails, hours }
+}

@@ -1,0 +1,129 @@
+//! Addresses, plans and releases one document, and says what policy held back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::access::Action;
+use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishOrder;
+use cresset_hub::publish::Planned;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_interop::alert::Invalid;
+use cresset_policy::Addressing;
+use cresset_policy::plan::{HeldUnit, HubPlan};
+use cresset_protocol::ids::HubId;
+use cresset_protocol::object::marking::Marking;
+use serde::Serialize;
+
+use crate::author::Author;
+use crate::compose::words;
+use crate::service::Alerts;
+use crate::views::Sent;
+
+/// A document with its plan.
+pub(crate) struct Release {
+    pub(crate) planned: Planned,
+    order: PublishOrder,
+}
+
+/// An order for the urgent lane, in which no contribution tier withholds anything.
+pub(crate) fn urgent(media_type: &str, addressing: Addressing) -> PublishOrder {
+    PublishOrder { addressing, urgent: true, media_type: Some(media_type.to_owned()), ..PublishOrder::default() }
+}
+
+/// These hubs and no others.
+pub(crate) fn only(to: impl IntoIterator<Item = HubId>) -> Addressing {
+    Addressing { to: to.into_iter().collect(), only: true, ..Addressing::default() }
+}
+
+impl Alerts {
+    /// Resolves hubs and groups. With any of them, nobody else is a recipient.
+    pub(crate) fn address(&self, to: &[String], groups: &[String], faults: &mut Invalid) -> Addressing {
+        let joined = |list: &[String]| Some(words(list, str::to_owned).join(","));
+        let mut resolve = |field, query| {
+            let order = self.publisher.order(&query).map_err(|error| faults.add(field, error.message));
+            order.map(|order| order.addressing).unwrap_or_default()
+        };
+        let to = resolve("to", PublishQuery { to: joined(to), ..PublishQuery::default() }).to;
+        let groups = resolve("groups", PublishQuery { group: joined(groups), ..PublishQuery::default() }).groups;
+        if to.contains(&self.hub.id()) {
+            faults.add("to", "names this hub");
+        }
+        Addressing { only: !to.is_empty() || !groups.is_empty(), to, groups }
+    }
+
+    pub(crate) fn plan(
+        &self,
+        document: &impl Serialize,
+        floor: Option<&Marking>,
+        order: PublishOrder,
+    ) -> Result<Release, ServiceError> {
+        let document = serde_json::to_vec(document).map_err(|error| ServiceError::internal(error.to_string()))?;
+        Ok(Release { planned: self.publisher.plan_above(&document, floor, &order)?, order })
+    }
+
+    /// Refuses a release that reaches nobody.
+    pub(crate) fn check_reaches(&self, release: &Release) -> Result<(), ServiceError> {
+        if !release.planned.plan.releases_nothing() {
+            return Ok(());
+        }
+        let reasons = self.withheld(release);
+        let reason = if reasons.is_empty() { "no other hub may get it".to_owned() } else { reasons.join("; ") };
+        Err(ServiceError::usage(format!("nothing was sent: {reason}")))
+    }
+
+    /// Releases it. What no other hub may get is stored at this one.
+    pub(crate) fn release(&self, by: &Author, release: Release) -> Result<Sent, ServiceError> {
+        let (id, version) = (release.planned.plan.object, release.planned.plan.version.0);
+        let (recipients, warnings) = (self.names_of(release.recipients()), self.withheld(&release));
+        let Release { mut planned, order } = release;
+        planned.keep_at_home = true;
+        self.publisher.release_now(planned, &order)?;
+        // It is out, so the caller must not be told otherwise. The background task logs what is missing.
+        let recorded = self.reader(by).record(Action::Published, &id).map_err(ServiceError::from);
+        if let Err(error) = recorded.and(self.log_steps()) {
+            tracing::warn!(object = %id.hyphenated(), %error, "the records of an alert are incomplete for now");
+        }
+        Ok(Sent { id: id.hyphenated(), version, recipients, warnings })
+    }
+
+    /// What the intended recipients do not get, and why: one sentence for the hubs that fare alike.
+    pub(crate) fn withheld(&self, release: &Release) -> Vec<String> {
+        let (plan, addressing, snapshot) = (&release.planned.plan, &release.order.addressing, self.hub.membership());
+        let groups = addressing.groups.iter().filter_map(|group| snapshot.groups.get(group));
+        let members: BTreeSet<&HubId> = groups.flat_map(|group| &group.members).collect();
+        let is_meant = |hub: &&HubPlan| {
+            addressing.to.contains(&hub.hub)
+                || (snapshot.may_receive(&hub.hub) && (!addressing.only || members.contains(&hub.hub)))
+        };
+        let mut hubs = BTreeMap::<(String, String), Vec<String>>::new();
+        for hub in plan.hubs.iter().filter(is_meant) {
+            let held = hub.held.iter().take(if hub.view.is_some() { usize::MAX } else { 1 });
+            for unit in held {
+                let field = plan.units.get(unit.unit as usize).filter(|_| hub.view.is_some());
+                let what = field.map_or("everything".to_owned(), |field| format!("`{}`", field.type_name));
+                hubs.entry((what, reason(unit))).or_default().push(hub.country.to_string());
+            }
+        }
+        let sentence = |((what, reason), mut hubs): ((String, String), Vec<String>)| {
+            hubs.sort();
+            format!("{what} is withheld from {}: {reason}", hubs.join(", "))
+        };
+        hubs.into_iter().map(sentence).collect()
+    }
+}
+
+impl Release {
+    pub(crate) fn recipients(&self) -> impl Iterator<Item = &HubId> {
+        self.planned.plan.views.iter().flat_map(|view| &view.hubs)
+    }
+}
+
+fn reason(unit: &HeldUnit) -> String {
+    match unit.rules.first() {
+        // Its own words promise a review case, which an alert does not get.
+        Some(rule) if rule.id == "unknown-role-review" => {
+            "it may identify a person or an internal host; leave that out, or put it in a related object".to_owned()
+        }
+        rule => rule.map(|rule| rule.words.clone()).unwrap_or_default(),
+    }
+}

@@ -1,0 +1,229 @@
+//! The HTTPS routes below `/alerts` and `/messages`.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use cresset_gateway::body::read_body;
+use cresset_gateway::limits::{pad_latency, pad_search};
+use cresset_gateway::{Caller, Gateway, HttpError, read_as};
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::author::Author;
+use crate::error::{AlertError, no_alert};
+use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, form_from_json};
+use crate::service::Alerts;
+use crate::views::Filter;
+
+type Service = State<Arc<Alerts>>;
+type Reply = Result<Response, HttpError>;
+
+impl Alerts {
+    /// The description of its routes, without a running hub.
+    pub fn describe() -> OpenApi {
+        router().into_openapi()
+    }
+}
+
+impl Gateway for Alerts {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        router().with_state(self)
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(stop.run_until_cancelled_owned(self.work()).map(drop))
+    }
+}
+
+fn router() -> OpenApiRouter<Arc<Alerts>> {
+    OpenApiRouter::new()
+        .routes(routes!(list_alerts, send_alert))
+        .routes(routes!(show_alert))
+        .routes(routes!(update_alert))
+        .routes(routes!(clear_alert))
+        .routes(routes!(acknowledge_alert))
+        .routes(routes!(prepare_early_warning, send_early_warning))
+        .routes(routes!(list_messages, send_message))
+        .routes(routes!(show_thread))
+}
+
+/// The alerts, newest first; TLP:RED ones without content.
+#[utoipa::path(get, path = "/alerts", tag = "Alerts",
+    params(
+        ("open" = Option<bool>, Query, description = "Only those without an all-clear."),
+        ("since" = Option<u64>, Query, description = "Only those stored since this time, in POSIX seconds."),
+        ("limit" = Option<u64>, Query, description = "100 by default, at most 10,000.")
+    ),
+    responses((status = 200, description = "Each with its state and content.", body = Vec<Object>))
+)]
+async fn list_alerts(State(alerts): Service, caller: Caller, query: Result<Query<Filter>, QueryRejection>) -> Reply {
+    let filter = filter(query)?;
+    read(alerts, caller, move |alerts, reader| alerts.list(reader, &filter)).await
+}
+
+/// Sends an alert or a sensor report.
+///
+/// A response with status 400 has `fields`: each faulty `field` with its `reason`.
+#[utoipa::path(post, path = "/alerts", tag = "Alerts", request_body = AlertForm,
+    responses((status = 200, description = "`id`, `recipients`, and in `warnings` what policy withheld.", body = Object))
+)]
+async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply {
+    let by = Author::of(&caller);
+    write(body, |form: AlertForm| alerts.send(&by, form)).await
+}
+
+/// One alert with its receipts, early warnings and messages.
+#[utoipa::path(get, path = "/alerts/{id}", tag = "Alerts", params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 200, description = "Reading TLP:RED is logged.", body = Object))
+)]
+async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
+    let id = uuid(&id)?;
+    read(alerts, caller, move |alerts, reader| alerts.show(reader, &id)?.ok_or_else(no_alert)).await
+}
+
+/// Sends an update of an own alert.
+#[utoipa::path(post, path = "/alerts/{id}/update", tag = "Alerts", request_body = UpdateForm,
+    params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 200, description = "What was sent.", body = Object))
+)]
+async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
+    let id = uuid(&id)?;
+    let by = Author::of(&caller);
+    write(body, |form: UpdateForm| alerts.update(&by, id, form)).await
+}
+
+/// Gives the all-clear for an own alert.
+#[utoipa::path(post, path = "/alerts/{id}/clear", tag = "Alerts", request_body = ClearForm,
+    params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 200, description = "What was sent.", body = Object))
+)]
+async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
+    let id = uuid(&id)?;
+    let by = Author::of(&caller);
+    write(body, |form: ClearForm| alerts.clear(&by, id, form.note)).await
+}
+
+/// Acknowledges another hub's alert.
+#[utoipa::path(post, path = "/alerts/{id}/acknowledge", tag = "Alerts",
+    params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 200, description = "The alert as a list has it.", body = Object))
+)]
+async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
+    let started = Instant::now();
+    respond(started, alerts.acknowledge(&Author::of(&caller), uuid(&id)?).await).await
+}
+
+/// The early warning that would be sent for an alert.
+#[utoipa::path(get, path = "/alerts/{id}/early-warning", tag = "Alerts",
+    params(("id" = String, Path, description = "The UUID of the alert.")),
+    responses((status = 200, description = "The draft, its recipients, and any `obstacle`.", body = Object))
+)]
+async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
+    let (started, form) = (Instant::now(), EarlyWarningForm::default());
+    respond(started, alerts.prepare_early_warning(&Author::of(&caller), uuid(&id)?, form).await).await
+}
+
+/// Sends the early warning to the CSIRTs network and EU-CyCLONe.
+#[utoipa::path(post, path = "/alerts/{id}/early-warning", tag = "Alerts", request_body = EarlyWarningForm,
+    params(("id" = String, Path, description = "The UUID of the alert.")),
+    responses((status = 200, description = "What was sent.", body = Object))
+)]
+async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
+    let id = uuid(&id)?;
+    let by = Author::of(&caller);
+    write(body, |form: EarlyWarningForm| alerts.send_early_warning(&by, id, form)).await
+}
+
+/// Requests, answers and false-positive reports, newest first.
+#[utoipa::path(get, path = "/messages", tag = "Alerts",
+    params(
+        ("open" = Option<bool>, Query, description = "Only other hubs' requests that this hub has not answered."),
+        ("since" = Option<u64>, Query, description = "Only those stored since this time, in POSIX seconds."),
+        ("limit" = Option<u64>, Query, description = "100 by default, at most 10,000.")
+    ),
+    responses((status = 200, description = "Empty outside the own organisation.", body = Vec<Object>))
+)]
+async fn list_messages(State(alerts): Service, caller: Caller, query: Result<Query<Filter>, QueryRejection>) -> Reply {
+    let filter = filter(query)?;
+    read(alerts, caller, move |alerts, reader| alerts.messages(reader, &filter)).await
+}
+
+/// Sends a request, an answer or a false-positive report.
+#[utoipa::path(post, path = "/messages", tag = "Alerts", request_body = MessageForm,
+    responses((status = 200, description = "What was sent.", body = Object))
+)]
+async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Reply {
+    let by = Author::of(&caller);
+    write(body, |form: MessageForm| alerts.send_message(&by, form)).await
+}
+
+/// The messages about an object or request, oldest first.
+#[utoipa::path(get, path = "/messages/{id}", tag = "Alerts", params(("id" = String, Path, description = "Its UUID.")),
+    responses((status = 200, description = "Reading TLP:RED is logged.", body = Vec<Object>))
+)]
+async fn show_thread(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
+    let id = uuid(&id)?;
+    read(alerts, caller, move |alerts, reader| alerts.thread(reader, &id)).await
+}
+
+async fn read<T: Serialize + Send + 'static>(
+    alerts: Arc<Alerts>,
+    caller: Caller,
+    work: impl FnOnce(&Alerts, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
+) -> Reply {
+    let (started, access) = (Instant::now(), alerts.access.clone());
+    let found = read_as(&access, caller, Surface::Misp, move |reader| Ok(work(&alerts, reader)?)).await;
+    pad_search(started).await;
+    Ok(Json(found?).into_response())
+}
+
+async fn write<F, T, W>(body: Body, work: impl FnOnce(F) -> W) -> Reply
+where
+    F: DeserializeOwned + Default,
+    T: Serialize,
+    W: Future<Output = Result<T, AlertError>>,
+{
+    let form = form_from_json(&read_body(body, FORM_BYTES_MAX).await?);
+    let started = Instant::now();
+    let result = match form {
+        Ok(form) => work(form).await,
+        Err(faults) => Err(faults.into()),
+    };
+    respond(started, result).await
+}
+
+async fn respond<T: Serialize>(started: Instant, result: Result<T, AlertError>) -> Reply {
+    let error = match result {
+        Ok(done) => return Ok(Json(done).into_response()),
+        Err(error) => error,
+    };
+    // A hidden object must take as long as an absent one.
+    pad_latency(started).await;
+    let AlertError::Invalid(faults) = error else { return Err(error.into()) };
+    Ok((StatusCode::BAD_REQUEST, Json(json!({ "message": faults.to_string(), "fields": faults.0 }))).into_response())
+}
+
+fn filter(query: Result<Query<Filter>, QueryRejection>) -> Result<Filter, HttpError> {
+    query.map(|Query(filter)| filter).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
+}
+
+fn uuid(text: &str) -> Result<ObjectUuid, HttpError> {
+    ObjectUuid::parse_hyphenated(text).map_err(|_| HttpError::bad_request("The id in the path is not a UUID."))
+}

@@ -1,0 +1,117 @@
+//! Sends an alert, its updates and its all-clear.
+
+use std::sync::Arc;
+
+use cresset_hub::error::ServiceError;
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, Invalid};
+use cresset_policy::Addressing;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+
+use crate::author::Author;
+use crate::compose::Composer;
+use crate::early_warning::identifying_fields;
+use crate::error::{AlertError, no_alert};
+use crate::forms::{AlertForm, UpdateForm};
+use crate::release::urgent;
+use crate::service::Alerts;
+use crate::views::Sent;
+
+impl Alerts {
+    /// Sends an alert in the urgent lane.
+    pub async fn send(self: &Arc<Self>, by: &Author, form: AlertForm) -> Result<Sent, AlertError> {
+        by.check_sends()?;
+        let by = by.clone();
+        self.blocking(move |alerts| alerts.send_first(&by, &form)).await
+    }
+
+    /// Sends the next version of an own alert, addressed as the one before.
+    pub async fn update(self: &Arc<Self>, by: &Author, id: ObjectUuid, form: UpdateForm) -> Result<Sent, AlertError> {
+        by.check_sends()?;
+        let by = by.clone();
+        let next = move |composer: &mut Composer, before: Alert| {
+            let alert = composer.update(before.clone(), &form);
+            if alert.note.is_empty() && alert == (Alert { version: alert.version, note: String::new(), ..before }) {
+                composer.faults.add("note", "is required if nothing else changes");
+            }
+            alert
+        };
+        self.blocking(move |alerts| alerts.send_next(&by, &id, next)).await
+    }
+
+    /// Gives the all-clear for an own alert.
+    pub async fn clear(self: &Arc<Self>, by: &Author, id: ObjectUuid, note: String) -> Result<Sent, AlertError> {
+        by.check_sends()?;
+        let (by, form) = (by.clone(), UpdateForm { note, ..UpdateForm::default() });
+        let next = move |composer: &mut Composer, before| Alert { cleared: true, ..composer.update(before, &form) };
+        self.blocking(move |alerts| alerts.send_next(&by, &id, next)).await
+    }
+
+    fn send_first(&self, by: &Author, form: &AlertForm) -> Result<Sent, AlertError> {
+        let mut composer = Composer::new(self.now());
+        let alert = composer.alert(form);
+        let addressing = self.address(&form.to, &form.groups, &mut composer.faults);
+        if composer.faults.reason("label").is_none() {
+            check_addressed(alert.tlp, &addressing, &mut composer.faults);
+        }
+        let chosen = composer.uuid("id", &form.id);
+        composer.faults.into_result()?;
+        let _writing = chosen.is_some().then(|| self.writing.lock());
+        if let Some(id) = chosen
+            && !self.publisher.known_versions(&id).map_err(ServiceError::from)?.is_empty()
+        {
+            return self.sent_before(by, &id);
+        }
+        let release = self.plan(&alert, None, urgent(ALERT_MEDIA_TYPE, addressing))?;
+        self.check_reaches(&release)?;
+        Ok(self.release(by, release)?)
+    }
+
+    fn sent_before(&self, by: &Author, id: &ObjectUuid) -> Result<Sent, AlertError> {
+        let taken = || Invalid::of("id", "belongs to another object");
+        let row = self.row(id)?.filter(|row| self.is_own(&row.handle)).ok_or_else(taken)?;
+        let entry = self.entry_of(&self.reader(by), &row)?.ok_or_else(taken)?;
+        let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
+        Ok(Sent { id: entry.id, version: entry.version, recipients: self.names_of(&row.recipients), warnings })
+    }
+
+    fn send_next(
+        &self,
+        by: &Author,
+        id: &ObjectUuid,
+        next: impl FnOnce(&mut Composer, Alert) -> Alert,
+    ) -> Result<Sent, AlertError> {
+        let _writing = self.writing.lock();
+        let entry = self.entry(&self.reader(by), id)?.ok_or_else(no_alert)?;
+        if !entry.own {
+            let error = ServiceError::usage("only the hub that sent an alert updates or clears it");
+            return Err(error.hint("`cresset alert ask` writes to that hub").into());
+        }
+        if entry.cleared {
+            return Err(ServiceError::usage("this alert has its all-clear already").hint("send a new alert").into());
+        }
+        let view = self.publisher.local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
+        let before = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert)?;
+        let floor = view.as_ref().and_then(|view| Some(view.units().first()?.marking.clone()));
+        let mut composer = Composer::new(self.now());
+        let alert = next(&mut composer, before);
+        composer.faults.into_result()?;
+        let mut addressing = self.publisher.last_order(id)?.addressing;
+        let snapshot = self.hub.membership();
+        addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
+        let release = self.plan(&alert, floor.as_ref(), urgent(ALERT_MEDIA_TYPE, addressing))?;
+        if let Some(field) = identifying_fields(&release).first().filter(|_| entry.early_warning) {
+            return Err(Invalid::of(field, "may identify a victim or a person, which an early warning must not").into());
+        }
+        Ok(self.release(by, release)?)
+    }
+}
+
+/// What the baseline policy demands, said before planning and beside the field.
+pub(crate) fn check_addressed(tlp: Tlp, addressing: &Addressing, faults: &mut Invalid) {
+    if tlp == Tlp::Red && addressing.to.is_empty() {
+        faults.add("to", "TLP:RED goes only to hubs that are named");
+    } else if tlp > Tlp::Green && !addressing.only && faults.reason("groups").is_none() {
+        faults.add("to", format!("{tlp} needs named hubs or a sharing group"));
+    }
+}

@@ -1,0 +1,185 @@
+//! The service, and how its index follows the catalog.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_gateway::storage::KeyValues;
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::access::{Access, ObjectHandle, Query, Reader};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::publish::Publisher;
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE, Message};
+use cresset_policy::Surface;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
+
+use crate::author::Author;
+use crate::index::{AlertRow, Index, MessageRow};
+use crate::views::{Channel, HubName};
+
+const FORMATS: [&str; 2] = [ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE];
+/// Rows of the change feed that are read at a time.
+const FEED_PAGE: usize = 1_024;
+
+/// Sends, lists and acknowledges alerts and messages.
+///
+/// Reads block, take the caller's reader of all formats, and include everything that is stored at the time of the call.
+pub struct Alerts {
+    pub(crate) hub: HubInfo,
+    pub(crate) access: Arc<Access>,
+    pub(crate) publisher: Arc<Publisher>,
+    /// The time of each delivery of an early warning, by `UUID/channel`.
+    pub(crate) deliveries: KeyValues,
+    pub(crate) channels: Mutex<Vec<Channel>>,
+    /// Held from looking at an alert to publishing what follows from that.
+    pub(crate) writing: Mutex<()>,
+    /// Held while steps are logged.
+    pub(crate) logging: Mutex<()>,
+    pub(crate) changed: watch::Sender<()>,
+    pub(crate) index: Mutex<Index>,
+    /// A reader stops scanning when this is gone.
+    alive: Arc<()>,
+}
+
+impl Alerts {
+    /// For a running hub.
+    pub fn new(context: &GatewayContext) -> Self {
+        Self {
+            hub: context.hub.clone(),
+            access: context.access.clone(),
+            publisher: context.publisher.clone(),
+            deliveries: context.storage.key_values("alerts/delivery/").encrypted(),
+            channels: Mutex::default(),
+            writing: Mutex::default(),
+            logging: Mutex::default(),
+            changed: watch::Sender::new(()),
+            index: Mutex::default(),
+            alive: Arc::default(),
+        }
+    }
+
+    /// Is notified as soon as an alert or message is stored or removed, and when a deadline passes, while the gateway runs. Hidden
+    /// ones notify too: read again and compare before telling anybody.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    /// The reader of an author.
+    pub fn reader(&self, of: &Author) -> Reader<'_> {
+        self.access.reader(of.principal(), Surface::Misp, Arc::downgrade(&self.alive))
+    }
+
+    /// Runs work that blocks. It takes no read permit: an alert must not queue behind exports.
+    pub async fn blocking<T, E>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E>
+    where
+        T: Send + 'static,
+        E: From<ServiceError> + Send + 'static,
+    {
+        let alerts = self.clone();
+        let stopped = |_| E::from(ServiceError::internal("handling an alert stopped unexpectedly"));
+        tokio::task::spawn_blocking(move || work(&alerts)).await.map_err(stopped)?
+    }
+
+    pub(crate) fn now(&self) -> u64 {
+        self.hub.now().0
+    }
+
+    pub(crate) fn is_own(&self, handle: &ObjectHandle) -> bool {
+        handle.origin == self.hub.id()
+    }
+
+    pub(crate) fn name_of(&self, hub: &HubId) -> HubName {
+        let snapshot = self.hub.membership();
+        let entry = snapshot.roster.hub(hub);
+        entry.map(|hub| HubName { country: hub.country.to_string(), domain: hub.domain.clone() }).unwrap_or_default()
+    }
+
+    pub(crate) fn names_of<'h>(&self, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<HubName> {
+        let mut names: Vec<HubName> = hubs.into_iter().map(|hub| self.name_of(hub)).collect();
+        names.sort();
+        names
+    }
+
+    /// The index with every change so far.
+    pub(crate) fn refreshed(&self) -> Result<MutexGuard<'_, Index>, ServiceError> {
+        let mut index = self.index.lock();
+        let (reader, rules) = (self.reader(&Author::service()).as_author(true), self.publisher.release_rules());
+        let mut cursor = match index.position.clone() {
+            Some((cursor, known)) if known == rules => cursor,
+            // Another policy may show what the last one hid.
+            earlier => {
+                let head = || self.access.encode_cursor(self.access.feed_head()?);
+                let cursor = earlier.map_or_else(head, |(cursor, _)| Ok(cursor))?;
+                self.scan(&reader, &mut index)?;
+                cursor
+            }
+        };
+        loop {
+            let page = self.access.changed_objects_in(&FORMATS, &cursor, FEED_PAGE)?;
+            for id in BTreeSet::from_iter(page.objects) {
+                self.load(&reader, &mut index, &id)?;
+            }
+            cursor = page.cursor;
+            index.position = Some((cursor.clone(), rules.clone()));
+            if !page.more {
+                return Ok(index);
+            }
+        }
+    }
+
+    fn scan(&self, reader: &Reader<'_>, index: &mut Index) -> Result<(), ServiceError> {
+        for format in FORMATS {
+            for handle in reader.scan(&Query { format: Some(format.to_owned()), ..Query::default() }) {
+                let handle = handle?;
+                if !index.has(&handle) {
+                    self.load(reader, index, &handle.object.uuid)?;
+                }
+            }
+        }
+        index.generation += 1;
+        Ok(())
+    }
+
+    fn load(&self, reader: &Reader<'_>, index: &mut Index, id: &ObjectUuid) -> Result<(), ServiceError> {
+        let opened = reader.get(id)?;
+        index.remove(id);
+        let Some(opened) = opened else { return Ok(()) };
+        let handle = opened.handle().clone();
+        let uuid = |text: Option<String>| ObjectUuid::parse_hyphenated(&text?).ok();
+        if let Some(alert) = Alert::from_view(opened.view()) {
+            let is_routine = alert.kind == AlertKind::Sensor && alert.acknowledge_by.is_none();
+            index.add_alert(AlertRow {
+                wants_receipt: !self.is_own(&handle) && !alert.cleared && !is_routine,
+                recipients: self.recipients(&handle)?,
+                handle,
+                tlp: alert.tlp,
+                exercise: alert.exercise,
+                cleared: alert.cleared,
+                aware_at: alert.aware_at,
+                acknowledge_by: alert.acknowledge_by,
+                warns_of: uuid(alert.warns_of),
+            });
+        } else if let Some(Message { tlp, kind, at, about, about_version, deadline, .. }) =
+            Message::from_view(opened.view())
+        {
+            let at = at.min(handle.stored.0);
+            index.add_message(MessageRow { handle, tlp, kind, about: uuid(about), about_version, deadline, at });
+        }
+        Ok(())
+    }
+
+    fn recipients(&self, handle: &ObjectHandle) -> Result<BTreeSet<HubId>, ServiceError> {
+        if !self.is_own(handle) {
+            return Ok(BTreeSet::new());
+        }
+        match self.publisher.holders(&handle.object.uuid, None) {
+            // A recovered hub may have only a part of its own object.
+            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Integrity) => Ok(BTreeSet::new()),
+            holders => Ok(holders?.into_keys().collect()),
+        }
+    }
+}

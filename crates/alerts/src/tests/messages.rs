@@ -1,0 +1,75 @@
+//! Requests, answers and false-positive reports.
+
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_protocol::object::marking::Tlp;
+use serde_json::json;
+
+use super::*;
+
+const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d01";
+const GREEN: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d02";
+const AMBER: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d03";
+
+fn message(kind: &str, about: &str, unit: &str) -> MessageForm {
+    MessageForm {
+        kind: kind.into(),
+        about: about.into(),
+        unit: unit.into(),
+        text: "Seen?".into(),
+        ..MessageForm::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_stays_within_the_marking_and_audience_of_its_object() {
+    let (net, by) = (Net::start().await, operator());
+    let attribute =
+        |uuid, value, tag| json!({ "uuid": uuid, "type": "domain", "value": value, "Tag": [{ "name": tag }] });
+    let event = json!({ "Event": {
+        "uuid": EVENT, "info": "Beacon", "timestamp": "1", "Tag": [{ "name": "tlp:green" }],
+        "Attribute": [attribute(GREEN, "one.evil.example", "tlp:green"), attribute(AMBER, "two.evil.example", "tlp:amber")]
+    }});
+    net.gateway.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    net.sync();
+    let cases = [
+        (&net.at, "", vec!["LU"], Tlp::Amber),
+        (&net.at, GREEN, vec!["EE", "LU"], Tlp::Green),
+        (&net.at, AMBER, vec!["LU"], Tlp::Amber),
+        (&net.ee, "", vec!["AT"], Tlp::Green),
+        (&net.lu, "", vec!["AT"], Tlp::Amber),
+    ];
+    for (hub, unit, recipients, tlp) in cases {
+        let sent = hub.send_message(&by, message("false-positive", EVENT, unit)).await.unwrap();
+        let stored = hub.thread(&hub.reader(&by), &id(&sent)).unwrap().remove(0);
+        assert_eq!((countries(&sent.recipients), stored.tlp), (recipients, tlp), "{unit}");
+    }
+    let refused = [
+        (&net.ee, message("request", EVENT, AMBER), "unit"),
+        (&net.ee, message("answer", EVENT, ""), "about"),
+        (&net.ee, message("acknowledgement", EVENT, ""), "kind"),
+        (&net.ee, message("request", "", ""), "label"),
+        (&net.ee, MessageForm { text: "Ask mari.tamm@energia.ee".into(), ..message("request", EVENT, "") }, "text"),
+        (&net.lu, MessageForm { to: vec!["EE".into()], ..message("request", EVENT, AMBER) }, "to"),
+        (&net.lu, MessageForm { label: "green".into(), ..message("request", EVENT, AMBER) }, "label"),
+    ];
+    for (hub, form, field) in refused {
+        assert_eq!(faulty_fields(hub.send_message(&by, form).await), [field]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_is_open_until_it_is_answered_and_only_its_sender_gets_the_answer() {
+    let (net, by) = (Net::start().await, operator());
+    let alert = net.at.alert(AlertForm { exercise: true, ..form("green", &[]) }).await;
+    let request = net.at.send_message(&by, message("request", &alert.hyphenated(), "")).await.unwrap();
+    net.sync();
+    let open = |hub: &Hub| hub.messages(&hub.reader(&by), &Filter { open: true, ..Filter::default() }).unwrap().len();
+    assert_eq!([&net.at, &net.ee, &net.lu].map(open), [0, 1, 1]);
+    net.ee.send_message(&by, message("answer", &request.id, "")).await.unwrap();
+    net.sync();
+    assert_eq!([&net.ee, &net.lu].map(open), [0, 1]);
+    let thread = net.at.shown(&alert).messages;
+    assert_eq!(thread.iter().map(|entry| entry.kind).collect::<Vec<_>>(), [MessageKind::Request, MessageKind::Answer]);
+    assert!(thread[1].message.as_ref().unwrap().exercise);
+    assert_eq!(net.lu.shown(&alert).messages.len(), 1);
+}

@@ -1,0 +1,154 @@
+//! Three hubs whose logs are copied by hand.
+
+mod https;
+mod life;
+mod messages;
+mod warnings;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use cresset_gateway::GatewayContext;
+use cresset_gateway::fixture::TestGateway;
+use cresset_hub::access::DefaultPap;
+use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::policy::national;
+use cresset_hub::startup::Services;
+use cresset_hub::startup::fixture::replicate;
+use cresset_interop::Formats;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_protocol::log::alert::{AlertShare, AlertStep};
+use cresset_protocol::membership::chain::RosterFile;
+use tokio::task::block_in_place;
+
+use crate::*;
+
+struct Hub {
+    alerts: Arc<Alerts>,
+}
+
+struct Net {
+    at: Hub,
+    ee: Hub,
+    lu: Hub,
+    peers: [Services; 2],
+    gateway: TestGateway,
+}
+
+impl Net {
+    async fn start() -> Self {
+        let mut gateway = TestGateway::start().await;
+        let ee = gateway.hub.start_peer("EE", Formats::default()).await;
+        let peers = [ee, gateway.hub.start_peer("LU", Formats::default()).await];
+        let hub = |context: &GatewayContext| Hub { alerts: Arc::new(Alerts::new(context)) };
+        let peer =
+            |services| hub(&GatewayContext::new(services, gateway.context.accounts.clone(), DefaultPap::default()));
+        let (at, ee, lu) = (hub(&gateway.context), peer(&peers[0]), peer(&peers[1]));
+        gateway.mount(at.alerts.clone());
+        Self { at, ee, lu, peers, gateway }
+    }
+
+    fn services(&self) -> [&Services; 3] {
+        [&self.gateway.hub.services, &self.peers[0], &self.peers[1]]
+    }
+
+    /// Gives each hub what the others have published.
+    fn sync(&self) {
+        for from in self.services() {
+            for to in self.services().into_iter().filter(|to| to.log.me != from.log.me) {
+                block_in_place(|| replicate(from, to));
+            }
+        }
+    }
+
+    fn give_role(&self, country: &str, role: &str) {
+        let mut body = self.at.hub.membership().roster.body().clone();
+        body.version.0 += 1;
+        body.predecessors = vec![self.at.hub.membership().roster.digest()];
+        body.hubs.iter_mut().find(|hub| hub.country.to_string() == country).unwrap().roles.insert(role.to_owned());
+        let file = RosterFile::from_bytes(&self.gateway.hub.signed_roster(&body)).unwrap();
+        for hub in self.services() {
+            assert!(hub.log.membership.accept(&file.rosters, hub.log.now()).unwrap());
+        }
+    }
+
+    /// Puts a national policy in force at AT.
+    fn adopt(&self, policies: &str) {
+        let hub = &self.gateway.hub.services;
+        let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+        let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.log.now() };
+        block_in_place(|| national::adopt(&hub.policy, &proposal, &by)).unwrap();
+    }
+}
+
+impl Hub {
+    async fn alert(&self, form: AlertForm) -> ObjectUuid {
+        id(&self.send(&operator(), form).await.unwrap())
+    }
+
+    fn listed(&self) -> Vec<AlertEntry> {
+        self.list(&self.reader(&operator()), &Filter::default()).unwrap()
+    }
+
+    fn shown(&self, id: &ObjectUuid) -> AlertDetail {
+        self.show(&self.reader(&operator()), id).unwrap().unwrap()
+    }
+
+    fn escalated(&self) -> Vec<Escalation> {
+        self.escalations(&self.reader(&operator())).unwrap()
+    }
+
+    /// Does what the background task would.
+    fn settle(&self) {
+        while block_in_place(|| self.catch_up()).unwrap() {}
+    }
+
+    /// The steps in its log, each with whether it is about an early warning.
+    fn steps(&self) -> Vec<(AlertStep, bool)> {
+        let log = &self.publisher.log;
+        let openings = log.store.openings(&log.id, LeafIndex(0), 10_000).unwrap();
+        let shares = openings.iter().filter_map(|(_, opening)| AlertShare::decode(&opening.share).ok());
+        shares.map(|share| (share.step, share.warning.is_some())).collect()
+    }
+}
+
+impl Deref for Hub {
+    type Target = Arc<Alerts>;
+
+    fn deref(&self) -> &Arc<Alerts> {
+        &self.alerts
+    }
+}
+
+fn operator() -> Author {
+    Author::operator()
+}
+
+fn form(label: &str, to: &[&str]) -> AlertForm {
+    AlertForm {
+        title: "Wiper in energy grids".into(),
+        severity: "high".into(),
+        label: label.into(),
+        to: to.iter().map(|hub| (*hub).to_owned()).collect(),
+        ..AlertForm::default()
+    }
+}
+
+fn id(sent: &Sent) -> ObjectUuid {
+    ObjectUuid::parse_hyphenated(&sent.id).unwrap()
+}
+
+fn countries(hubs: &[HubName]) -> Vec<&str> {
+    hubs.iter().map(|hub| hub.country.as_str()).collect()
+}
+
+#[track_caller]
+fn faulty_fields<T: std::fmt::Debug>(result: Result<T, AlertError>) -> Vec<String> {
+    let Err(AlertError::Invalid(faults)) = result else { panic!("not a fault of the form: {result:?}") };
+    faults.0.into_iter().map(|fault| fault.field).collect()
+}
+
+#[test]
+fn the_sectors_are_those_of_policy_and_undersea() {
+    assert_eq!(SECTORS[..], [cresset_policy::input::Sector::NAMES, &["undersea"]].concat());
+}

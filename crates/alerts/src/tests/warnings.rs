@@ -1,0 +1,61 @@
+//! Early warnings.
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_warning_from_estonia_goes_on_from_austria_to_the_csirts_network() {
+    let net = Net::start().await;
+    let alert = net.ee.alert(AlertForm { aware_at: "20m".into(), ..form("green", &["AT"]) }).await;
+    let amber = net.ee.alert(form("amber", &["AT"])).await;
+    net.sync();
+    let by = operator();
+    let prepare = |alert| net.at.prepare_early_warning(&by, alert, EarlyWarningForm::default());
+    assert!(prepare(alert).await.unwrap().obstacle.unwrap().starts_with("nobody can get it"));
+
+    net.give_role("LU", "csirts-network");
+    let channel = |name: &str, ceiling| Channel { name: name.into(), ceiling };
+    net.at.set_early_warning_channels(vec![channel("cyclone", Tlp::Amber), channel("press", Tlp::Clear)]);
+    let draft = prepare(alert).await.unwrap();
+    assert_eq!((draft.elapsed_s, countries(&draft.hubs), draft.obstacle), (1_200, vec!["LU"], None));
+    assert_eq!((draft.channels, draft.withheld.len()), (vec!["cyclone".to_owned()], 1));
+    assert!(net.at.steps().is_empty(), "preparing sends nothing");
+    let refused = net.at.send_early_warning(&by, amber, EarlyWarningForm::default()).await.unwrap_err();
+    assert!(refused.to_string().contains("must not be passed on"), "{refused}");
+
+    let personal = EarlyWarningForm { description: "Ask mari.tamm@energia.ee".into(), ..EarlyWarningForm::default() };
+    let sent = net.at.send_early_warning(&by, alert, personal).await.unwrap();
+    assert!(sent.warnings[0].starts_with("`description` is left out"), "{sent:?}");
+    for _ in 0..2 {
+        block_in_place(|| net.at.record_delivery(&id(&sent), "cyclone")).unwrap();
+    }
+    let own = net.at.shown(&id(&sent));
+    assert_eq!((own.deliveries.len(), own.entry.alert.unwrap().description.as_str()), (1, ""));
+    assert_eq!(net.at.shown(&alert).early_warnings[0].id, sent.id);
+    assert!(prepare(alert).await.unwrap().obstacle.unwrap().contains("was sent at"));
+    net.sync();
+    assert!(net.lu.acknowledge(&by, id(&sent)).await.unwrap().early_warning);
+    net.sync();
+    net.at.settle();
+    assert_eq!(
+        net.at.steps(),
+        [AlertStep::Sent, AlertStep::Delivered, AlertStep::Acknowledged].map(|step| (step, true))
+    );
+    assert_eq!(net.ee.listed().len(), 2, "EE has no such role");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_warning_for_addresses_alone_is_stored_and_logged() {
+    let net = Net::start().await;
+    net.at.set_early_warning_channels(vec![Channel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
+    let alert = net.at.alert(form("amber", &["EE"])).await;
+    let sent = net.at.send_early_warning(&operator(), alert, EarlyWarningForm::default()).await.unwrap();
+    net.at.clear(&operator(), id(&sent), String::new()).await.unwrap();
+    net.sync();
+    assert_eq!(
+        (sent.recipients.len(), net.at.listed().len(), net.ee.listed().len(), net.lu.listed().len()),
+        (0, 2, 1, 0)
+    );
+    assert_eq!(net.at.steps(), [(AlertStep::Sent, false), (AlertStep::Sent, true), (AlertStep::Cleared, true)]);
+}

@@ -1,0 +1,23 @@
+//! Duty contacts. They are personal data of other hubs' staff, so only the own organisation reads them.
+
+use std::collections::BTreeMap;
+
+use cresset_protocol::ids::HubId;
+use cresset_protocol::membership::contacts::{Contact, ContactCard};
+use cresset_provenance::StoreError;
+
+use super::reader::Reader;
+
+impl Reader<'_> {
+    /// Whom to call at each hub that has stated it; nothing for a principal outside the own organisation.
+    pub fn duty_contacts(&self) -> Result<BTreeMap<HubId, Vec<Contact>>, StoreError> {
+        if !self.principal().client.kind.is_own() {
+            return Ok(BTreeMap::new());
+        }
+        let held = self.access.log.store.contacts()?;
+        Ok(held
+            .iter()
+            .filter_map(|held| Some((held.hub, ContactCard::from_bytes(&held.card).ok()?.contacts)))
+            .collect())
+    }
+}

@@ -1,0 +1,43 @@
+//! Logs the steps in the life of alerts, for the auditor.
+
+use std::sync::mpsc::channel;
+
+use cresset_crypto::{RandomnessError, random_bytes};
+use cresset_protocol::domain;
+use cresset_protocol::ids::Binding;
+use cresset_protocol::log::alert::AlertShare;
+use cresset_provenance::NewLeaf;
+use cresset_provenance::log_writer::{Append, Lane};
+use cresset_provenance::own_log::PublishKey;
+
+use super::records::{LeafMaker, record};
+use super::{LocalLog, is_kept};
+use crate::error::ServiceError;
+
+impl LocalLog {
+    /// Appends the steps that are not in the log yet, and waits for the writer. It blocks.
+    pub fn log_alert_steps(&self, steps: &[AlertShare]) -> Result<(), ServiceError> {
+        // An urgent flag would tell every member that this hub reacted to an alert.
+        let maker = LeafMaker { consortium: &self.consortium, log: &self.id, time: self.now(), urgent: false };
+        let leaf =
+            |share| Ok::<_, RandomnessError>(maker.private(record(share, Vec::new())?, Binding(random_bytes()?)));
+        let ((sender, answers), mut appends) = (channel(), Vec::new());
+        for share in steps.iter().map(AlertShare::to_bytes) {
+            let key = PublishKey(domain::LOG.digest(&[b"alert step", &share]));
+            if self.store.publish_state(&key)?.is_none() {
+                let leaf = leaf(share).map_err(|error| ServiceError::internal(error.to_string()))?;
+                let (leaves, sender) = (vec![NewLeaf { publish_key: Some(key), ..leaf }], sender.clone());
+                // The receiver may be gone.
+                appends.push(Append { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) });
+            }
+        }
+        let count = appends.len();
+        if count > 0 {
+            self.leaving.check()?;
+            self.writer.append_all(appends, Lane::Urgent);
+        }
+        drop(sender);
+        let kept = answers.iter().take(count).filter(is_kept).count();
+        if kept == count { Ok(()) } else { Err(ServiceError::busy()) }
+    }
+}

@@ -1,0 +1,68 @@
+//! Publishes alerts and messages: at once, without a hold window or a review case, and no weaker than the object that they follow.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::Parsed;
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::{Marking, Tlp};
+
+use super::history::Published;
+use super::report::outcome_answer;
+use super::{Planned, Publisher, execute, plan_as_marked, read_one};
+use crate::error::ServiceError;
+use crate::order::PublishOrder;
+
+impl Publisher {
+    /// Plans a document of one object, with `floor` merged into the marking of every unit. It blocks.
+    pub fn plan_above(
+        &self,
+        document: &[u8],
+        floor: Option<&Marking>,
+        order: &PublishOrder,
+    ) -> Result<Planned, ServiceError> {
+        let mut object = read_one(self, self.format(order.media_type.as_deref()), document)?;
+        if let Some(floor) = floor {
+            object.marking = object.marking.merge(floor);
+            object.units.change(|unit| unit.marking = unit.marking.merge(floor));
+        }
+        let planned = plan_as_marked(self, Parsed { object, warnings: Vec::new() }, order)?.pop();
+        planned.ok_or_else(|| ServiceError::internal("an object has no plan"))
+    }
+
+    /// Releases a plan and waits for the log. It blocks.
+    pub fn release_now(&self, planned: Planned, order: &PublishOrder) -> Result<(), ServiceError> {
+        self.first_contact.check(self.log.now())?;
+        self.log.leaving.check()?;
+        self.disk_takes_writes()?;
+        let mut outcomes = execute(self, vec![planned], order).into_iter();
+        outcomes.try_for_each(|outcome| outcome_answer(self, outcome).map(drop).map_err(|(_, error)| error))
+    }
+
+    /// The hubs that were given a unit of the newest version of an own object, by default its container; each with the strictest TLP
+    /// of all that it was given.
+    pub fn holders(&self, id: &ObjectUuid, unit: Option<&ObjectUuid>) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
+        let published = Published::find(self, id)?;
+        let (mut labels, mut position) = (Vec::new(), unit.is_none().then_some(0));
+        for (number, known) in (0u32..).zip(published.units.iter()) {
+            labels.push(known.marking.tlp);
+            position = position.or((known.uuid.as_ref() == unit).then_some(number));
+        }
+        let mut holders = BTreeMap::new();
+        for release in &published.releases {
+            for (at, recipient) in release.table.recipients.iter().enumerate() {
+                let given = release.given(at);
+                if position.is_some_and(|position| given.contains(&position)) {
+                    let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
+                    *strictest =
+                        given.iter().filter_map(|unit| labels.get(*unit as usize)).fold(*strictest, |a, b| a.max(*b));
+                }
+            }
+        }
+        Ok(holders)
+    }
+
+    /// How the newest version of an own object was last addressed.
+    pub fn last_order(&self, id: &ObjectUuid) -> Result<PublishOrder, ServiceError> {
+        Ok(Published::find(self, id)?.again()?.1)
+    }
+}
