@@ -1,6 +1,7 @@
 //! The command line of `cresset`: what can be asked, and where each question goes.
 
 mod account;
+mod alert;
 mod backup;
 mod client;
 mod config;
@@ -154,6 +155,9 @@ pub(crate) enum Command {
     Signer,
     /// Share MISP events with other hubs.
     Publish(PublishArguments),
+    /// Warn other hubs, acknowledge their alerts, and ask for information.
+    #[command(subcommand)]
+    Alert(alert::AlertCommand),
     /// Take a published object back from every hub.
     Withdraw(WithdrawArguments),
     /// List withdrawals, and what each hub has done with its copy.
@@ -264,6 +268,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Run => run::run(config, as_owner(config)?),
         Command::Signer => signer::run(),
         Command::Publish(arguments) => publish::run(&client(config)?, arguments, output),
+        Command::Alert(command) => alert::run(&client(config)?, command, output),
         Command::Withdraw(arguments) => withdraw::withdraw(&client(config)?, arguments, output),
         Command::Withdrawals(arguments) => withdraw::list(&client(config)?, arguments, output),
         Command::LegalHold(command) => legal_hold::run(&client(config)?, command, output),

@@ -3,6 +3,7 @@
 //! Each module has the types, routes and logic of one topic, and a struct with only the services that it uses.
 
 pub(crate) mod accounts;
+pub(crate) mod alerts;
 pub(crate) mod connectors;
 pub(crate) mod consent;
 mod console;
@@ -316,6 +317,7 @@ impl Control {
             .merge(subject::routes(subject::SubjectRequests::new(gateways, self.orders.clone())))
             .merge(console::routes(gateways.console.clone()))
             .merge(accounts::routes(Arc::new(admin)))
+            .merge(alerts::routes(gateways.alerts.clone()))
             .merge(taxii::routes(gateways.taxii.clone()))
             .merge(connectors::routes(gateways.misp.clone()))
             .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })

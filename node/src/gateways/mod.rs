@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
+use cresset_alerts::Alerts;
 use cresset_csaf::{CsafGateway, ProviderConfig, SourceConfig};
 use cresset_feeds::FeedsGateway;
 use cresset_gateway::accounts::Accounts;
@@ -30,6 +31,7 @@ pub(crate) struct Gateways {
     pub(crate) console: Option<Arc<cresset_console::Console>>,
     pub(crate) misp: Arc<MispGateway>,
     pub(crate) taxii: Arc<TaxiiGateway>,
+    pub(crate) alerts: Arc<Alerts>,
     csaf: Arc<CsafGateway>,
     intelmq: Arc<IntelMqGateway>,
 }
@@ -52,7 +54,8 @@ impl Gateways {
         let csaf = Arc::new(CsafGateway::new(&context, ProviderConfig::default(), Vec::new()));
         let intelmq = Arc::new(IntelMqGateway::new(&context));
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
-        Ok(Self { context, console: None, misp, taxii, csaf, intelmq })
+        let alerts = Arc::new(Alerts::new(&context));
+        Ok(Self { context, console: None, misp, taxii, alerts, csaf, intelmq })
     }
 
     /// With the operator's CSAF settings in place of the defaults.
@@ -71,6 +74,7 @@ impl Gateways {
             self.taxii.clone(),
             self.csaf.clone(),
             self.intelmq.clone(),
+            self.alerts.clone(),
             Arc::new(FeedsGateway::new(&self.context)),
         ]
     }
@@ -92,6 +96,7 @@ impl Gateways {
             TaxiiGateway::describe(),
             CsafGateway::describe(),
             IntelMqGateway::describe(),
+            Alerts::describe(),
             FeedsGateway::describe(),
         ])
     }
