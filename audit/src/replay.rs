@@ -9,6 +9,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
 use thiserror::Error;
 
+use crate::alerts::AlertReport;
 use crate::anchor::anchoring;
 use crate::bundle::{Bundle, BundleFault};
 use crate::context::{Context, Gathered};
@@ -114,8 +115,16 @@ pub fn examine(request: &Request<'_>, options: &Options<'_>) -> Result<Examined,
     let logs = replicas.primaries().map(|primary| report_of(primary.listed)).collect();
     let named = bundles.iter().map(|bundle| BundleReport::of(bundle, cx.signatures.get(&bundle.digest()))).collect();
     let rosters = cx.chain.as_ref().map(|chain| RosterReport::of(chain, &cx.suspensions));
-    let replayed =
-        Replayed { consortium: Some(consortium), bundles: named, chosen_by: Some(cx.scope.chosen_by), logs, rosters };
+    let records = replays.values().filter_map(|replay| Some((replay.owner.as_ref()?.hub, &replay.records.alerts)));
+    let alerts = cx.chain.as_ref().map(|chain| AlertReport::of(records, chain)).unwrap_or_default();
+    let replayed = Replayed {
+        consortium: Some(consortium),
+        bundles: named,
+        chosen_by: Some(cx.scope.chosen_by),
+        logs,
+        rosters,
+        alerts,
+    };
     let chain = cx.chain.filter(|_| options.keep != Keep::Nothing);
     let is_audited = |log: &LogId| !request.public_only && cx.scope.contains(log);
     let history = chain.map(|chain| History::join(chain, cx.policies, &cx.opened, is_audited, replays));

@@ -1,6 +1,7 @@
 //! The result as one HTML page for non-technical readers. It has no script, loads nothing, and prints on A4.
 
 mod activity;
+mod alerts;
 mod findings;
 mod html;
 mod matrix;
@@ -30,7 +31,9 @@ pub fn render(examined: &Examined) -> String {
     let consortium = history.map_or("Cresset".to_owned(), |history| plain(&history.chain.current().body().name));
     let account = match activity {
         Some(activity) => {
-            [timeline::render(report, activity), matrix::render(activity), withdrawals::render(activity)].concat()
+            let alerts = alerts::render(&report.alerts);
+            [timeline::render(report, activity), alerts, matrix::render(activity), withdrawals::render(activity)]
+                .concat()
         }
         None => section(
             "What was shared",

@@ -29,6 +29,7 @@ impl Records<'_, '_> {
             self.invalid(at, gathered, fault);
         }
         self.roster_order.note(share.roster_version, share.roster_digest, at.index, at.leaf.time);
+        self.out.alerts.note_release(at.index, at.leaf.time.0, &share);
         let key = (self.log, share.uuid, share.version);
         let origin = self.owner.as_ref().map(|owner| owner.hub);
         let (roster, policies) = (self.cx.chain.as_ref(), &self.cx.policies);

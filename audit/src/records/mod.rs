@@ -27,6 +27,7 @@ use self::openings::Openings;
 use self::roster_order::RosterOrder;
 use self::selection::Selection;
 pub(crate) use self::slots::Receipt;
+use crate::alerts::AlertRecords;
 use crate::audience::{Audiences, Recipients};
 use crate::bundle::{AUDIT_FRAME_BYTES, Bundle, BundleFault};
 use crate::context::{Context, Gathered, Owner};
@@ -64,6 +65,7 @@ pub(crate) struct RecordsReplay {
     /// Which private records were expected.
     pub(crate) selection: Selection,
     pub(crate) facts: Facts,
+    pub(crate) alerts: AlertRecords,
 }
 
 /// Figures of a log for the report.
@@ -269,6 +271,7 @@ impl<'a, 'c> Records<'a, 'c> {
         self.check_withdrawals(gathered);
         self.check_evidence_files(gathered)?;
         self.out.facts.truncate(self.signed_size);
+        self.out.alerts.finish(self.signed_size);
         Ok(self.out)
     }
 
@@ -357,6 +360,7 @@ impl<'a, 'c> Records<'a, 'c> {
             RecordKind::KeyGrant => self.key_grant(at, opening, gathered),
             RecordKind::Withdraw => self.withdraw(at, opening, audit, tree, gathered),
             RecordKind::Slot => self.slot(at, opening, audit, gathered),
+            RecordKind::AlertAck => self.out.alerts.note_step(at.index, at.leaf.time.0, &opening.share),
             _ => {}
         }
         // The three kinds above that need their audit part say so themselves.

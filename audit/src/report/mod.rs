@@ -10,6 +10,7 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
+use crate::alerts::AlertReport;
 use crate::anchor::Anchoring;
 use crate::bundle::Bundle;
 use crate::context::Gathered;
@@ -63,6 +64,8 @@ pub struct Report {
     pub objects: Vec<Journey>,
     /// Objects left out.
     pub objects_omitted: u64,
+    #[serde(skip_serializing_if = "AlertReport::is_empty")]
+    pub(crate) alerts: AlertReport,
     /// What weighs on the verdict.
     pub findings: Vec<Finding>,
     /// Findings left out.
@@ -170,6 +173,7 @@ pub(crate) struct Replayed {
     pub(crate) chosen_by: Option<ChosenBy>,
     pub(crate) logs: Vec<LogReport>,
     pub(crate) rosters: Option<RosterReport>,
+    pub(crate) alerts: AlertReport,
 }
 
 impl BundleReport {
@@ -265,7 +269,7 @@ impl Report {
         replayed: Replayed,
         mut gathered: Gathered,
     ) -> Self {
-        let Replayed { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters } = replayed;
+        let Replayed { consortium, bundles, chosen_by: scope_chosen_by, logs, rosters, alerts } = replayed;
         if logs.is_empty() && gathered.findings.worst_of_bundles().is_none() {
             gathered.findings.of_bundle(Verdict::Incomplete, "there is no log to replay");
         }
@@ -292,6 +296,7 @@ impl Report {
             logs,
             objects,
             objects_omitted,
+            alerts,
             findings,
             findings_omitted,
             decision_inputs: DecisionInputs { verified: VERIFIED_INPUTS, claimed: CLAIMED_INPUTS },

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{ChosenBy, LogReport, Report};
+use crate::alerts::elapsed;
 use crate::finding::Finding;
 use crate::records::RecordCounts;
 use crate::suspensions::SuspensionReport;
@@ -53,6 +54,7 @@ impl Report {
         self.write_scope(out)?;
         self.write_findings(out)?;
         self.logs.iter().try_for_each(|log| log.write_text(out))?;
+        self.write_alerts(out)?;
         self.write_objects(out)?;
         writeln!(out, "\nLimits of this evidence")?;
         self.limits.0.iter().try_for_each(|limit| writeln!(out, "  * {limit}"))
@@ -86,6 +88,23 @@ impl Report {
         }
         if self.findings_omitted > 0 {
             writeln!(out, "  and {} more", self.findings_omitted)?;
+        }
+        Ok(())
+    }
+
+    fn write_alerts(&self, out: &mut String) -> std::fmt::Result {
+        for timeline in &self.alerts.timelines {
+            writeln!(out, "\nAlert {}{}", timeline.alert, if timeline.exercise { " (exercise)" } else { "" })?;
+            if let Some(aware) = timeline.aware {
+                writeln!(out, "  {}  awareness, as the sender states it", when(aware))?;
+            }
+            for step in &timeline.steps {
+                let after = step.elapsed_s.map(|seconds| format!("after {}: ", elapsed(seconds))).unwrap_or_default();
+                writeln!(out, "  {}  {after}{} ({} leaf {})", when(step.time), step.what, step.by, step.index)?;
+            }
+        }
+        if self.alerts.steps_omitted > 0 {
+            writeln!(out, "\nand {} steps of alerts that are older or unreadable", self.alerts.steps_omitted)?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The built command: exit codes, the result's name, and files that are no bundle.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
+mod alerts;
 mod archives;
 mod months;
 mod page;

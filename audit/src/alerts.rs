@@ -1,0 +1,199 @@
+//! The timeline of each alert, from the records that hubs keep of it (`protocol-spec/17-alerts.md`).
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::log::alert::{AlertShare, AlertStep};
+use cresset_protocol::log::private::ReleaseShare;
+use cresset_protocol::membership::chain::RosterChain;
+use serde::Serialize;
+
+use crate::names::Names;
+use crate::words::plain;
+
+/// Steps kept of one log: the latest.
+const STEPS_MAX: usize = 20_000;
+/// Releases that a step is matched with: a hub logs it right after its release, but a feed may come between.
+const RELEASES_MAX: usize = 65_536;
+
+/// The alerts of a replay.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct AlertReport {
+    /// By their first step.
+    pub(crate) timelines: Vec<Timeline>,
+    /// Older steps, and those that this auditor cannot read.
+    pub(crate) steps_omitted: u64,
+}
+
+/// One alert with its early warnings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Timeline {
+    pub(crate) alert: String,
+    pub(crate) exercise: bool,
+    /// The time of awareness, as the sender claims it.
+    pub(crate) aware: Option<u64>,
+    /// In order of time.
+    pub(crate) steps: Vec<Step>,
+}
+
+/// One step of a timeline.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Step {
+    /// Of the RELEASE where one is shown, otherwise of the step's own leaf.
+    pub(crate) time: u64,
+    /// Seconds since awareness.
+    pub(crate) elapsed_s: Option<u64>,
+    /// `sent`, `updated`, `cleared`, `acknowledged` or `delivered`.
+    pub(crate) step: &'static str,
+    /// The early warning, if the step is about one.
+    pub(crate) warning: Option<String>,
+    /// The same for people.
+    pub(crate) what: String,
+    /// Domain of the hub whose log says so.
+    pub(crate) by: String,
+    /// The leaf that says so.
+    pub(crate) index: u64,
+    /// The RELEASE leaf of that log that carries it out.
+    pub(crate) release: Option<u64>,
+}
+
+/// What one log says of alerts.
+#[derive(Default)]
+pub(crate) struct AlertRecords {
+    steps: VecDeque<Logged>,
+    omitted: u64,
+    releases: VecDeque<Release>,
+}
+
+struct Logged {
+    share: AlertShare,
+    index: u64,
+    time: u64,
+    release: Option<Release>,
+}
+
+#[derive(Clone, Copy)]
+struct Release {
+    object: (ObjectUuid, ObjectVersion),
+    index: u64,
+    time: u64,
+    has_recipients: bool,
+}
+
+impl AlertRecords {
+    pub(crate) fn note_release(&mut self, index: u64, time: u64, share: &ReleaseShare) {
+        if self.releases.len() == RELEASES_MAX {
+            self.releases.pop_front();
+        }
+        let (object, has_recipients) = ((share.uuid, share.version), share.views > 0);
+        self.releases.push_back(Release { object, index, time, has_recipients });
+    }
+
+    /// Steps inform and decide no verdict, so one that cannot be read is only counted.
+    pub(crate) fn note_step(&mut self, index: u64, time: u64, share: &[u8]) {
+        let Ok(share) = AlertShare::decode(share) else {
+            self.omitted += 1;
+            return;
+        };
+        if self.steps.len() == STEPS_MAX {
+            self.steps.pop_front();
+            self.omitted += 1;
+        }
+        let object = (share.warning.unwrap_or(share.alert), share.version);
+        let find = || self.releases.iter().rev().find(|release| release.object == object).copied();
+        let release = (share.step <= AlertStep::Cleared).then(find).flatten();
+        self.steps.push_back(Logged { share, index, time, release });
+    }
+
+    /// Keeps the steps that a valid checkpoint covers.
+    pub(crate) fn finish(&mut self, signed_size: u64) {
+        self.steps.retain(|step| step.index < signed_size);
+        self.releases = VecDeque::new();
+    }
+}
+
+impl AlertReport {
+    /// Joins the records of all logs, each with its hub.
+    pub(crate) fn of<'r>(logs: impl Iterator<Item = (HubId, &'r AlertRecords)>, chain: &RosterChain) -> Self {
+        let (names, mut alerts, mut steps_omitted) = (Names::of(chain), BTreeMap::<_, Vec<_>>::new(), 0);
+        for (hub, records) in logs {
+            steps_omitted += records.omitted;
+            records.steps.iter().for_each(|step| alerts.entry(step.share.alert).or_default().push((hub, step)));
+        }
+        let mut timelines: Vec<Timeline> = alerts.into_iter().map(|(id, steps)| timeline(id, steps, &names)).collect();
+        timelines.sort_by_key(|timeline| timeline.steps.first().map(|step| step.time));
+        Self { timelines, steps_omitted }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.timelines.is_empty() && self.steps_omitted == 0
+    }
+}
+
+/// `45 s`, `12 min 5 s`, `3 h 20 min`.
+pub(crate) fn elapsed(seconds: u64) -> String {
+    match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
+        (0, 0, seconds) => format!("{seconds} s"),
+        (0, minutes, seconds) => format!("{minutes} min {seconds} s"),
+        (hours, minutes, _) => format!("{hours} h {minutes} min"),
+    }
+}
+
+fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &Logged)>, names: &Names) -> Timeline {
+    let time = |step: &Logged| step.release.map_or(step.time, |release| release.time);
+    logged.sort_by_key(|(hub, step)| (time(step), step.share.warning, step.share.step, *hub, step.index));
+    // Both hubs log an acknowledgement. Where the one that gave it has shown its records, its own word is enough.
+    let acknowledgement = |share: &AlertShare| (share.warning, share.version, share.hub);
+    let own_words = logged.iter().filter(|(hub, step)| step.share.hub == Some(*hub));
+    let own_words: BTreeSet<_> = own_words.map(|(_, step)| acknowledgement(&step.share)).collect();
+    logged.retain(|(hub, step)| step.share.hub == Some(*hub) || !own_words.contains(&acknowledgement(&step.share)));
+    let shares = || logged.iter().map(|(_, step)| &step.share);
+    let first = shares().find(|share| share.step == AlertStep::Sent && share.warning.is_none()).or(shares().next());
+    let aware = first.and_then(|share| share.aware).map(|aware| aware.0);
+    let step = |(hub, step): &(HubId, &Logged)| Step {
+        time: time(step),
+        elapsed_s: aware.and_then(|aware| time(step).checked_sub(aware)),
+        step: name(step.share.step),
+        warning: step.share.warning.map(|warning| warning.hyphenated()),
+        what: words(hub, step, names),
+        by: names.domain(hub).to_owned(),
+        index: step.index,
+        release: step.release.map(|release| release.index),
+    };
+    let exercise = first.is_some_and(|share| share.exercise);
+    Timeline { alert: alert.hyphenated(), exercise, aware, steps: logged.iter().map(step).collect() }
+}
+
+const fn name(step: AlertStep) -> &'static str {
+    match step {
+        AlertStep::Sent => "sent",
+        AlertStep::Updated => "updated",
+        AlertStep::Cleared => "cleared",
+        AlertStep::Acknowledged => "acknowledged",
+        AlertStep::Delivered => "delivered",
+    }
+}
+
+fn words(by: &HubId, Logged { share, release, .. }: &Logged, names: &Names) -> String {
+    let (hub, object) = (names.long(by), if share.warning.is_some() { "the early warning" } else { "the alert" });
+    let evidence = match release {
+        Some(release) if release.has_recipients => "",
+        Some(_) => " (no member gets it)",
+        None => " (its release is not shown)",
+    };
+    match (share.step, share.hub.filter(|other| other != by)) {
+        (AlertStep::Sent, _) if release.is_some_and(|it| !it.has_recipients) => {
+            format!("{hub} issues {object}{evidence}")
+        }
+        (AlertStep::Sent, _) => format!("{hub} sends {object}{evidence}"),
+        (AlertStep::Updated, _) => format!("{hub} updates {object}{evidence}"),
+        (AlertStep::Cleared, _) => format!("{hub} gives the all-clear for {object}{evidence}"),
+        (AlertStep::Acknowledged, None) => format!("{hub} acknowledges {object}"),
+        (AlertStep::Acknowledged, Some(other)) => {
+            format!("{hub} receives the acknowledgement of {object} by {}", names.long(&other))
+        }
+        (AlertStep::Delivered, _) => {
+            format!("{hub} delivers {object} to `{}`", plain(share.channel.as_deref().unwrap_or_default()))
+        }
+    }
+}
