@@ -42,12 +42,11 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::StoreOptions;
 
     #[test]
     fn each_user_speaks_once_and_what_is_over_makes_room() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::create(dir.path(), &StoreOptions::default()).unwrap();
+        let store = crate::test_backend::open(dir.path());
         let [old, new] = [PlanDigest([1; 32]), PlanDigest([2; 32])];
         store.put_approval(&old, 1, b"old", |_| false).unwrap();
         store.put_approval(&new, 2, b"second", |_| false).unwrap();

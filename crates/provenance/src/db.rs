@@ -1,27 +1,27 @@
-//! The one place that talks to RocksDB: opening, typed rows, batches, error classes.
+//! Sorted rows in column families, in RocksDB or PostgreSQL. Nothing above this module depends on which.
 
+mod batch;
 mod damaged;
+mod embedded;
+mod moved;
 mod options;
 mod ranges;
 mod trouble;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use cresset_protocol::codec;
-use rocksdb::{
-    ColumnFamily, ColumnFamilyDescriptor, DB, Direction, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
-};
-use rustix::fs::statvfs;
 
-use crate::catalog::feed::Position;
 use crate::error::{Result, StoreError};
-use crate::large::{Loose, Pieces, PiecesId};
+use crate::postgres::{Databases, PostgresError};
 use crate::schema::{Cf, Key, prefix_end};
 use crate::store::{StoreLock, StoreOptions};
 
+pub(crate) use batch::Batch;
 pub(crate) use damaged::{Hole, Mended, mend};
+use embedded::{Rocks, classify};
+pub(crate) use moved::{MOVE_KEY, Move};
 pub(crate) use ranges::Keys;
 pub use trouble::DiskTrouble;
 use trouble::Troubles;
@@ -32,11 +32,9 @@ const ROW_BYTES_MAX: usize = 32 << 20;
 const KEY_BYTES_MAX: usize = 1 << 10;
 
 pub(crate) struct Db {
-    inner: DB,
+    backend: Backend,
     path: PathBuf,
     troubles: Troubles,
-    /// Free room without which writes are refused.
-    reserve_bytes: u64,
     /// Held by whoever writes rows into files of their own.
     apart: Mutex<()>,
     /// Called after a batch that adds to the change feed.
@@ -45,41 +43,34 @@ pub(crate) struct Db {
     _lock: Option<StoreLock>,
 }
 
-/// One atomic change.
-pub(crate) struct Batch<'a> {
-    db: &'a Db,
-    writes: WriteBatch,
-    /// Pieces that get a row with it.
-    named: Vec<Arc<Loose>>,
-    deletes_pieces: bool,
-    /// The last row that it adds to the change feed.
-    pub(crate) last_change: Option<Position>,
-    /// Keys of the catalog entries that it deletes: a batch cannot read its own writes.
-    pub(crate) deleted_entries: BTreeSet<Vec<u8>>,
+enum Backend {
+    Embedded(Rocks),
+    Postgres(Databases),
 }
+
+/// How durable a batch is when its commit returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Commit {
+    Synced,
+    Unsynced,
+    Unlogged,
+}
+
+/// A key with its value.
+pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
 
 impl Db {
     pub(crate) fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        let db_options = options::strict(options);
-        // Families of a newer schema must not make opening fail before the schema version can be read.
-        let known: Vec<_> = Cf::ALL.iter().map(|cf| cf.name()).collect();
-        let newer = DB::list_cf(&db_options, path)
-            .unwrap_or_default()
-            .into_iter()
-            .filter(|name| name != "default" && !known.contains(&name.as_str()));
-        let newer = newer.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
-        let families = options::families(options).into_iter().chain(newer);
-        let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify(&e, path))?;
-        let (path, reserve_bytes) = (path.to_owned(), options.reserve_bytes);
-        Ok(Self {
-            inner,
-            path,
-            troubles: Troubles::default(),
-            reserve_bytes,
-            apart: Mutex::default(),
-            change_listener: OnceLock::new(),
-            _lock: None,
-        })
+        Ok(Self::new(Backend::Embedded(Rocks::open(path, options)?), path))
+    }
+
+    pub(crate) fn postgres(databases: Databases, path: &Path) -> Self {
+        Self::new(Backend::Postgres(databases), path)
+    }
+
+    fn new(backend: Backend, path: &Path) -> Self {
+        let (path, troubles) = (path.to_owned(), Troubles::default());
+        Self { backend, path, troubles, apart: Mutex::default(), change_listener: OnceLock::new(), _lock: None }
     }
 
     /// Gives the lock back once the database is closed.
@@ -87,9 +78,20 @@ impl Db {
         Self { _lock: Some(lock), ..self }
     }
 
+    pub(crate) const fn databases(&self) -> Option<&Databases> {
+        match &self.backend {
+            Backend::Embedded(_) => None,
+            Backend::Postgres(databases) => Some(databases),
+        }
+    }
+
     /// What keeps the database from working as it should, if anything does.
     pub(crate) fn trouble(&self) -> Option<DiskTrouble> {
-        self.troubles.current()
+        match self.databases().map(|databases| databases.main.ensure_held()) {
+            None => self.troubles.current(),
+            // Nothing else lasts: a rejected statement does not affect the next one.
+            Some(held) => held.err().map(|lost| DiskTrouble::Refused { detail: lost.to_string() }),
+        }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -97,7 +99,20 @@ impl Db {
     }
 
     pub(crate) fn get(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
-        self.inner.get_cf(self.family(cf), key).map_err(|e| self.read_fault(&e))
+        match &self.backend {
+            Backend::Embedded(rocks) => rocks.get(cf, key.as_ref()).map_err(|e| self.read_fault(&e)),
+            Backend::Postgres(databases) => Ok(databases.main.get(cf.name(), key.as_ref())?),
+        }
+    }
+
+    /// The values of several keys. PostgreSQL reads them in one round trip, from one snapshot.
+    pub(crate) fn get_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<Option<Vec<u8>>>> {
+        match self.databases().filter(|_| !keys.is_empty()) {
+            None => keys.iter().map(|key| self.get(cf, key)).collect(),
+            Some(databases) => {
+                Ok(databases.main.get_many(cf.name(), &Vec::from_iter(keys.iter().map(AsRef::as_ref)))?)
+            }
+        }
     }
 
     pub(crate) fn get_row<T>(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<T>>
@@ -108,181 +123,125 @@ impl Db {
     }
 
     pub(crate) fn contains(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
-        let found = self.inner.get_pinned_cf(self.family(cf), key).map_err(|e| self.read_fault(&e))?;
-        Ok(found.is_some())
-    }
-
-    /// Rows whose key starts with `prefix`, from `from` (inclusive, itself with the prefix) on, in key order.
-    pub(crate) fn scan<'a>(
-        &'a self,
-        cf: Cf,
-        prefix: &[u8],
-        from: Option<&[u8]>,
-    ) -> impl Iterator<Item = Result<Row>> + 'a {
-        let mut read = ReadOptions::default();
-        if let Some(end) = prefix_end(prefix) {
-            read.set_iterate_upper_bound(end);
-        }
-        let start = from.unwrap_or(prefix).to_vec();
-        let mode = IteratorMode::From(&start, Direction::Forward);
-        let rows = self.inner.iterator_cf_opt(self.family(cf), read, mode);
-        rows.map(|row| row.map_err(|e| self.read_fault(&e)))
-    }
-
-    pub(crate) fn batch(&self) -> Batch<'_> {
-        Batch {
-            db: self,
-            writes: WriteBatch::default(),
-            named: Vec::new(),
-            deletes_pieces: false,
-            last_change: None,
-            deleted_entries: BTreeSet::new(),
+        match &self.backend {
+            Backend::Embedded(rocks) => rocks.contains(cf, key.as_ref()).map_err(|e| self.read_fault(&e)),
+            Backend::Postgres(databases) => Ok(databases.main.contains(cf.name(), key.as_ref())?),
         }
     }
 
-    /// Rewrites a key range, so that deleted rows leave the files.
+    /// Fails if an earlier read may have seen a commit whose outcome is unknown. Call it before acknowledging what was only read.
+    pub(crate) fn confirm_reads(&self) -> Result<()> {
+        self.databases().map_or(Ok(()), |databases| Ok(databases.main.confirm_reads()?))
+    }
+
+    pub(crate) fn notify_change(&self) {
+        if let Some(listener) = self.change_listener.get() {
+            listener();
+        }
+    }
+
+    /// Rewrites a key range, so that deleted rows leave the files. PostgreSQL does so later.
     pub(crate) fn compact(&self, cf: Cf, prefix: &[u8]) {
-        self.inner.compact_range_cf(self.family(cf), Some(prefix), prefix_end(prefix));
+        match &self.backend {
+            Backend::Embedded(rocks) => rocks.compact(cf, prefix),
+            // Their data keys make these unreadable, and autovacuum takes care of the room.
+            Backend::Postgres(_) if cf.is_queried() || cf == Cf::Piece => {}
+            Backend::Postgres(databases) => {
+                if let Err(error) = databases.main.scrub(cf.name()) {
+                    tracing::warn!(%error, family = cf.name(), "deleted rows stay in PostgreSQL's files for now");
+                }
+            }
+        }
+    }
+
+    /// Rewrites every file of a family, so that none holds a deleted or replaced row.
+    pub(crate) fn rewrite_files(&self, cf: Cf) {
+        match &self.backend {
+            Backend::Embedded(rocks) => rocks.rewrite_files(cf),
+            Backend::Postgres(databases) => drop(databases.main.scrub(cf.name())),
+        }
+    }
+
+    /// Fails for PostgreSQL.
+    pub(crate) fn ensure_embedded(&self, what: &'static str) -> Result<()> {
+        self.rocks(what).map(drop)
     }
 
     /// A consistent copy by hard links.
     pub(crate) fn snapshot_to(&self, path: &Path) -> Result<()> {
-        let fault = |e| classify(&e, path);
-        rocksdb::checkpoint::Checkpoint::new(&self.inner).map_err(fault)?.create_checkpoint(path).map_err(fault)
+        self.rocks("a snapshot")?.snapshot_to(path)
     }
 
-    /// The last key with a prefix.
-    pub(crate) fn last_key(&self, cf: Cf, prefix: &[u8]) -> Result<Option<Box<[u8]>>> {
-        Ok(self.scan_back(cf, prefix, None).next().transpose()?.map(|(key, _)| key))
-    }
-
-    /// Writes everything that is in memory into table files.
+    /// Writes everything that is in memory to disk: into table files, or into PostgreSQL's write-ahead log.
     pub(crate) fn flush(&self) -> Result<()> {
-        Cf::ALL.iter().try_for_each(|cf| self.flush_family(*cf))
+        match &self.backend {
+            Backend::Embedded(rocks) => Cf::ALL.iter().try_for_each(|cf| self.flush_family(rocks, *cf)),
+            Backend::Postgres(_) => self.batch().commit(),
+        }
     }
 
-    /// Writes what is in memory of one family into table files, and waits until it is on disk.
-    pub(crate) fn flush_family(&self, cf: Cf) -> Result<()> {
-        let flushed = self.inner.flush_cf(self.family(cf)).map_err(|e| classify(&e, &self.path));
+    fn flush_family(&self, rocks: &Rocks, cf: Cf) -> Result<()> {
+        let flushed = rocks.flush(cf);
         self.troubles.wrote(&flushed);
         flushed
     }
 
-    /// Writes rows into files that hold none of another call, and waits until they are on disk. A file goes with the last of its values:
-    /// shared, it would keep an erased envelope on the disk.
-    pub(crate) fn write_apart<'v>(&self, cf: Cf, rows: impl Iterator<Item = (Key, &'v [u8])>) -> Result<()> {
+    /// Writes rows so that they are on disk before any later synced commit is. RocksDB gets files that hold no rows of another call.
+    /// A file goes with the last of its values: shared, it would keep an erased envelope on the disk.
+    pub(crate) fn write_apart<'v>(
+        &self,
+        cf: Cf,
+        rows: impl Iterator<Item = (impl AsRef<[u8]>, &'v [u8])>,
+    ) -> Result<()> {
+        let Backend::Embedded(rocks) = &self.backend else {
+            let mut batch = self.batch();
+            rows.for_each(|(key, value)| batch.put(cf, key, value));
+            return batch.commit_unsynced();
+        };
         let _alone = self.apart.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, value) in rows {
             let mut batch = self.batch();
             batch.put(cf, key, value);
             batch.commit_unlogged()?;
         }
-        self.flush_family(cf)
+        self.flush_family(rocks, cf)
     }
 
-    /// Bytes of the table and blob files of a family.
+    /// Bytes of a family on disk.
     pub(crate) fn bytes(&self, cf: Cf) -> u64 {
-        let bytes = |name| self.inner.property_int_value_cf(self.family(cf), name).ok().flatten().unwrap_or(0);
-        bytes("rocksdb.live-sst-files-size") + bytes("rocksdb.live-blob-file-size")
+        match &self.backend {
+            Backend::Embedded(rocks) => rocks.bytes(cf),
+            Backend::Postgres(databases) => databases.main.bytes(cf.name()).unwrap_or(0),
+        }
+    }
+
+    /// Deletes a family of an older schema. Returns whether it was there.
+    pub(crate) fn drop_family(&mut self, name: &str) -> Result<bool> {
+        match &mut self.backend {
+            Backend::Embedded(rocks) => rocks.drop_family(name),
+            Backend::Postgres(_) => Ok(false),
+        }
+    }
+
+    /// Deletes RocksDB's logs of earlier runs, which quote keys.
+    pub(crate) fn remove_old_info_logs(&self) -> Result<()> {
+        match &self.backend {
+            Backend::Embedded(rocks) => rocks.remove_old_info_logs(),
+            Backend::Postgres(_) => Ok(()),
+        }
+    }
+
+    fn rocks(&self, what: &'static str) -> Result<&Rocks> {
+        match &self.backend {
+            Backend::Embedded(rocks) => Ok(rocks),
+            Backend::Postgres(_) => Err(PostgresError::EmbeddedOnly { what }.into()),
+        }
     }
 
     fn read_fault(&self, error: &rocksdb::Error) -> StoreError {
         let fault = classify(error, &self.path);
         self.troubles.read_failed(&fault);
         fault
-    }
-
-    /// RocksDB has to find room for what it holds in memory: without it a write would neither succeed nor fail, but wait.
-    /// So writes are refused while there still is some.
-    fn write(&self, batch: Batch<'_>, options: &WriteOptions, reserve_bytes: u64) -> Result<()> {
-        let free = statvfs(&self.path).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        let written = match free {
-            Ok(free) if free < reserve_bytes => Err(StoreError::DiskFull { path: self.path.clone() }),
-            _ => {
-                batch.named.iter().for_each(|pieces| pieces.is_being_named());
-                self.inner.write_opt(batch.writes, options).map_err(|e| classify(&e, &self.path))
-            }
-        };
-        self.troubles.wrote(&written);
-        if let Some(listener) = self.change_listener.get().filter(|_| written.is_ok() && batch.last_change.is_some()) {
-            listener();
-        }
-        if written.is_ok() && batch.deletes_pieces {
-            // They are large: their room is given back at once. The tables, which are all that is read for it, are small.
-            self.compact(Cf::Piece, &[]);
-        }
-        written
-    }
-
-    fn family(&self, cf: Cf) -> &ColumnFamily {
-        self.inner.cf_handle(cf.name()).expect("every family was opened with the database")
-    }
-}
-
-/// A key with its value.
-pub(crate) type Row = (Box<[u8]>, Box<[u8]>);
-
-impl<'a> Batch<'a> {
-    /// Size of what it writes.
-    pub(crate) fn bytes(&self) -> usize {
-        self.writes.size_in_bytes()
-    }
-
-    pub(crate) fn put(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
-        self.writes.put_cf(self.db.family(cf), key, value);
-    }
-
-    pub(crate) fn put_row<T: minicbor::Encode<()>>(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &T) {
-        self.put(cf, key, codec::encode(value));
-    }
-
-    pub(crate) fn delete(&mut self, cf: Cf, key: impl AsRef<[u8]>) {
-        self.writes.delete_cf(self.db.family(cf), key);
-    }
-
-    /// What it is written to, without its own changes.
-    pub(crate) const fn db(&self) -> &'a Db {
-        self.db
-    }
-
-    /// Says that a row of it names these pieces: they are no longer deleted with their handle.
-    pub(crate) fn names(&mut self, pieces: &Pieces) {
-        self.named.extend(pieces.loose.clone());
-    }
-
-    pub(crate) fn delete_pieces(&mut self, id: &PiecesId) {
-        self.delete_from(Cf::Piece, id.as_ref(), id.as_ref());
-        self.deletes_pieces = true;
-    }
-
-    /// Deletes every row whose key starts with `prefix`, from `from` (itself with the prefix) on.
-    pub(crate) fn delete_from(&mut self, cf: Cf, prefix: &[u8], from: &[u8]) {
-        let end = prefix_end(prefix).unwrap_or_else(|| vec![u8::MAX; KEY_BYTES_MAX]);
-        self.writes.delete_range_cf(self.db.family(cf), from, &end);
-    }
-
-    /// Writes everything and waits until it is on disk.
-    pub(crate) fn commit(self) -> Result<()> {
-        let mut options = WriteOptions::default();
-        options.set_sync(true);
-        let db = self.db;
-        db.write(self, &options, db.reserve_bytes)
-    }
-
-    /// Writes everything; a crash may lose it, but never a part of it. For what can be fetched or computed again, and for
-    /// making room: it needs half the free room only.
-    pub(crate) fn commit_unsynced(self) -> Result<()> {
-        let db = self.db;
-        db.write(self, &WriteOptions::default(), db.reserve_bytes / 2)
-    }
-
-    /// Writes past the write-ahead log: a crash loses it unless its family was flushed since. For large values, which would be written
-    /// twice.
-    pub(crate) fn commit_unlogged(self) -> Result<()> {
-        let mut options = WriteOptions::default();
-        options.disable_wal(true);
-        let db = self.db;
-        db.write(self, &options, db.reserve_bytes)
     }
 }
 
@@ -309,16 +268,7 @@ pub(crate) fn next_number(db: &Db, batch: &mut Batch<'_>, counter: &str) -> Resu
     Ok(next)
 }
 
-fn classify(error: &rocksdb::Error, path: &Path) -> StoreError {
-    let detail = error.to_string();
-    let path = path.to_owned();
-    match error.kind() {
-        rocksdb::ErrorKind::Corruption => StoreError::Damaged { detail },
-        // RocksDB gives the operating system's words only.
-        _ if detail.contains("No space left") => StoreError::DiskFull { path },
-        rocksdb::ErrorKind::IOError if detail.contains("lock") && detail.contains("LOCK") => {
-            StoreError::Locked { path }
-        }
-        _ => StoreError::Database { detail },
-    }
+/// A key above every key with this prefix, and below all other larger ones.
+pub(crate) fn range_end(prefix: &[u8]) -> Vec<u8> {
+    prefix_end(prefix).unwrap_or_else(|| vec![u8::MAX; KEY_BYTES_MAX])
 }

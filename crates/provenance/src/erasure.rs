@@ -7,7 +7,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -19,10 +19,12 @@ use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::error::{Result, StoreError};
+use crate::postgres::KeySlots;
 
 mod attached;
 mod compression;
 mod context;
+mod in_postgres;
 mod piece_cipher;
 pub(crate) mod segments;
 
@@ -40,6 +42,8 @@ pub(crate) struct DataKey(Zeroizing<[u8; KEY_BYTES]>);
 /// The data keys, opened with the token.
 pub struct DataKeys {
     dir: PathBuf,
+    /// Takes the place of the files in `dir`.
+    rows: Option<KeySlots>,
     kek: LessSafeKey,
     pub(crate) derived: attached::DerivedKeys,
     next: Mutex<u64>,
@@ -52,7 +56,7 @@ pub(crate) const RESTORED: &str = "restored";
 const KEY_BYTES: usize = 32;
 const TAG_BYTES: usize = 16;
 const SLOT_BYTES: usize = NONCE_LEN + KEY_BYTES + TAG_BYTES;
-const SLOTS_PER_SEGMENT: u64 = 4_096;
+pub(crate) const SLOTS_PER_SEGMENT: u64 = 4_096;
 const SEGMENT_DIGITS: usize = 8;
 /// Fills the slot of a destroyed key. Slots never used hold zeroes.
 const ERASED: u8 = 0xff;
@@ -79,9 +83,12 @@ impl DataKeys {
             }
             Err(error) => return Err(StoreError::io(&path)(error)),
         };
-        let next = next_slot(dir)?;
-        let derived = attached::DerivedKeys::new(&kek);
-        Ok(Self { dir: dir.to_owned(), kek: gcm(&kek).ok_or_else(|| damaged(dir))?, derived, next: Mutex::new(next) })
+        Self::with_kek(&kek, dir, None, next_slot(dir)?)
+    }
+
+    fn with_kek(kek: &[u8], dir: &Path, rows: Option<KeySlots>, next: u64) -> Result<Self> {
+        let (derived, kek) = (attached::DerivedKeys::new(kek), gcm(kek).ok_or_else(|| damaged(dir))?);
+        Ok(Self { dir: dir.to_owned(), rows, kek, derived, next: Mutex::new(next) })
     }
 
     /// Opens the directory if it has a key-encryption key. Creates nothing.
@@ -204,13 +211,16 @@ impl DataKeys {
     /// # Errors
     /// I/O errors; some may then still be there, and the call can be repeated.
     pub fn destroy(&self, ids: &[DataKeyId]) -> Result<()> {
+        if let Some(rows) = &self.rows {
+            return Ok(rows.erase(ids.iter().map(|id| id.0), &[ERASED; SLOT_BYTES])?);
+        }
         // No slot may be added to a segment while it is being rewritten.
         let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let mut ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
         ids.sort_unstable();
         for segment in ids.chunk_by(|a, b| a / SLOTS_PER_SEGMENT == b / SLOTS_PER_SEGMENT) {
             let Some(first) = segment.first() else { continue };
-            let path = self.segment_path(first / SLOTS_PER_SEGMENT);
+            let path = segments::path(&self.dir, first / SLOTS_PER_SEGMENT);
             let mut bytes = match std::fs::read(&path) {
                 // Lost with its segment.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
@@ -264,29 +274,20 @@ impl DataKeys {
     }
 
     fn write_slots(&self, ids: std::ops::Range<u64>, slots: &[Vec<u8>]) -> Result<()> {
+        let slots = ids.zip(slots.iter().map(Vec::as_slice));
+        if let Some(rows) = &self.rows {
+            return Ok(rows.put(slots)?);
+        }
         // Held so that a concurrent rewrite of the segment cannot lose these slots.
         let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-        let pairs: Vec<(u64, &Vec<u8>)> = ids.zip(slots).collect();
-        for segment in pairs.chunk_by(|a, b| a.0 / SLOTS_PER_SEGMENT == b.0 / SLOTS_PER_SEGMENT) {
-            let Some((first, _)) = segment.first() else { continue };
-            let path = self.segment_path(first / SLOTS_PER_SEGMENT);
-            let is_new = !path.exists();
-            let file = private().create(true).truncate(false).open(&path).map_err(StoreError::io(&path))?;
-            let bytes: Vec<u8> = segment.iter().flat_map(|(_, slot)| slot.iter().copied()).collect();
-            if is_new {
-                let blank = vec![0; SLOTS_PER_SEGMENT as usize * SLOT_BYTES];
-                file.write_all_at(&blank, 0).and_then(|()| file.sync_all()).map_err(StoreError::io(&path))?;
-                sync_dir(&self.dir)?;
-            }
-            file.write_all_at(&bytes, slot_offset(*first))
-                .and_then(|()| file.sync_data())
-                .map_err(StoreError::io(&path))?;
-        }
-        Ok(())
+        segments::write_slots(&self.dir, &slots.collect::<Vec<_>>())
     }
 
-    fn segment_path(&self, segment: u64) -> PathBuf {
-        segments::path(&self.dir, segment)
+    /// The slot of a key, still encrypted.
+    fn read_slot(&self, id: DataKeyId) -> Result<[u8; SLOT_BYTES]> {
+        let Some(rows) = &self.rows else { return segments::read_slot(&self.dir, id) };
+        let slot = rows.get(id.0)?.and_then(|slot| slot.try_into().ok());
+        segments::holding_a_key(&self.dir, slot.ok_or_else(|| damaged(&self.dir))?)
     }
 }
 
@@ -344,7 +345,7 @@ fn random<const N: usize>(dir: &Path) -> Result<[u8; N]> {
     Ok(bytes)
 }
 
-fn create_private_dir(dir: &Path) -> Result<()> {
+pub(crate) fn create_private_dir(dir: &Path) -> Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(StoreError::io(dir))
 }
@@ -355,7 +356,7 @@ fn private() -> OpenOptions {
     options
 }
 
-fn write_whole(dir: &Path, path: &Path, bytes: &[u8]) -> Result<()> {
+pub(crate) fn write_whole(dir: &Path, path: &Path, bytes: &[u8]) -> Result<()> {
     let temporary = path.with_extension("new");
     let mut file = private().create(true).truncate(true).open(&temporary).map_err(StoreError::io(&temporary))?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(StoreError::io(&temporary))?;
@@ -363,6 +364,6 @@ fn write_whole(dir: &Path, path: &Path, bytes: &[u8]) -> Result<()> {
     sync_dir(dir)
 }
 
-fn sync_dir(dir: &Path) -> Result<()> {
+pub(crate) fn sync_dir(dir: &Path) -> Result<()> {
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(StoreError::io(dir))
 }

@@ -58,12 +58,10 @@ pub enum StoreError {
         #[source]
         source: std::io::Error,
     },
-    /// Any other refusal of RocksDB.
-    #[error(
-        "the database refused: {detail}\nhint: look at the disk; once it takes writes again the node goes on by itself, and nothing acknowledged is lost"
-    )]
+    /// Any other refusal of RocksDB, and every fault of PostgreSQL.
+    #[error("the database refused: {detail}{}", disk_hint(.detail))]
     Database {
-        /// RocksDB's words.
+        /// The database's words.
         detail: String,
     },
     /// A stored row that does not decode, or contradicts another.
@@ -184,6 +182,14 @@ impl StoreError {
             _ => Self::Io { path, source },
         }
     }
+}
+
+/// For a refusal that brings no hint of its own.
+fn disk_hint(detail: &str) -> &'static str {
+    if detail.contains("\nhint: ") {
+        return "";
+    }
+    "\nhint: look at the disk; once it takes writes again the node goes on by itself, and nothing acknowledged is lost"
 }
 
 /// Result of a store operation.

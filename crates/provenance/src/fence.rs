@@ -2,7 +2,7 @@
 //! signed. It catches a database that was restored from a backup or lost its synced tail.
 //!
 //! The file has two slots that are written in turn, so that a torn write leaves the former value, and a move costs one
-//! data sync and no change of metadata.
+//! data sync and no change of metadata. With PostgreSQL the same bytes are a row, and the epoch keeps a second writer out.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -15,14 +15,22 @@ use cresset_protocol::log::writer::FenceValue;
 use minicbor::{Decode, Encode};
 
 use crate::error::{Result, StoreError};
+use crate::postgres::{FENCES, PostgresError, Tables};
 
 /// The fence of one log.
 pub struct Fence {
     dir: PathBuf,
     file: PathBuf,
     origin: Origin,
-    /// Held while the fence is open, so that a second writer fails at start.
-    _lock: File,
+    medium: Medium,
+}
+
+enum Medium {
+    /// The lock is held while the fence is open, so that a second writer fails at start.
+    File {
+        _lock: File,
+    },
+    Row(Tables),
 }
 
 /// Content of a slot.
@@ -57,8 +65,19 @@ impl Fence {
             std::fs::TryLockError::WouldBlock => StoreError::Locked { path: dir.to_owned() },
             std::fs::TryLockError::Error(source) => StoreError::Io { path: lock_path.clone(), source },
         })?;
-        let file = dir.join(format!("prov-{generation}.fence"));
-        Ok(Self { dir: dir.to_owned(), file, origin: origin.clone(), _lock: lock })
+        Ok(Self::on(Medium::File { _lock: lock }, dir, origin))
+    }
+
+    pub(crate) fn open_in(tables: &Tables, dir: &Path, origin: &Origin) -> Result<Self> {
+        if tables.is_read_only() {
+            return Err(PostgresError::ReadOnly.into());
+        }
+        Ok(Self::on(Medium::Row(tables.clone()), dir, origin))
+    }
+
+    fn on(medium: Medium, dir: &Path, origin: &Origin) -> Self {
+        let file = dir.join(format!("prov-{}.fence", origin.generation()));
+        Self { dir: dir.to_owned(), file, origin: origin.clone(), medium }
     }
 
     /// The value on disk.
@@ -82,6 +101,10 @@ impl Fence {
         }
         let sequence = newest.as_ref().map_or(0, |slot| slot.sequence + 1);
         let slot = Slot { origin: self.origin.clone(), value: *new, sequence };
+        if let Medium::Row(tables) = &self.medium {
+            // A row is never torn, so it needs no former value. The slot is in both places, whichever a file would write next.
+            return Ok(tables.put(FENCES, self.name(), &encode_slot(&slot).repeat(2))?);
+        }
         let offset = (sequence % 2) * SLOT_BYTES as u64;
         let result = match newest {
             Some(_) => options().open(&self.file).and_then(|file| {
@@ -105,12 +128,22 @@ impl Fence {
         File::open(&self.dir)?.sync_all()
     }
 
+    fn name(&self) -> &[u8] {
+        self.file.file_name().unwrap_or_default().as_encoded_bytes()
+    }
+
+    fn content(&self) -> Result<Option<Vec<u8>>> {
+        match &self.medium {
+            Medium::Row(tables) => Ok(tables.get(FENCES, self.name())?),
+            Medium::File { .. } => match std::fs::read(&self.file) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+                read => read.map(Some).map_err(StoreError::io(&self.file)),
+            },
+        }
+    }
+
     fn newest(&self) -> Result<Option<Slot>> {
-        let bytes = match std::fs::read(&self.file) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(StoreError::io(&self.file)(error)),
-        };
+        let Some(bytes) = self.content()? else { return Ok(None) };
         let (slots, rest) = bytes.as_chunks::<SLOT_BYTES>();
         if slots.len() != 2 || !rest.is_empty() {
             return Err(StoreError::Inconsistent { what: "fence" });

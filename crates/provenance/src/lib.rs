@@ -6,7 +6,7 @@
 //! value reaches the disk in the clear.
 //!
 //! Deliberately absent: verification of what peers send (done by `cresset_protocol` before it gets here), policy,
-//! networking, parsing of CTI. No RocksDB type appears in the public interface.
+//! networking, parsing of CTI. No type of RocksDB or of the PostgreSQL client appears in the public interface.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
@@ -34,6 +34,7 @@ pub mod objects;
 pub mod openings;
 pub mod own_log;
 pub mod peers;
+pub mod postgres;
 pub mod queues;
 pub mod reception;
 pub mod restored;
@@ -53,6 +54,13 @@ mod numbers;
 mod private_rows;
 mod rot;
 mod schema;
+
+// Shared with the integration tests, which know this crate by its name.
+#[cfg(test)]
+extern crate self as cresset_provenance;
+#[cfg(test)]
+#[path = "../tests/support/backend.rs"]
+mod test_backend;
 
 pub use db::DiskTrouble;
 pub use error::StoreError;

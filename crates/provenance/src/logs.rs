@@ -260,16 +260,31 @@ impl Store {
 /// Shared by mirrors and the own log.
 impl Store {
     pub(crate) fn number(&self, id: &LogId) -> Result<LocalLog> {
-        let numbers = self.logs.read().unwrap_or_else(PoisonError::into_inner);
-        numbers.get(id).copied().ok_or(StoreError::UnknownLog { log: *id })
+        self.find_log(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
     }
 
     pub(crate) fn id_of(&self, number: LocalLog) -> Option<LogId> {
-        let numbers = self.logs.read().unwrap_or_else(PoisonError::into_inner);
-        numbers.iter().find(|(_, known)| **known == number).map(|(id, _)| *id)
+        let id = self.find_log(|numbers| numbers.iter().find(|(_, known)| **known == number).map(|(id, _)| *id));
+        id.ok().flatten()
+    }
+
+    /// A replica looks again for a log that it does not know: the writer may have registered it since.
+    fn find_log<T>(&self, find: impl Fn(&BTreeMap<LogId, LocalLog>) -> Option<T>) -> Result<Option<T>> {
+        let found = find(&self.logs.read().unwrap_or_else(PoisonError::into_inner));
+        if found.is_some() || !self.is_read_only() {
+            return Ok(found);
+        }
+        let numbers = load_numbers(&self.db)?;
+        let found = find(&numbers);
+        *self.logs.write().unwrap_or_else(PoisonError::into_inner) = numbers;
+        Ok(found)
     }
 
     pub(crate) fn edges(&self, number: LocalLog) -> Result<Edges> {
+        // Only the writer knows when they change.
+        if self.is_read_only() {
+            return Edges::load(&self.db, number);
+        }
         let mut cache = self.edges.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(edges) = cache.get(&number) {
             return Ok(edges.clone());

@@ -48,11 +48,9 @@ mod tests {
     use zeroize::Zeroizing;
 
     use super::*;
-    use crate::erasure::DataKeys;
     use crate::fsck::{Fsck, Part, Remedy};
     use crate::objects::{NewObject, ObjectStanding};
     use crate::reception::Reception;
-    use crate::store::StoreOptions;
 
     const OWN: LogId = LogId([2; 32]);
 
@@ -99,10 +97,10 @@ mod tests {
     /// What the look through a store says of an own object without its payload, whose RELEASE other leaves follow.
     fn remedy(behind: &[LeafKind]) -> (tempfile::TempDir, Store, Remedy) {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::create(&dir.path().join("db"), &StoreOptions::default()).unwrap();
+        let store = crate::test_backend::open(&dir.path().join("db"));
         let (keys, wrap) = (FileKeyStore::open(dir.path().join("keys")).unwrap(), KeyName::new("wrap").unwrap());
         keys.generate_wrapping(&wrap).unwrap();
-        store.attach_data_keys(DataKeys::open(&dir.path().join("erase"), &keys, &wrap).unwrap());
+        store.attach_data_keys(store.open_data_keys(&dir.path().join("erase"), &keys, &wrap).unwrap());
         store.register_log(&OWN, "at.example/prov/1", b"manifest").unwrap();
         let leaves: Vec<Entry> = [LeafKind::Private].iter().chain(behind).map(|kind| leaf(*kind)).collect();
         store.commit_mirror(&OWN, LeafIndex(0), &leaves, None, &[]).unwrap();

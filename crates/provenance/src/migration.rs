@@ -45,10 +45,15 @@ impl Progress {
     }
 }
 
+/// 0 for an empty database.
+pub(crate) fn schema_version(db: &Db) -> Result<u32> {
+    let version = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "schema version" });
+    Ok(db.get(Cf::Meta, SCHEMA_KEY)?.map(version).transpose()?.map_or(0, u32::from_be_bytes))
+}
+
 /// Brings the database to [`SCHEMA_VERSION`].
 pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
-    let version = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "schema version" });
-    let found = db.get(Cf::Meta, SCHEMA_KEY)?.map(version).transpose()?.map_or(0, u32::from_be_bytes);
+    let found = schema_version(db)?;
     if found > SCHEMA_VERSION {
         return Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION });
     }

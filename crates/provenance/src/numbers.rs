@@ -47,16 +47,19 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn number_owner(&self, number: u32) -> Result<Option<ObjectUuid>> {
-        let uuid = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "numeric id" });
-        self.db.get(Cf::Cursor, key(number))?.map(|bytes| uuid(bytes).map(ObjectUuid)).transpose()
+        self.db.get(Cf::Cursor, key(number))?.map(owner).transpose()
     }
 
     fn find_numbers(&self, uuids: &[ObjectUuid], candidate: &impl Fn(&ObjectUuid, u32) -> u32) -> Result<Claims> {
         let mut claims = Claims::default();
-        for uuid in uuids {
+        // Nearly every uuid gets its first candidate.
+        let first: Vec<Key> = uuids.iter().map(|uuid| key(candidate(uuid, 0))).collect();
+        for (uuid, mut first) in uuids.iter().zip(self.db.get_many(Cf::Cursor, &first)?) {
             for attempt in 0..ATTEMPTS_MAX {
                 let number = candidate(uuid, attempt);
-                let owner = match self.number_owner(number)? {
+                let stored =
+                    if attempt == 0 { first.take().map(owner).transpose()? } else { self.number_owner(number)? };
+                let owner = match stored {
                     Some(owner) => owner,
                     None => *claims.new.entry(number).or_insert(*uuid),
                 };
@@ -77,6 +80,10 @@ struct Claims {
     displaced: Vec<(ObjectUuid, u32)>,
 }
 
+fn owner(row: Vec<u8>) -> Result<ObjectUuid> {
+    row.try_into().map(ObjectUuid).map_err(|_| StoreError::Inconsistent { what: "numeric id" })
+}
+
 fn key(number: u32) -> Key {
     Key::bytes(PREFIX).then(&number.to_be_bytes())
 }
@@ -84,18 +91,17 @@ fn key(number: u32) -> Key {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::StoreOptions;
 
     #[test]
     fn colliding_uuids_get_distinct_ids_that_survive_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let [a, b, c] = [1, 2, 3].map(|byte| ObjectUuid([byte; 16]));
         let candidate = |_: &ObjectUuid, attempt: u32| 100 + attempt;
-        let store = Store::create(dir.path(), &StoreOptions::default()).unwrap();
+        let store = crate::test_backend::open(dir.path());
         assert_eq!(store.claim_numbers(&[a, b], candidate).unwrap(), [(b, 101)]);
         drop(store);
 
-        let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
+        let store = crate::test_backend::open(dir.path());
         assert_eq!(store.claim_numbers(&[c, b, a], candidate).unwrap(), [(c, 102), (b, 101)]);
         let owners = [100, 101, 102, 103].map(|number| store.number_owner(number).unwrap());
         assert_eq!(owners, [Some(a), Some(b), Some(c), None]);

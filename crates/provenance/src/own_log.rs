@@ -147,7 +147,12 @@ impl Store {
     /// # Errors
     /// The database's.
     pub fn publish_state(&self, key: &PublishKey) -> Result<Option<PublishState>> {
-        self.db.get_row(Cf::PublishKey, key.0)
+        let state = self.db.get_row(Cf::PublishKey, key.0)?;
+        // A repeated publish is acknowledged on the strength of this read.
+        if state.is_some() {
+            self.db.confirm_reads()?;
+        }
+        Ok(state)
     }
 
     /// Entries of one kind that are durable and have no index yet, oldest first.
@@ -198,6 +203,12 @@ impl Store {
         if edges.size() != head.size || edges.frontier()?.root() != head.root {
             return Err(StoreError::RootMismatch { size: head.size });
         }
+        let enveloped = leaves.iter().filter(|leaf| leaf.envelope.is_some());
+        batch.prepare_to_hold(Cf::Envelope, enveloped.map(|leaf| leaf.entry.leaf.binding))?;
+        let objects =
+            (first.0..).zip(leaves).filter_map(|(index, leaf)| Some((index, leaf.object.as_ref()?.record.object)));
+        let keys = objects.map(|(index, object)| Key::object(&object.uuid, object.version, number, LeafIndex(index)));
+        batch.prepare_to_hold(Cf::Payload, keys)?;
         for (index, leaf) in (first.0..).zip(leaves) {
             put_companions(&mut batch, number, LeafIndex(index), leaf)?;
         }

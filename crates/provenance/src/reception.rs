@@ -107,6 +107,10 @@ impl Store {
         for object in &objects {
             self.drop_replaced(&mut batch, &object.record.object)?;
         }
+        let keys = objects.iter().filter_map(|object| self.object_key(&object.record.object).ok());
+        batch.prepare_to_hold(Cf::Payload, keys)?;
+        let envelopes = receptions.iter().filter_map(|reception| reception.envelope.as_ref());
+        batch.prepare_to_hold(Cf::Envelope, envelopes.map(|envelope| envelope.digest))?;
         // After all deletions, which could take postings that a new version shares.
         for object in &objects {
             put_object(&mut batch, self.number(&object.record.object.log)?, &object.record, object)?;

@@ -269,10 +269,14 @@ fn name_of(key: &[u8]) -> Option<SightingName> {
     Some(SightingName { event: ObjectUuid(*event), uuid: ObjectUuid(*uuid) })
 }
 
+/// The event of a row that holds a sighting; `None` for the other rows of the family.
+pub(crate) fn event_of_row(key: &[u8]) -> Option<ObjectUuid> {
+    key.strip_prefix(&[Row::Sighting as u8]).and_then(name_of).map(|name| name.event)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::StoreOptions;
 
     fn new(event: u8, uuid: u8) -> NewSighting {
         let name = SightingName { event: ObjectUuid([event; 16]), uuid: ObjectUuid([uuid; 16]) };
@@ -282,7 +286,7 @@ mod tests {
     #[test]
     fn a_sighting_is_kept_once_found_by_event_and_uuid_and_forgotten_whole() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::create(dir.path(), &StoreOptions::default()).unwrap();
+        let store = crate::test_backend::open(dir.path());
         let (one, other, third) = (new(1, 7), new(1, 3), new(2, 5));
         let added = store.add_sightings(&[one.clone(), other.clone(), third.clone(), one.clone()]).unwrap();
         assert_eq!(added.len(), 3);
@@ -310,7 +314,7 @@ mod tests {
     #[test]
     fn a_reporter_s_oldest_sightings_make_room_for_its_new_ones() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::create(dir.path(), &StoreOptions::default()).unwrap();
+        let store = crate::test_backend::open(dir.path());
         store.add_sightings(&[new(1, 0xff)]).unwrap();
         let many = |numbers: std::ops::Range<u128>| {
             let one = |number: u128| {

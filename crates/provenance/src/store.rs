@@ -22,7 +22,7 @@ use crate::unreadable::Item;
 pub struct Store {
     pub(crate) db: Arc<Db>,
     pub(crate) logs: RwLock<BTreeMap<LogId, LocalLog>>,
-    pub(crate) sighting_changes: Mutex<crate::sightings::RecentChanges>,
+    pub(crate) sighting_changes: Arc<Mutex<crate::sightings::RecentChanges>>,
     pub(crate) edges: Mutex<BTreeMap<LocalLog, Edges>>,
     /// Serialises read-modify-write commits; RocksDB orders the batches themselves.
     pub(crate) commit: Mutex<()>,
@@ -87,7 +87,7 @@ pub struct Identity {
 
 /// What a disk writes at a time.
 const PROBE_BYTES: usize = 4_096;
-const IDENTITY_KEY: &[u8] = b"identity";
+pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
 
 impl Store {
     /// Creates the database, or opens the one that is there.
@@ -116,25 +116,9 @@ impl Store {
     }
 
     pub(crate) fn open_locked(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
-        let mut db = Db::open(path, options)?;
-        upgrade_schema(&db)?;
-        if db.drop_family(PLAINTEXT_INDEX)? {
-            // RocksDB's manifest quotes the first and last key of each file, until opening writes a new one.
-            drop(db);
-            db = Db::open(path, options)?;
-        }
-        let db = db.holding(lock);
-        let store = Self {
-            logs: RwLock::new(crate::logs::load_numbers(&db)?),
-            db: Arc::new(db),
-            sighting_changes: Mutex::default(),
-            edges: Mutex::default(),
-            commit: Mutex::default(),
-            data_keys: OnceLock::new(),
-            locked_keys: OnceLock::new(),
-            unreadable: Mutex::default(),
-            catalog_rows: AtomicU64::new(0),
-        };
+        let db = open_embedded(path, options, lock)?;
+        db.refuse_if_moved()?;
+        let store = Self::on(db)?;
         // An interrupted backup leaves copies of data keys, which no erasure would reach.
         if let Err(error) = store.remove_snapshot() {
             tracing::warn!(%error, "cannot remove the snapshot of an interrupted backup");
@@ -144,6 +128,20 @@ impl Store {
             tracing::warn!(%error, "pieces of large values that nobody needs stay on the disk until the next start");
         }
         Ok(store)
+    }
+
+    pub(crate) fn on(db: Db) -> Result<Self> {
+        Ok(Self {
+            logs: RwLock::new(crate::logs::load_numbers(&db)?),
+            db: Arc::new(db),
+            sighting_changes: Arc::default(),
+            edges: Mutex::default(),
+            commit: Mutex::default(),
+            data_keys: OnceLock::new(),
+            locked_keys: OnceLock::new(),
+            unreadable: Mutex::default(),
+            catalog_rows: AtomicU64::new(0),
+        })
     }
 
     /// Binds the directory to a hub and its log. Fails if it belongs to others; another log of the same hub replaces
@@ -206,11 +204,15 @@ impl Store {
     }
 
     /// Writes and syncs a small file beside the database. Where this works and the database still refuses, only opening it anew
-    /// helps: after a failed sync it never writes again, since what of its last write is on disk cannot be known.
+    /// helps: after a failed sync it never writes again, since what of its last write is on disk cannot be known. With PostgreSQL
+    /// there is nothing to try.
     ///
     /// # Errors
     /// The disk's.
     pub fn try_disk(&self) -> Result<()> {
+        if self.is_postgres() {
+            return Ok(());
+        }
         let path = self.path().with_extension("probe");
         let written = File::create(&path).and_then(|mut file| {
             file.write_all(&[0; PROBE_BYTES])?;
@@ -245,4 +247,16 @@ impl Store {
         // The guarded value is empty: a panicked holder leaves nothing half done.
         self.commit.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Opens RocksDB at the current schema.
+pub(crate) fn open_embedded(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Db> {
+    let mut db = Db::open(path, options)?;
+    upgrade_schema(&db)?;
+    if db.drop_family(PLAINTEXT_INDEX)? {
+        // RocksDB's manifest quotes the first and last key of each file, until opening writes a new one.
+        drop(db);
+        db = Db::open(path, options)?;
+    }
+    Ok(db.holding(lock))
 }

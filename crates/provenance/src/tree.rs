@@ -28,8 +28,10 @@ pub(crate) struct Edges {
 impl Edges {
     pub(crate) fn load(db: &Db, log: LocalLog) -> Result<Self> {
         let mut edges = Self::default();
-        for level in 0..=TILE_LEVEL_MAX {
-            let Some(bytes) = db.get(Cf::Edge, Key::log(log).then_byte(level))? else { break };
+        let keys: Vec<Key> = (0..=TILE_LEVEL_MAX).map(|level| Key::log(log).then_byte(level)).collect();
+        // In one read: on a replica, a commit could come between two.
+        for (level, bytes) in (0u8..).zip(db.get_many(Cf::Edge, &keys)?) {
+            let Some(bytes) = bytes else { break };
             let hashes = parse_hashes(&bytes).filter(|hashes| hashes.len() < TILE_WIDTH);
             let hashes = hashes.ok_or(StoreError::Inconsistent { what: "edge" })?;
             edges.size += (hashes.len() as u64) << (u32::from(level) * u32::from(TILE_HEIGHT));

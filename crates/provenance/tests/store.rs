@@ -16,7 +16,6 @@ use cresset_protocol::log::merkle::{
 use cresset_protocol::log::writer::Head;
 use cresset_provenance::desk::Desk;
 use cresset_provenance::envelopes::EnvelopeHolding;
-use cresset_provenance::erasure::DataKeys;
 use cresset_provenance::foreign::Fate;
 use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::logs::StoredHead;
@@ -242,7 +241,11 @@ fn objects_are_found_opened_and_erased_for_good() {
 fn data_keys_of_an_erased_object_do_not_come_back_with_the_database() {
     let dir = tempfile::tempdir().unwrap();
     let (key_store, _) = keys(dir.path());
-    let data_keys = DataKeys::open(&dir.path().join("erase"), &*key_store, &name("wrap")).unwrap();
+    let open = || {
+        let store = support::backend::open(&dir.path().join("db"));
+        store.open_data_keys(&dir.path().join("erase"), &*key_store, &name("wrap")).unwrap()
+    };
+    let data_keys = open();
     let sealed = data_keys.encrypt(&[(b"a", b"one"), (b"b", b"two")]).unwrap();
     let [(first, one), (second, two)] = &sealed[..] else { panic!() };
     assert_eq!(data_keys.decrypt(*first, b"a", one).unwrap().as_slice(), b"one");
@@ -250,7 +253,7 @@ fn data_keys_of_an_erased_object_do_not_come_back_with_the_database() {
     assert!(matches!(data_keys.decrypt(*first, b"a", two), Err(StoreError::DataKeys { .. })));
     data_keys.destroy(&[*first]).unwrap();
     drop(data_keys);
-    let data_keys = DataKeys::open(&dir.path().join("erase"), &*key_store, &name("wrap")).unwrap();
+    let data_keys = open();
     assert!(matches!(data_keys.decrypt(*first, b"a", one), Err(StoreError::Erased)));
     assert_eq!(data_keys.decrypt(*second, b"b", two).unwrap().as_slice(), b"two");
     // An id is never given twice.

@@ -58,6 +58,7 @@ impl Store {
         beside: &[(&str, &Path)],
         created: UnixSeconds,
     ) -> Result<Backup> {
+        self.db.ensure_embedded("a backup")?;
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let identity = self.identity()?.ok_or(StoreError::Inconsistent { what: "identity" })?;
         let head = self.head(&identity.log)?.map(|head| head.head);

@@ -4,7 +4,7 @@ use aws_lc_rs::{constant_time, hmac};
 use cresset_protocol::ids::UnixSeconds;
 use data_encoding::HEXLOWER;
 
-use crate::db::{Batch, Db, Row};
+use crate::db::{Batch, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
 use crate::objects::{ObjectRecord, ObjectStanding};
 use crate::schema::{Cf, Key, last_number};
@@ -13,6 +13,8 @@ use crate::store::Store;
 /// Text of [`Cursor::START`].
 const START: &str = "start";
 const TAG_BYTES: usize = 16;
+/// Records that one read fetches.
+const RECORDS_AT_ONCE: usize = 256;
 
 /// A position in the feed. It counts all changes, so only its encrypted form ([`Store::encode_cursor`]) may reach a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -122,22 +124,28 @@ impl Store {
 
     fn page(
         &self,
-        mut rows: impl Iterator<Item = Result<Row>>,
+        rows: impl Iterator<Item = Result<Row>>,
         mut next: Cursor,
         limit: usize,
         continue_at: fn(u64) -> Cursor,
     ) -> Result<Page<Change>> {
-        let mut items = Vec::new();
-        while items.len() < limit
-            && let Some(row) = rows.next().transpose()?
-        {
-            let (position, kind, key) = parse(&row)?;
-            self.count_catalog_rows(1);
-            // A version that moved to another leaf has a later row.
-            if let Some(record) = self.db.get_row(Cf::Object, key)? {
-                items.push(Change { cursor: Cursor(position.number), kind, record: self.as_it_counts(record)? });
+        let (mut rows, mut items) = (rows.fuse(), Vec::new());
+        while items.len() < limit {
+            let chunk = rows.by_ref().take(RECORDS_AT_ONCE.min(limit - items.len())).collect::<Result<Vec<_>>>()?;
+            if chunk.is_empty() {
+                break;
             }
-            next = continue_at(position.number);
+            self.count_catalog_rows(chunk.len());
+            let changes = chunk.iter().map(parse).collect::<Result<Vec<_>>>()?;
+            let records = self.db.get_many(Cf::Object, &Vec::from_iter(changes.iter().map(|(.., key)| *key)))?;
+            for ((position, kind, _), record) in changes.into_iter().zip(records) {
+                // A version that moved to another leaf has a later row.
+                if let Some(record) = record {
+                    let record = self.as_it_counts(decode_row(Cf::Object, &record)?)?;
+                    items.push(Change { cursor: Cursor(position.number), kind, record });
+                }
+                next = continue_at(position.number);
+            }
         }
         let more = items.len() == limit && rows.next().transpose()?.is_some();
         Ok(Page { items, next, more })

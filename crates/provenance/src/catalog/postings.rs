@@ -21,7 +21,7 @@ const COLLECTED_MAX: usize = 1 << 20;
 
 pub(super) const FIRST_UUID: ObjectUuid = ObjectUuid([0; 16]);
 
-/// Reads postings from one snapshot of the index.
+/// Reads postings from the index.
 pub(super) struct Postings<'a> {
     store: &'a Store,
     keys: Keys<'a>,

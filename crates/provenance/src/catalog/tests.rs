@@ -12,7 +12,6 @@ use zeroize::Zeroizing;
 
 use super::*;
 use crate::desk::Ruling;
-use crate::erasure::DataKeys;
 use crate::foreign::Fate;
 use crate::fsck::{Fsck, Part};
 use crate::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
@@ -25,11 +24,11 @@ pub(crate) const LOG: LogId = LogId([2; 32]);
 pub(crate) fn attach_keys(store: &Store, dir: &Path) {
     let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
     let _ = keys.generate_wrapping(&wrap);
-    store.attach_data_keys(DataKeys::open(&dir.join("erase"), &keys, &wrap).unwrap());
+    store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &keys, &wrap).unwrap());
 }
 
 pub(crate) fn open(dir: &Path) -> Store {
-    let store = Store::create(&dir.join("db"), &StoreOptions::default()).unwrap();
+    let store = crate::test_backend::open(&dir.join("db"));
     attach_keys(&store, dir);
     store.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
     store

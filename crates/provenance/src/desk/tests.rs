@@ -2,18 +2,16 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, Obj
 use cresset_token::{FileKeyStore, KeyName, KeyStore};
 
 use super::*;
-use crate::erasure::DataKeys;
 use crate::objects::NewObject;
 use crate::reception::Reception;
-use crate::store::StoreOptions;
 
 const LOG: LogId = LogId([2; 32]);
 
 fn store(dir: &std::path::Path) -> Store {
-    let store = Store::create(&dir.join("db"), &StoreOptions::default()).unwrap();
+    let store = crate::test_backend::open(&dir.join("db"));
     let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
     let _ = keys.generate_wrapping(&wrap);
-    store.attach_data_keys(DataKeys::open(&dir.join("erase"), &keys, &wrap).unwrap());
+    store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &keys, &wrap).unwrap());
     store
 }
 

@@ -5,7 +5,7 @@ use aws_lc_rs::hmac;
 use cresset_protocol::domain::AT_REST;
 use zeroize::Zeroizing;
 
-use super::{Context, DataKey, DataKeyId, DataKeys, damaged, gcm, open, random, seal, segments, slot_context};
+use super::{Context, DataKey, DataKeyId, DataKeys, damaged, gcm, open, random, seal, slot_context};
 use crate::error::Result;
 
 /// They need no file, so backups and a change of token cover them with the key-encryption key.
@@ -28,7 +28,7 @@ impl DerivedKeys {
 impl DataKeys {
     /// A key that was kept.
     pub(crate) fn stored(&self, id: DataKeyId) -> Result<DataKey> {
-        let key = self.open_sealed(&slot_context(id.0), &segments::read_slot(&self.dir, id)?)?;
+        let key = self.open_sealed(&slot_context(id.0), &self.read_slot(id)?)?;
         Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| damaged(&self.dir))?)))
     }
 

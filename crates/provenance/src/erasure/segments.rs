@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::{DataKeyId, ERASED, SEGMENT_DIGITS, SLOT_BYTES, SLOTS_PER_SEGMENT, slot_offset};
+use super::{DataKeyId, ERASED, SEGMENT_DIGITS, SLOT_BYTES, SLOTS_PER_SEGMENT, private, slot_offset, sync_dir};
 use crate::error::{Result, StoreError};
 
 /// The segments in a directory, by number. A missing directory has none.
@@ -42,10 +42,47 @@ pub(crate) fn read_slot(dir: &Path, id: DataKeyId) -> Result<[u8; SLOT_BYTES]> {
             Err(super::damaged(dir))
         }
         Err(error) => Err(StoreError::io(&path)(error)),
-        Ok(()) if is_filled_with(&slot, ERASED) => Err(StoreError::Erased),
-        Ok(()) if is_filled_with(&slot, 0) => Err(super::damaged(dir)),
-        Ok(()) => Ok(slot),
+        Ok(()) => holding_a_key(dir, slot),
     }
+}
+
+/// Refuses a slot that is erased or was never used.
+pub(super) fn holding_a_key(dir: &Path, slot: [u8; SLOT_BYTES]) -> Result<[u8; SLOT_BYTES]> {
+    match slot {
+        _ if is_filled_with(&slot, ERASED) => Err(StoreError::Erased),
+        _ if is_filled_with(&slot, 0) => Err(super::damaged(dir)),
+        _ => Ok(slot),
+    }
+}
+
+/// The slots of a segment that hold a key or held one, each after its big-endian id.
+pub(crate) fn used_slots(segment: u64, path: &Path) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let bytes = std::fs::read(path).map_err(StoreError::io(path))?;
+    let slots = (segment * SLOTS_PER_SEGMENT..(segment + 1) * SLOTS_PER_SEGMENT).zip(bytes.as_chunks::<SLOT_BYTES>().0);
+    let used = slots.filter(|(_, slot)| !is_filled_with(*slot, 0));
+    Ok(used.map(|(id, slot)| (id.to_be_bytes().to_vec(), slot.to_vec())).collect())
+}
+
+/// Writes slots in ascending order of their ids, with one sync per segment.
+pub(crate) fn write_slots(dir: &Path, slots: &[(u64, &[u8])]) -> Result<()> {
+    for segment in slots.chunk_by(|a, b| a.0 / SLOTS_PER_SEGMENT == b.0 / SLOTS_PER_SEGMENT) {
+        let Some((first, _)) = segment.first() else { continue };
+        let path = path(dir, first / SLOTS_PER_SEGMENT);
+        let is_new = !path.exists();
+        let file = private().create(true).truncate(false).open(&path).map_err(StoreError::io(&path))?;
+        if is_new {
+            let blank = vec![0; SLOTS_PER_SEGMENT as usize * SLOT_BYTES];
+            file.write_all_at(&blank, 0).and_then(|()| file.sync_all()).map_err(StoreError::io(&path))?;
+            sync_dir(dir)?;
+        }
+        for run in segment.chunk_by(|a, b| a.0 + 1 == b.0) {
+            let Some((first, _)) = run.first() else { continue };
+            let bytes: Vec<u8> = run.iter().flat_map(|(_, slot)| slot.iter().copied()).collect();
+            file.write_all_at(&bytes, slot_offset(*first)).map_err(StoreError::io(&path))?;
+        }
+        file.sync_data().map_err(StoreError::io(&path))?;
+    }
+    Ok(())
 }
 
 /// Whether `newer` can replace `older` without loss: each key of `older` is in it, or was destroyed on purpose.

@@ -67,9 +67,21 @@ impl Db {
 }
 
 impl Batch<'_> {
+    /// Looks up in one round trip what [`Batch::hold`] would look up for each of these keys.
+    pub(crate) fn prepare_to_hold(&mut self, cf: Cf, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<()> {
+        if self.db().databases().is_some() {
+            let keys = keys.map(|key| large_key(cf, key)).collect::<Result<Vec<_>>>()?;
+            let absent = self.db().get_many(Cf::Large, &keys)?.into_iter().zip(keys).filter(|(row, _)| row.is_none());
+            self.without_pieces.extend(absent.map(|(_, key)| key.as_ref().to_vec()));
+        }
+        Ok(())
+    }
+
     /// Puts bytes at a key of `envelope` or `payload`, in the place of what was there.
     pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, held: &Held) -> Result<()> {
-        let former = self.db().named_pieces(cf, &key)?;
+        let large = large_key(cf, &key)?;
+        let former: Option<Pieces> =
+            if self.without_pieces.contains(large.as_ref()) { None } else { self.db().get_row(Cf::Large, large)? };
         match held {
             Held::Whole(bytes) => {
                 self.put(cf, &key, bytes);

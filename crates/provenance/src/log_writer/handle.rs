@@ -17,7 +17,6 @@ use super::{
     Append, AppendAnswer, Events, Lane, LogWriterConfig, NewLeaf, Reply, SigningPeriod, WriterEvent, WriterStatus,
 };
 use crate::error::{Result, StoreError};
-use crate::fence::Fence;
 use crate::own_log::{Intake, PreparedLeaf, PublishKey};
 use crate::store::Store;
 
@@ -233,7 +232,7 @@ impl LogWriter {
 
     fn start_thread(&self) -> Result<Running> {
         let config = self.config.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let fence = Fence::open(&config.fence_dir, &config.origin)?;
+        let fence = self.store.open_fence(&config.fence_dir, &config.origin)?;
         let (messages, inbox) = sync_channel(MESSAGES_MAX);
         let signers = Signers::start(Arc::clone(&self.keys), &messages);
         let (store, events, status) = (Arc::clone(&self.store), Arc::clone(&self.events), Arc::clone(&self.status));

@@ -20,7 +20,7 @@ impl RecentChanges {
         self.end
     }
 
-    pub(super) fn record(&mut self, event: ObjectUuid) {
+    pub(crate) fn record(&mut self, event: ObjectUuid) {
         if self.events.len() == CHANGES_MAX {
             self.events.pop_front();
         }
@@ -29,7 +29,7 @@ impl RecentChanges {
     }
 
     /// Records a change to any number of events.
-    pub(super) fn record_all(&mut self) {
+    pub(crate) fn record_all(&mut self) {
         self.events.clear();
         self.end += 1;
     }

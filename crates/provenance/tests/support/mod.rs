@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test file uses a part")]
 #![allow(clippy::unwrap_used, reason = "a test helper may fail loudly")]
 
+pub(crate) mod backend;
 pub(crate) mod flaky;
 
 use std::path::Path;
@@ -17,10 +18,9 @@ use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening, empty_audit};
 use cresset_protocol::log::writer::Pace;
 use cresset_protocol::signing::LogKeys;
-use cresset_provenance::erasure::DataKeys;
 use cresset_provenance::log_writer::{LogKeyNames, LogWriterConfig, SigningPeriod};
 use cresset_provenance::store::Identity;
-use cresset_provenance::{LogWriter, Store, StoreOptions, WriterEvent};
+use cresset_provenance::{LogWriter, Store, WriterEvent};
 use cresset_token::{FileKeyStore, KeyName, KeyStore};
 
 pub(crate) const CONSORTIUM: ConsortiumId = ConsortiumId([1; 32]);
@@ -46,11 +46,15 @@ pub(crate) fn keys(dir: &Path) -> (Arc<dyn KeyStore>, LogKeys) {
 }
 
 pub(crate) fn store(dir: &Path) -> Arc<Store> {
-    let store = Store::create(&dir.join("db"), &StoreOptions::default()).unwrap();
+    prepared(backend::open(&dir.join("db")), dir)
+}
+
+/// Gives a store its log, its identity and its data keys.
+pub(crate) fn prepared(store: Store, dir: &Path) -> Arc<Store> {
     store.register_log(&LOG, origin().as_str(), b"manifest").unwrap();
     store.bind(&Identity { consortium: CONSORTIUM, hub: HUB, log: LOG }).unwrap();
     let (keys, _) = keys(dir);
-    store.attach_data_keys(DataKeys::open(&dir.join("erase"), &*keys, &name("wrap")).unwrap());
+    store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &*keys, &name("wrap")).unwrap());
     Arc::new(store)
 }
 

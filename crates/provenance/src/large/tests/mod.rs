@@ -14,7 +14,6 @@ use cresset_token::{FileKeyStore, KeyName, KeyStore};
 use zeroize::Zeroizing;
 
 use super::*;
-use crate::erasure::DataKeys;
 use crate::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
 use crate::reception::{ForeignEnvelope, Reception};
 use crate::schema::Cf;
@@ -25,10 +24,10 @@ const LOG: LogId = LogId([2; 32]);
 const LARGE: usize = MEMORY_BYTES_MAX + PIECE_BYTES + 77;
 
 fn open(dir: &Path) -> Store {
-    let store = Store::create(&dir.join("db"), &StoreOptions::default()).unwrap();
+    let store = crate::test_backend::open(&dir.join("db"));
     let (keys, wrap) = (FileKeyStore::open(dir.join("keys")).unwrap(), KeyName::new("wrap").unwrap());
     let _ = keys.generate_wrapping(&wrap);
-    store.attach_data_keys(DataKeys::open(&dir.join("erase"), &keys, &wrap).unwrap());
+    store.attach_data_keys(store.open_data_keys(&dir.join("erase"), &keys, &wrap).unwrap());
     store.register_log(&LOG, "at.example/prov/1", b"manifest").unwrap();
     store
 }

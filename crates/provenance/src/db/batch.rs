@@ -1,0 +1,146 @@
+//! Atomic changes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_protocol::codec;
+use rocksdb::WriteBatch;
+
+use super::embedded::Rocks;
+use super::{Backend, Commit, Db, range_end};
+use crate::catalog::feed::Position;
+use crate::error::Result;
+use crate::large::{Loose, Pieces, PiecesId};
+use crate::postgres::{Durability, Tables, Writes};
+use crate::schema::Cf;
+
+/// One atomic change.
+pub(crate) struct Batch<'a> {
+    db: &'a Db,
+    writes: Pending<'a>,
+    /// Pieces that get a row with it.
+    named: Vec<Arc<Loose>>,
+    deletes_pieces: bool,
+    /// The last row that it adds to the change feed.
+    pub(crate) last_change: Option<Position>,
+    /// Keys of the catalog entries that it deletes: a batch cannot read its own writes.
+    pub(crate) deleted_entries: BTreeSet<Vec<u8>>,
+    /// Keys of the family `large` that are known to have no row.
+    pub(crate) without_pieces: BTreeSet<Vec<u8>>,
+}
+
+enum Pending<'a> {
+    Embedded(&'a Rocks, WriteBatch),
+    Postgres(&'a Tables, Writes),
+}
+
+impl Db {
+    pub(crate) fn batch(&self) -> Batch<'_> {
+        Batch {
+            db: self,
+            writes: match &self.backend {
+                Backend::Embedded(rocks) => Pending::Embedded(rocks, WriteBatch::default()),
+                Backend::Postgres(databases) => Pending::Postgres(&databases.main, Writes::default()),
+            },
+            named: Vec::new(),
+            deletes_pieces: false,
+            last_change: None,
+            deleted_entries: BTreeSet::new(),
+            without_pieces: BTreeSet::new(),
+        }
+    }
+}
+
+impl<'a> Batch<'a> {
+    /// Size of what it writes.
+    pub(crate) fn bytes(&self) -> usize {
+        match &self.writes {
+            Pending::Embedded(_, writes) => writes.size_in_bytes(),
+            Pending::Postgres(_, writes) => writes.bytes(),
+        }
+    }
+
+    pub(crate) fn put(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        match &mut self.writes {
+            Pending::Embedded(rocks, writes) => writes.put_cf(rocks.family(cf), key, value),
+            Pending::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), Some(value.as_ref())),
+        }
+    }
+
+    pub(crate) fn put_row<T: minicbor::Encode<()>>(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &T) {
+        self.put(cf, key, codec::encode(value));
+    }
+
+    pub(crate) fn delete(&mut self, cf: Cf, key: impl AsRef<[u8]>) {
+        match &mut self.writes {
+            Pending::Embedded(rocks, writes) => writes.delete_cf(rocks.family(cf), key),
+            Pending::Postgres(_, writes) => writes.set(cf.name(), key.as_ref(), None),
+        }
+    }
+
+    /// What it is written to, without its own changes.
+    pub(crate) const fn db(&self) -> &'a Db {
+        self.db
+    }
+
+    /// Says that a row of it names these pieces: they are no longer deleted with their handle.
+    pub(crate) fn names(&mut self, pieces: &Pieces) {
+        self.named.extend(pieces.loose.clone());
+    }
+
+    pub(crate) fn delete_pieces(&mut self, id: &PiecesId) {
+        self.delete_from(Cf::Piece, id.as_ref(), id.as_ref());
+        self.deletes_pieces = true;
+    }
+
+    /// Deletes every row whose key starts with `prefix`, from `from` (itself with the prefix) on.
+    pub(crate) fn delete_from(&mut self, cf: Cf, prefix: &[u8], from: &[u8]) {
+        let end = range_end(prefix);
+        match &mut self.writes {
+            Pending::Embedded(rocks, writes) => writes.delete_range_cf(rocks.family(cf), from, &end),
+            Pending::Postgres(_, writes) => writes.delete_range(cf.name(), from, &end),
+        }
+    }
+
+    /// Writes everything and waits until it is on disk.
+    pub(crate) fn commit(self) -> Result<()> {
+        self.write(Commit::Synced)
+    }
+
+    /// Writes everything; a crash may lose it, but never a part of it. For what can be fetched or computed again, and for
+    /// making room: it needs half the free room only.
+    pub(crate) fn commit_unsynced(self) -> Result<()> {
+        self.write(Commit::Unsynced)
+    }
+
+    /// Writes past RocksDB's write-ahead log: a crash loses it unless its family was flushed since. For large values, which would be
+    /// written twice.
+    pub(crate) fn commit_unlogged(self) -> Result<()> {
+        self.write(Commit::Unlogged)
+    }
+
+    fn write(self, commit: Commit) -> Result<()> {
+        let Self { db, writes, named, deletes_pieces, last_change, .. } = self;
+        let name_pieces = || named.iter().for_each(|pieces| pieces.is_being_named());
+        let written = match writes {
+            Pending::Embedded(rocks, writes) => rocks.ensure_room(commit).and_then(|()| {
+                name_pieces();
+                rocks.write(writes, commit)
+            }),
+            Pending::Postgres(tables, writes) => {
+                name_pieces();
+                let durability = if commit == Commit::Synced { Durability::Replicated } else { Durability::Deferred };
+                tables.commit(writes, durability).map_err(Into::into)
+            }
+        };
+        db.troubles.wrote(&written);
+        if written.is_ok() && last_change.is_some() {
+            db.notify_change();
+        }
+        if written.is_ok() && deletes_pieces {
+            // They are large: their room is given back at once. The tables, which are all that is read for it, are small.
+            db.compact(Cf::Piece, &[]);
+        }
+        written
+    }
+}

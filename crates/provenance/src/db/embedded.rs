@@ -1,0 +1,146 @@
+//! The RocksDB back end.
+
+use std::path::{Path, PathBuf};
+
+use rocksdb::{
+    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBIterator, DBRawIterator,
+    Direction, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
+};
+use rustix::fs::statvfs;
+
+use super::{Commit, options};
+use crate::error::{Result, StoreError};
+use crate::schema::{Cf, prefix_end};
+use crate::store::StoreOptions;
+
+pub(super) struct Rocks {
+    inner: DB,
+    path: PathBuf,
+    /// Free room without which writes are refused.
+    reserve_bytes: u64,
+}
+
+impl Rocks {
+    pub(super) fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
+        let db_options = options::strict(options);
+        // Families of a newer schema must not make opening fail before the schema version can be read.
+        let known: Vec<_> = Cf::ALL.iter().map(|cf| cf.name()).collect();
+        let newer = DB::list_cf(&db_options, path)
+            .unwrap_or_default()
+            .into_iter()
+            .filter(|name| name != "default" && !known.contains(&name.as_str()));
+        let newer = newer.map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
+        let families = options::families(options).into_iter().chain(newer);
+        let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify(&e, path))?;
+        Ok(Self { inner, path: path.to_owned(), reserve_bytes: options.reserve_bytes })
+    }
+
+    pub(super) fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Vec<u8>>, rocksdb::Error> {
+        self.inner.get_cf(self.family(cf), key)
+    }
+
+    pub(super) fn contains(&self, cf: Cf, key: &[u8]) -> Result<bool, rocksdb::Error> {
+        Ok(self.inner.get_pinned_cf(self.family(cf), key)?.is_some())
+    }
+
+    pub(super) fn scan(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> DBIterator<'_> {
+        let mode = IteratorMode::From(from.unwrap_or(prefix), Direction::Forward);
+        self.inner.iterator_cf_opt(self.family(cf), up_to_the_end_of(prefix), mode)
+    }
+
+    pub(super) fn scan_back(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> DBIterator<'_> {
+        let mut read = up_to_the_end_of(prefix);
+        read.set_iterate_lower_bound(prefix);
+        let mode = from.map_or(IteratorMode::End, |from| IteratorMode::From(from, Direction::Reverse));
+        self.inner.iterator_cf_opt(self.family(cf), read, mode)
+    }
+
+    pub(super) fn keys(&self, cf: Cf) -> DBRawIterator<'_> {
+        self.inner.raw_iterator_cf(self.family(cf))
+    }
+
+    /// RocksDB has to find room for what it holds in memory: without it a write would neither succeed nor fail, but wait.
+    /// So writes are refused while there still is some.
+    pub(super) fn ensure_room(&self, commit: Commit) -> Result<()> {
+        let needed = if commit == Commit::Unsynced { self.reserve_bytes / 2 } else { self.reserve_bytes };
+        match statvfs(&self.path).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
+            Ok(free) if free < needed => Err(StoreError::DiskFull { path: self.path.clone() }),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn write(&self, writes: WriteBatch, commit: Commit) -> Result<()> {
+        let mut options = WriteOptions::default();
+        options.set_sync(commit == Commit::Synced);
+        options.disable_wal(commit == Commit::Unlogged);
+        self.inner.write_opt(writes, &options).map_err(|e| classify(&e, &self.path))
+    }
+
+    pub(super) fn flush(&self, cf: Cf) -> Result<()> {
+        self.inner.flush_cf(self.family(cf)).map_err(|e| classify(&e, &self.path))
+    }
+
+    pub(super) fn compact(&self, cf: Cf, prefix: &[u8]) {
+        self.inner.compact_range_cf(self.family(cf), Some(prefix), prefix_end(prefix));
+    }
+
+    pub(super) fn rewrite_files(&self, cf: Cf) {
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.inner.compact_range_cf_opt(self.family(cf), None::<&[u8]>, None::<&[u8]>, &options);
+    }
+
+    pub(super) fn snapshot_to(&self, path: &Path) -> Result<()> {
+        let fault = |e| classify(&e, path);
+        rocksdb::checkpoint::Checkpoint::new(&self.inner).map_err(fault)?.create_checkpoint(path).map_err(fault)
+    }
+
+    /// Bytes of the table and blob files of a family.
+    pub(super) fn bytes(&self, cf: Cf) -> u64 {
+        let bytes = |name| self.inner.property_int_value_cf(self.family(cf), name).ok().flatten().unwrap_or(0);
+        bytes("rocksdb.live-sst-files-size") + bytes("rocksdb.live-blob-file-size")
+    }
+
+    pub(super) fn drop_family(&mut self, name: &str) -> Result<bool> {
+        if self.inner.cf_handle(name).is_none() {
+            return Ok(false);
+        }
+        self.inner.drop_cf(name).map_err(|e| classify(&e, &self.path))?;
+        Ok(true)
+    }
+
+    pub(super) fn remove_old_info_logs(&self) -> Result<()> {
+        for entry in std::fs::read_dir(&self.path).map_err(StoreError::io(&self.path))?.flatten() {
+            if entry.file_name().to_string_lossy().starts_with("LOG.old") {
+                std::fs::remove_file(entry.path()).map_err(StoreError::io(entry.path()))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn family(&self, cf: Cf) -> &ColumnFamily {
+        self.inner.cf_handle(cf.name()).expect("every family was opened with the database")
+    }
+}
+
+fn up_to_the_end_of(prefix: &[u8]) -> ReadOptions {
+    let mut read = ReadOptions::default();
+    if let Some(end) = prefix_end(prefix) {
+        read.set_iterate_upper_bound(end);
+    }
+    read
+}
+
+pub(super) fn classify(error: &rocksdb::Error, path: &Path) -> StoreError {
+    let detail = error.to_string();
+    let path = path.to_owned();
+    match error.kind() {
+        rocksdb::ErrorKind::Corruption => StoreError::Damaged { detail },
+        // RocksDB gives the operating system's words only.
+        _ if detail.contains("No space left") => StoreError::DiskFull { path },
+        rocksdb::ErrorKind::IOError if detail.contains("lock") && detail.contains("LOCK") => {
+            StoreError::Locked { path }
+        }
+        _ => StoreError::Database { detail },
+    }
+}

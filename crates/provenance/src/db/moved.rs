@@ -1,0 +1,49 @@
+//! The mark that keeps both copies of a migrated store from being used.
+
+use super::Db;
+use crate::error::{Result, StoreError};
+use crate::schema::Cf;
+
+/// Its row in `meta`.
+pub(crate) const MOVE_KEY: &[u8] = b"migration";
+
+/// The part of a store in the migration with this random id.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Move {
+    /// An unfinished copy.
+    Arriving([u8; 16]),
+    /// The source of a verified copy.
+    Left([u8; 16]),
+}
+
+impl Db {
+    pub(crate) fn move_state(&self) -> Result<Option<Move>> {
+        let Some(row) = self.get(Cf::Meta, MOVE_KEY)? else { return Ok(None) };
+        match row.split_last_chunk() {
+            Some(([0], id)) => Ok(Some(Move::Arriving(*id))),
+            Some(([1], id)) => Ok(Some(Move::Left(*id))),
+            _ => Err(StoreError::Inconsistent { what: "migration" }),
+        }
+    }
+
+    pub(crate) fn set_move_state(&self, state: Option<Move>) -> Result<()> {
+        let mut batch = self.batch();
+        match state {
+            Some(Move::Arriving(id)) => batch.put(Cf::Meta, MOVE_KEY, [[0].as_slice(), &id].concat()),
+            Some(Move::Left(id)) => batch.put(Cf::Meta, MOVE_KEY, [[1].as_slice(), &id].concat()),
+            None => batch.delete(Cf::Meta, MOVE_KEY),
+        }
+        batch.commit()
+    }
+
+    pub(crate) fn refuse_if_moved(&self) -> Result<()> {
+        let detail = match self.move_state()? {
+            None => return Ok(()),
+            Some(Move::Arriving(_)) => "it is an unfinished copy\nhint: run `cresset migrate` again",
+            Some(Move::Left(_)) => {
+                "it was migrated to another back end, and this copy would fork the log\nhint: set [storage] to that back end"
+            }
+        };
+        Err(StoreError::Database { detail: detail.to_owned() })
+    }
+}

@@ -1,0 +1,112 @@
+//! Refuses a server that could lose what it has acknowledged.
+
+use super::connection::{Connection, READ_TIMEOUT};
+use super::error::PostgresError;
+use super::servers::Servers;
+
+/// `idle_session_timeout`, which ends the lock of a paused writer, came with this version.
+const VERSION_MIN: i32 = 14;
+
+const QUERY: &str = "SELECT current_setting('server_version_num')::int / 10000, current_setting('fsync'),
+    current_setting('synchronous_commit'), current_setting('synchronous_standby_names'),
+    (SELECT count(*) FROM pg_stat_replication)";
+
+/// A database that passed the check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DatabaseStatus {
+    /// Its name.
+    pub name: String,
+    /// Its primary, as the settings name it.
+    pub primary: String,
+    /// Major version of PostgreSQL.
+    pub version: i32,
+    /// The value of `synchronous_commit`.
+    pub synchronous_commit: String,
+    /// The value of `synchronous_standby_names`.
+    pub synchronous_standby_names: String,
+    /// Connected standbys.
+    pub standbys: u64,
+}
+
+pub(super) fn check(servers: &Servers, primary: &Connection) -> Result<DatabaseStatus, PostgresError> {
+    let (name, host) = (servers.database.clone(), servers.host(primary.server).to_owned());
+    let (status, fsync) = primary.run(READ_TIMEOUT, move |session| {
+        let row = session.client.query_one(QUERY, &[])?;
+        let status = DatabaseStatus {
+            name,
+            primary: host,
+            version: row.try_get(0)?,
+            synchronous_commit: row.try_get(2)?,
+            synchronous_standby_names: row.try_get(3)?,
+            standbys: row.try_get::<_, i64>(4)?.unsigned_abs(),
+        };
+        Ok((status, row.try_get::<_, String>(1)?))
+    })?;
+    judge(&status, &fsync, servers.single_server)?;
+    Ok(status)
+}
+
+fn judge(status: &DatabaseStatus, fsync: &str, single_server: bool) -> Result<(), PostgresError> {
+    let refuse = |reason, remedy| Err(PostgresError::Unsafe { host: status.primary.clone(), reason, remedy });
+    let commit = status.synchronous_commit.as_str();
+    if status.version < VERSION_MIN {
+        return refuse(
+            format!("version {} cannot time out a paused writer", status.version),
+            "use version 14 or later",
+        );
+    }
+    if fsync != "on" {
+        return refuse("fsync is off, so a power cut loses commits".into(), "set fsync = on");
+    }
+    if commit == "off" || !(single_server || matches!(commit, "on" | "remote_apply")) {
+        let reason = format!("synchronous_commit is `{commit}`, so commits return before they are safe");
+        return refuse(reason, "set synchronous_commit = on");
+    }
+    if !single_server && status.synchronous_standby_names.trim().is_empty() {
+        return refuse(
+            "there is no synchronous standby (synchronous_standby_names is empty), so a failover loses commits".into(),
+            "add one (Patroni: synchronous_mode and synchronous_mode_strict), or accept the risk with single_server = true",
+        );
+    }
+    if status.standbys == 0 && !status.synchronous_standby_names.trim().is_empty() {
+        let detail = format!("{}: no synchronous standby is connected, so commits would wait", status.primary);
+        return Err(PostgresError::Unavailable { detail });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_unsafe_setting_is_named() {
+        // Version, fsync, synchronous_commit, standby names, standbys, single server, part of the refusal.
+        let cases = [
+            (15, "on", "on", "*", 1, false, None),
+            (15, "on", "remote_apply", "a", 2, false, None),
+            (15, "on", "local", "", 0, true, None),
+            (13, "on", "on", "*", 1, false, Some("version 13")),
+            (15, "off", "on", "", 0, true, Some("fsync is off")),
+            (15, "on", "off", "", 0, true, Some("synchronous_commit is `off`")),
+            (15, "on", "local", "*", 1, false, Some("synchronous_commit is `local`")),
+            (15, "on", "remote_write", "*", 1, false, Some("synchronous_commit is `remote_write`")),
+            (15, "on", "on", "", 2, false, Some("synchronous_standby_names is empty")),
+            (15, "on", "on", "*", 0, false, Some("no synchronous standby is connected")),
+        ];
+        for (version, fsync, commit, names, standbys, single_server, expected) in cases {
+            let status = DatabaseStatus {
+                name: "cresset".into(),
+                primary: "localhost".into(),
+                version,
+                synchronous_commit: commit.into(),
+                synchronous_standby_names: names.into(),
+                standbys,
+            };
+            let refusal = judge(&status, fsync, single_server).err().map(|error| error.to_string());
+            assert_eq!(refusal.is_some(), expected.is_some(), "{refusal:?}");
+            assert!(refusal.unwrap_or_default().contains(expected.unwrap_or_default()), "{expected:?}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! One connection, on a thread of its own: the client runs an async runtime, which must not be entered from another one, and it has
+//! no timeout for a server that stops answering.
+
+use std::collections::HashMap;
+use std::error::Error as _;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use postgres::error::SqlState;
+use postgres::types::ToSql;
+use postgres::{Client, Config, Row, Statement};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::error::PostgresError;
+
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(15);
+/// Long enough for Patroni to replace a synchronous standby.
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(40);
+
+type Job = Box<dyn FnOnce(&mut Session) + Send>;
+
+/// Closes when it is dropped, once its current job has ended.
+pub(super) struct Connection {
+    jobs: Sender<Job>,
+    /// Index in `hosts`.
+    pub(super) server: usize,
+}
+
+pub(super) struct Session {
+    pub(super) client: Client,
+    statements: HashMap<String, Statement>,
+    warning: Arc<Mutex<Option<String>>>,
+}
+
+/// Why a job failed.
+#[derive(Clone, Debug)]
+pub(super) struct Fault {
+    /// Set if the server itself reported it.
+    pub(super) code: Option<SqlState>,
+    pub(super) detail: String,
+}
+
+impl Connection {
+    /// `permit` is held for as long as the thread lives.
+    pub(super) fn open(
+        mut config: Config,
+        tls: MakeRustlsConnect,
+        server: usize,
+        permit: Arc<()>,
+    ) -> Result<Self, Fault> {
+        let ((jobs, inbox), (report, connected)) = (channel::<Job>(), channel());
+        std::thread::Builder::new().name("postgres".into()).spawn(move || {
+            let (_permit, warning) = (permit, Arc::new(Mutex::new(None)));
+            let noted = Arc::clone(&warning);
+            config.notice_callback(move |notice| {
+                *noted.lock().unwrap_or_else(PoisonError::into_inner) = Some(notice.message().to_owned());
+            });
+            match config.connect(tls) {
+                Ok(client) => {
+                    let mut session = Session { client, statements: HashMap::new(), warning };
+                    drop(report.send(Ok(())));
+                    inbox.iter().for_each(|job| job(&mut session));
+                }
+                Err(error) => drop(report.send(Err(Fault::from(error)))),
+            }
+        })?;
+        connected.recv_timeout(CONNECT_TIMEOUT)??;
+        Ok(Self { jobs, server })
+    }
+
+    /// After a timeout the job may still be running: drop the connection.
+    pub(super) fn run<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        job: impl FnOnce(&mut Session) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let (report, done) = channel();
+        drop(self.jobs.send(Box::new(move |session| drop(report.send(job(session))))));
+        done.recv_timeout(timeout)?
+    }
+}
+
+impl Session {
+    /// Prepares the statement at its first use.
+    pub(super) fn query(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, Fault> {
+        let statement = match self.statements.get(sql) {
+            Some(statement) => statement.clone(),
+            None => {
+                let statement = self.client.prepare(sql)?;
+                self.statements.insert(sql.to_owned(), statement.clone());
+                statement
+            }
+        };
+        Ok(self.client.query(&statement, parameters)?)
+    }
+
+    pub(super) fn query_one(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, Fault> {
+        self.query(sql, parameters)?.pop().ok_or_else(|| Fault::new("a row that must exist is missing"))
+    }
+
+    /// Runs one statement as its own transaction. A warning fails it: that is all the server says when the wait for the synchronous
+    /// standby is cancelled.
+    pub(super) fn commit(&mut self, sql: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Row, Fault> {
+        self.take_warning();
+        let row = self.query_one(sql, parameters)?;
+        self.take_warning().map_or(Ok(row), |warning| Err(Fault::new(warning)))
+    }
+
+    fn take_warning(&self) -> Option<String> {
+        self.warning.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+impl Fault {
+    pub(super) fn new(detail: impl Into<String>) -> Self {
+        Self { code: None, detail: detail.into() }
+    }
+
+    /// Whether the SQLSTATE starts with one of these.
+    pub(super) fn is_in(&self, classes: &[&str]) -> bool {
+        self.code.as_ref().is_some_and(|code| classes.iter().any(|class| code.code().starts_with(class)))
+    }
+
+    /// Whether another connection may succeed: this one broke, or conflicted with recovery, or its server is shutting down.
+    pub(super) fn is_transient(&self) -> bool {
+        self.code.is_none() || self.is_in(&["08", "40", "57", "53300"])
+    }
+}
+
+impl From<postgres::Error> for Fault {
+    fn from(error: postgres::Error) -> Self {
+        // Without the server's DETAIL, which can quote rows.
+        let detail = match (error.as_db_error(), error.source()) {
+            (Some(reported), _) => reported.message().to_owned(),
+            (None, Some(cause)) => format!("{error}: {cause}"),
+            (None, None) => error.to_string(),
+        };
+        Self { code: error.code().cloned(), detail }
+    }
+}
+
+impl From<RecvTimeoutError> for Fault {
+    fn from(error: RecvTimeoutError) -> Self {
+        Self::new(match error {
+            RecvTimeoutError::Timeout => "the server did not answer in time",
+            RecvTimeoutError::Disconnected => "the connection is closed",
+        })
+    }
+}
+
+impl From<std::io::Error> for Fault {
+    fn from(error: std::io::Error) -> Self {
+        Self::new(format!("cannot start a thread: {error}"))
+    }
+}
+
+impl From<Fault> for PostgresError {
+    fn from(fault: Fault) -> Self {
+        match fault.is_transient() {
+            true => Self::Unavailable { detail: fault.detail },
+            false => Self::Statement { detail: fault.detail },
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Small named files that all processes of a hub share.
+
+use super::error::PostgresError;
+use super::layout::FILES;
+use super::pages::Pages;
+use super::tables::Tables;
+use super::writes::{Durability, Writes};
+
+/// Longest name of a file.
+pub const FILE_NAME_BYTES_MAX: usize = 512;
+/// Largest file.
+pub const FILE_BYTES_MAX: usize = 64 << 20;
+
+/// What an embedded hub keeps in its data directory, such as rosters and accounts. Stored unencrypted.
+///
+/// Every call fails with [`PostgresError::Unavailable`] without a server and with [`PostgresError::Lost`] after the lease.
+#[derive(Clone)]
+pub struct Files(pub(super) Tables);
+
+impl Files {
+    /// The content of a file.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, PostgresError> {
+        self.0.get(FILES, name.as_bytes())
+    }
+
+    /// Every file whose name starts with `prefix`, with its content, sorted by name.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn list(&self, prefix: &str) -> Result<Vec<(String, Vec<u8>)>, PostgresError> {
+        let rows = Pages::forward(&self.0, FILES, prefix.as_bytes(), None);
+        rows.map(|row| row.map(|(name, content)| (String::from_utf8_lossy(&name).into_owned(), content))).collect()
+    }
+
+    /// Creates or replaces a file, durably.
+    ///
+    /// # Errors
+    /// As [`Files::update`].
+    pub fn put(&self, name: &str, content: &[u8]) -> Result<(), PostgresError> {
+        self.update(&[(name, Some(content))])
+    }
+
+    /// Deletes a file if it exists, durably.
+    ///
+    /// # Errors
+    /// As [`Files::update`].
+    pub fn delete(&self, name: &str) -> Result<(), PostgresError> {
+        self.update(&[(name, None)])
+    }
+
+    /// Replaces (`Some`) and deletes (`None`) files in one durable transaction.
+    ///
+    /// # Errors
+    /// [`PostgresError::FileTooLarge`], [`PostgresError::ReadOnly`], the database's.
+    pub fn update(&self, changes: &[(&str, Option<&[u8]>)]) -> Result<(), PostgresError> {
+        let mut writes = Writes::default();
+        for (name, content) in changes {
+            if name.len() > FILE_NAME_BYTES_MAX || content.is_some_and(|content| content.len() > FILE_BYTES_MAX) {
+                return Err(PostgresError::FileTooLarge { name: (*name).to_owned() });
+            }
+            writes.set(FILES, name.as_bytes(), *content);
+        }
+        self.0.commit(writes, Durability::Replicated)
+    }
+}

@@ -1,0 +1,231 @@
+//! Polls every server of one database, measures how far each is behind the primary, and picks the one to read.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use cresset_protocol::codec;
+
+use super::connection::{CONNECT_TIMEOUT, Connection, Fault};
+use super::error::PostgresError;
+use super::layout::{COUNTERS, LAYOUT, STATE};
+use super::pool::Pool;
+use super::progress::{Changes, Counters};
+use super::servers::{Purpose, Servers};
+
+const POLL_PERIOD: Duration = Duration::from_millis(100);
+const RECONNECT_PERIOD: Duration = Duration::from_millis(500);
+/// A server that is silent or behind for longer gives way to a better one.
+const TOLERANCE: Duration = Duration::from_secs(2);
+/// Positions of the primary that are remembered: at least a minute of them.
+const HISTORY_MAX: usize = 600;
+const COUNTERS_BYTES_MAX: usize = 1 << 16;
+
+/// Which server a replica reads while both kinds are up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFrom {
+    /// The primary: a write is visible as soon as it is acknowledged.
+    Primary,
+    /// A standby, which takes load off the primary.
+    Standby,
+}
+
+type Listener = Box<dyn Fn(&Changes) + Send + Sync>;
+
+pub(crate) struct Follower {
+    pub(super) pool: Pool,
+    preference: ReadFrom,
+    state: Mutex<State>,
+    /// Signalled after each poll.
+    polled: Condvar,
+    /// Signalled to poll at once.
+    wanted: Condvar,
+    listeners: Mutex<Listeners>,
+}
+
+#[derive(Default)]
+struct Listeners {
+    all: Vec<Listener>,
+    told: Counters,
+}
+
+struct State {
+    /// The last poll of each server.
+    polls: Vec<Option<Result<Poll, Fault>>>,
+    /// Positions of the primary, each with the last time at which it was the newest.
+    history: VecDeque<((u64, u64), Instant)>,
+    /// Of the server that is read.
+    current: Counters,
+    /// The latest call of `catch_up`.
+    wanted: Instant,
+}
+
+struct Poll {
+    started: Instant,
+    role: ReadFrom,
+    layout: i32,
+    counters: Counters,
+}
+
+impl Follower {
+    pub(super) fn start(servers: &Arc<Servers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
+        let polls = (0..servers.count()).map(|_| None).collect();
+        let state = State { polls, history: VecDeque::new(), current: Counters::default(), wanted: Instant::now() };
+        let follower = Arc::new(Self {
+            pool: Pool::new(servers, 0, None),
+            preference,
+            state: Mutex::new(state),
+            polled: Condvar::new(),
+            wanted: Condvar::new(),
+            listeners: Mutex::default(),
+        });
+        for server in 0..servers.count() {
+            let (follower, servers) = (Arc::downgrade(&follower), Arc::clone(servers));
+            let thread = std::thread::Builder::new().name("postgres-follow".into());
+            thread.spawn(move || watch(&follower, &servers, server)).map_err(Fault::from)?;
+        }
+        let is_starting = |state: &mut State| state.history.is_empty() && state.polls.iter().any(Option::is_none);
+        let state = follower.polled.wait_while(follower.state(), is_starting).unwrap_or_else(PoisonError::into_inner);
+        match state.polls.iter().flatten().flatten().map(|poll| poll.layout).max() {
+            Some(found) if found > LAYOUT => return Err(PostgresError::NewerLayout { found }),
+            Some(_) => drop(state),
+            None => {
+                let polls = state.polls.iter().enumerate();
+                let faults = polls.filter_map(|(server, poll)| Some((server, poll.as_ref()?.as_ref().err()?.clone())));
+                return Err(servers.explain(faults.collect()));
+            }
+        }
+        Ok(follower)
+    }
+
+    pub(super) fn lag(&self) -> Duration {
+        let state = self.state();
+        state.lag_of(&state.current)
+    }
+
+    pub(super) fn sees_primary(&self) -> bool {
+        self.state().answering().any(|(_, poll)| poll.role == ReadFrom::Primary)
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.state().current.epoch
+    }
+
+    pub(super) fn catch_up(&self, since: Instant, timeout: Duration) -> bool {
+        let mut state = self.state();
+        state.wanted = state.wanted.max(since);
+        self.wanted.notify_all();
+        let is_behind = |state: &mut State| state.complete_at(&state.current).is_none_or(|at| at < since);
+        let waited = self.polled.wait_timeout_while(state, timeout.saturating_sub(since.elapsed()), is_behind);
+        let is_current = !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out();
+        // The caller expects its caches to be current, too.
+        self.tell_listeners();
+        is_current
+    }
+
+    pub(super) fn subscribe(&self, listener: Listener) {
+        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).all.push(listener);
+    }
+
+    fn record(&self, server: usize, poll: Result<Poll, Fault>) {
+        let mut state = self.state();
+        if let Some(poll) = poll.as_ref().ok().filter(|poll| poll.role == ReadFrom::Primary) {
+            state.record_primary(poll);
+        }
+        if let Some(slot) = state.polls.get_mut(server) {
+            *slot = Some(poll);
+        }
+        let read = self.pool.server();
+        let best = state.answering().min_by_key(|(server, poll)| {
+            // Among servers that are all behind, the one with the most commits.
+            let behind =
+                (state.lag_of(&poll.counters) > TOLERANCE).then(|| std::cmp::Reverse(poll.counters.position()));
+            (behind, poll.role != self.preference, *server != read)
+        });
+        if let Some((server, counters)) = best.map(|(server, poll)| (server, poll.counters.clone())) {
+            state.current = counters;
+            self.pool.switch_to(server);
+        }
+        drop(state);
+        self.polled.notify_all();
+        self.tell_listeners();
+    }
+
+    fn tell_listeners(&self) {
+        let mut listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.state().current.clone();
+        if current != listeners.told {
+            let changes = current.since(&listeners.told);
+            listeners.told = current;
+            listeners.all.iter().for_each(|listener| listener(&changes));
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn answering(&self) -> impl Iterator<Item = (usize, &Poll)> {
+        let polls = self.polls.iter().enumerate();
+        let polls = polls.filter_map(|(server, poll)| Some((server, poll.as_ref()?.as_ref().ok()?)));
+        polls.filter(|(_, poll)| poll.started.elapsed() <= TOLERANCE)
+    }
+
+    fn record_primary(&mut self, poll: &Poll) {
+        let position = poll.counters.position();
+        // A deposed primary says nothing about what is current.
+        let is_later_primary = |other: &Poll| other.role == ReadFrom::Primary && other.counters.epoch > position.0;
+        if self.answering().any(|(_, other)| is_later_primary(other)) {
+            return;
+        }
+        self.history.pop_back_if(|(last, _)| *last == position);
+        self.history.push_back((position, poll.started));
+        self.history.drain(..self.history.len().saturating_sub(HISTORY_MAX));
+    }
+
+    /// The last time at which the primary had no more than this.
+    fn complete_at(&self, counters: &Counters) -> Option<Instant> {
+        self.history.iter().rev().find(|(position, _)| *position <= counters.position()).map(|(_, at)| *at)
+    }
+
+    fn lag_of(&self, counters: &Counters) -> Duration {
+        self.complete_at(counters).map_or(Duration::MAX, |at| at.elapsed())
+    }
+}
+
+/// Polls one server for as long as the follower exists.
+fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
+    let mut kept = None;
+    loop {
+        let connection = kept.take().map_or_else(|| servers.connect(server, Purpose::Read), Ok);
+        let started = Instant::now();
+        let polled = connection.and_then(|connection| {
+            let polled = poll(&connection, started)?;
+            kept = Some(connection);
+            Ok(polled)
+        });
+        let Some(follower) = follower.upgrade() else { return };
+        follower.record(server, polled);
+        let period = if kept.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
+        let is_idle = |state: &mut State| kept.is_none() || state.wanted <= started;
+        drop(follower.wanted.wait_timeout_while(follower.state(), period, is_idle));
+    }
+}
+
+fn poll(connection: &Connection, started: Instant) -> Result<Poll, Fault> {
+    let sql = format!(
+        "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1) FROM writer"
+    );
+    let (is_standby, layout, epoch, row): (bool, i32, i64, Option<Vec<u8>>) =
+        connection.run(CONNECT_TIMEOUT, move |session| {
+            let row = session.query_one(&sql, &[&COUNTERS])?;
+            Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?))
+        })?;
+    let epoch = epoch.unsigned_abs();
+    let counters = row.and_then(|row| codec::decode::<Counters>(&row, COUNTERS_BYTES_MAX).ok());
+    // Until a new writer's first commit, the row is its predecessor's.
+    let counters = counters.filter(|counters| counters.epoch == epoch).unwrap_or_else(|| Counters::new(epoch));
+    Ok(Poll { started, role: if is_standby { ReadFrom::Standby } else { ReadFrom::Primary }, layout, counters })
+}

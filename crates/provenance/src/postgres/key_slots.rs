@@ -1,0 +1,107 @@
+//! The data keys in PostgreSQL: one row for each slot of `erase/`, with the same bytes, and one for the wrapped key-encryption key.
+
+use super::error::PostgresError;
+use super::layout::{KEY_SLOTS, STATE};
+use super::pages::{Pages, Row};
+use super::scrub;
+use super::tables::{Databases, Tables};
+use super::writes::{Durability, Writes};
+use crate::db::range_end;
+use crate::erasure::SLOTS_PER_SEGMENT;
+use crate::schema::last_number;
+
+/// The key-encryption key has the empty key in the first table, so it is scrubbed like a data key.
+const KEK: (&str, &[u8]) = (KEY_SLOTS[0], &[]);
+/// Row of the main database. It tells a new store from one whose key database is set wrongly.
+const HAS_KEYS: &[u8] = b"has-data-keys";
+
+pub(crate) struct KeySlots(Databases);
+
+impl KeySlots {
+    pub(crate) fn new(databases: &Databases) -> Self {
+        Self(databases.clone())
+    }
+
+    pub(crate) fn kek(&self) -> Result<Option<Vec<u8>>, PostgresError> {
+        self.keys().get(KEK.0, KEK.1)
+    }
+
+    /// Fails if a new key-encryption key would take the place of one that is elsewhere.
+    pub(crate) fn ensure_never_used(&self) -> Result<(), PostgresError> {
+        match self.0.main.contains(STATE, HAS_KEYS)? {
+            true => Err(PostgresError::KeysMissing { schema: self.0.main.schema().to_owned() }),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn set_kek(&self, wrapped: &[u8]) -> Result<(), PostgresError> {
+        let mut writes = Writes::default();
+        writes.set(KEK.0, KEK.1, Some(wrapped));
+        scrub::request(&mut writes, KEK.0);
+        self.keys().commit(writes, Durability::Replicated)?;
+        self.0.main.put(STATE, HAS_KEYS, &[])
+    }
+
+    pub(crate) fn get(&self, id: u64) -> Result<Option<Vec<u8>>, PostgresError> {
+        self.keys().get(family(id), &id.to_be_bytes())
+    }
+
+    /// The id after the highest one in use.
+    pub(crate) fn next_id(&self) -> Result<u64, PostgresError> {
+        KEY_SLOTS.iter().try_fold(0, |next: u64, family| {
+            let last = Pages::backward(self.keys(), family, &[], None).next().transpose()?;
+            Ok(next.max(last.and_then(|(key, _)| last_number(&key)).map_or(0, |id| id.saturating_add(1))))
+        })
+    }
+
+    /// Writes slots, durably.
+    pub(crate) fn put<'a>(&self, slots: impl Iterator<Item = (u64, &'a [u8])>) -> Result<(), PostgresError> {
+        let mut writes = Writes::default();
+        slots.for_each(|(id, slot)| writes.set(family(id), &id.to_be_bytes(), Some(slot)));
+        self.commit(writes)
+    }
+
+    /// Overwrites slots with `erased`, durably, and has their former content taken out of the server's files.
+    pub(crate) fn erase(&self, ids: impl Iterator<Item = u64>, erased: &[u8]) -> Result<(), PostgresError> {
+        let mut writes = Writes::default();
+        for id in ids {
+            if writes.family(family(id)).is_none() {
+                scrub::request(&mut writes, family(id));
+            }
+            writes.set(family(id), &id.to_be_bytes(), Some(erased));
+        }
+        self.commit(writes)
+    }
+
+    /// The slots of one segment of `erase/`, in order.
+    pub(super) fn segment(&self, segment: u64) -> Result<Vec<Row>, PostgresError> {
+        let (first, end) = (segment * SLOTS_PER_SEGMENT, (segment + 1) * SLOTS_PER_SEGMENT);
+        let rows = Pages::forward(self.keys(), family(first), &[], Some(&first.to_be_bytes()));
+        rows.take_while(|row| !row.as_ref().is_ok_and(|(key, _)| last_number(key) >= Some(end))).collect()
+    }
+
+    /// Deletes all slots and the key-encryption key.
+    pub(super) fn clear(&self) -> Result<(), PostgresError> {
+        let (mut keys, mut main) = (Writes::default(), Writes::default());
+        for family in KEY_SLOTS {
+            keys.delete_range(family, &[], &range_end(&[]));
+            scrub::request(&mut keys, family);
+        }
+        self.commit(keys)?;
+        main.set(STATE, HAS_KEYS, None);
+        self.0.main.commit(main, Durability::Replicated)
+    }
+
+    fn commit(&self, writes: Writes) -> Result<(), PostgresError> {
+        if writes.bytes() == 0 { Ok(()) } else { self.keys().commit(writes, Durability::Replicated) }
+    }
+
+    const fn keys(&self) -> &Tables {
+        &self.0.keys
+    }
+}
+
+fn family(id: u64) -> &'static str {
+    let table = id / SLOTS_PER_SEGMENT % KEY_SLOTS.len() as u64;
+    usize::try_from(table).ok().and_then(|table| KEY_SLOTS.get(table)).unwrap_or(&KEK.0)
+}

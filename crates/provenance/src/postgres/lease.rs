@@ -1,0 +1,72 @@
+//! Being the writer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::error::PostgresError;
+use super::files::Files;
+use super::scrub;
+use super::servers::Servers;
+use super::tables::{Databases, Tables};
+use super::writer::{Loss, Writer};
+
+/// The right to write: an advisory lock and an epoch. A thread keeps it alive; the server ends it 20 s after a pause or a cut.
+///
+/// Once lost it stays lost, and stores opened with it fail to read and write: drop them, acquire a new lease and open the store again.
+/// It is released when the last clone and the last store are dropped.
+#[derive(Clone)]
+pub struct Lease {
+    pub(super) databases: Databases,
+    writers: Vec<Arc<Writer>>,
+    epoch: u64,
+    loss: Arc<Loss>,
+}
+
+impl Lease {
+    pub(super) fn try_acquire(main: &Arc<Servers>, keys: Option<&Arc<Servers>>) -> Result<Option<Self>, PostgresError> {
+        let loss = Arc::new(Loss::default());
+        let Some(main) = Writer::try_acquire(main, &loss)? else { return Ok(None) };
+        let keys = keys.map_or_else(|| Ok(Some(Arc::clone(&main))), |keys| Writer::try_acquire(keys, &loss))?;
+        let Some(keys) = keys else { return Ok(None) };
+        let databases = Databases { main: Tables::Writer(Arc::clone(&main)), keys: Tables::Writer(Arc::clone(&keys)) };
+        Ok(Some(Self { databases, epoch: main.epoch(), writers: vec![main, keys], loss }))
+    }
+
+    /// Greater than the epoch of every earlier writer.
+    pub const fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// The primary, as the settings name it.
+    pub fn host(&self) -> &str {
+        self.databases.main.pool().host()
+    }
+
+    /// Why the lease was lost, if it was. Does not block.
+    pub fn lost(&self) -> Option<String> {
+        self.writers.iter().find_map(|writer| writer.lost())
+    }
+
+    /// Waits up to `timeout` for the lease to be lost, and returns why.
+    pub fn wait_lost(&self, timeout: Duration) -> Option<String> {
+        self.loss.wait(timeout).or_else(|| self.lost())
+    }
+
+    /// Gives the lease up now, so that a standby can take over.
+    pub fn release(&self) {
+        self.writers.iter().for_each(|writer| writer.release());
+    }
+
+    /// Takes erased data keys and rows out of the server's files now. A background thread does so within two minutes.
+    ///
+    /// # Errors
+    /// The database's.
+    pub fn scrub(&self) -> Result<(), PostgresError> {
+        self.writers.iter().try_for_each(|writer| scrub::rewrite(writer, &scrub::requests(writer)?))
+    }
+
+    /// The hub's files, for reading and writing.
+    pub fn files(&self) -> Files {
+        Files(self.databases.main.clone())
+    }
+}

@@ -1,0 +1,139 @@
+//! Scans, in pages that grow while the caller reads on.
+//!
+//! Each page is one snapshot. A scan holds no transaction, which would pin a connection and keep erased rows alive. So it sees every
+//! row that exists throughout, once and in order, and may or may not see rows that are written meanwhile.
+
+use std::collections::VecDeque;
+
+use super::error::PostgresError;
+use super::tables::Tables;
+use crate::db::range_end;
+
+/// Most scans end within a few rows.
+const FIRST_PAGE_ROWS: usize = 8;
+/// More than the postings that a query reads at a time.
+const FIRST_PAGE_KEYS: usize = 48;
+const PAGE_ROWS_MAX: usize = 4_096;
+const GROWTH: usize = 4;
+/// A page ends with the value that exceeds this, for each of its rows: 64 KiB at first, 32 MiB at most.
+const BYTES_PER_ROW: usize = 8 << 10;
+
+pub(super) type Row = (Vec<u8>, Vec<u8>);
+
+/// The rows of a key range.
+pub(crate) struct Pages<'a> {
+    tables: &'a Tables,
+    sql: String,
+    is_backward: bool,
+    /// What is left to fetch: the lower end with, the upper one without its key.
+    range: Option<(Vec<u8>, Vec<u8>)>,
+    limit: usize,
+    rows: VecDeque<Row>,
+}
+
+impl<'a> Pages<'a> {
+    /// Rows with a prefix, from `from` on.
+    pub(crate) fn forward(tables: &'a Tables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
+        Self::new(tables, rows_query(family, "ASC"), (from.unwrap_or(prefix).to_vec(), range_end(prefix)))
+    }
+
+    /// Rows with a prefix, from `from` down.
+    pub(crate) fn backward(tables: &'a Tables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
+        let end = from.map_or_else(|| range_end(prefix), |from| after(from).min(range_end(prefix)));
+        Self { is_backward: true, ..Self::new(tables, rows_query(family, "DESC"), (prefix.to_vec(), end)) }
+    }
+
+    fn new(tables: &'a Tables, sql: String, range: (Vec<u8>, Vec<u8>)) -> Self {
+        Self { tables, sql, is_backward: false, range: Some(range), limit: FIRST_PAGE_ROWS, rows: VecDeque::new() }
+    }
+
+    /// Fetches the next page if the last one is used up. An error ends the scan.
+    fn fill(&mut self) -> Result<(), PostgresError> {
+        let Some((from, end)) = self.range.take_if(|_| self.rows.is_empty()) else { return Ok(()) };
+        let (sql, range, limit) = (self.sql.clone(), (from.clone(), end.clone()), self.limit);
+        let (rows, has_more) = self.tables.read(move |session| {
+            let limits = [limit, limit * BYTES_PER_ROW].map(|limit| i64::try_from(limit).unwrap_or(i64::MAX));
+            let (found, mut rows) = (session.query(&sql, &[&range.0, &range.1, &limits[0], &limits[1]])?, Vec::new());
+            for row in &found {
+                let Some(value) = row.try_get(1)? else { return Ok((rows, true)) };
+                rows.push((row.try_get(0)?, value));
+            }
+            Ok((rows, found.len() == limit))
+        })?;
+        self.rows = rows.into();
+        self.range = self.rows.back().filter(|_| has_more).map(|(last, _)| match self.is_backward {
+            true => (from, last.clone()),
+            false => (after(last), end),
+        });
+        self.limit = (limit * GROWTH).min(PAGE_ROWS_MAX);
+        Ok(())
+    }
+}
+
+impl Iterator for Pages<'_> {
+    type Item = Result<Row, PostgresError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.fill().map(|()| self.rows.pop_front()).transpose()
+    }
+}
+
+/// The keys of a family, with seeking.
+pub(crate) struct KeyPages<'a> {
+    pages: Pages<'a>,
+    fault: Option<PostgresError>,
+}
+
+impl<'a> KeyPages<'a> {
+    pub(crate) fn new(tables: &'a Tables, family: &str) -> Self {
+        let sql = format!(
+            "SELECT key, ''::bytea FROM rows_{family} WHERE key >= $1 AND key < $2 AND $4::bigint > 0 ORDER BY key LIMIT $3"
+        );
+        Self { pages: Pages { range: None, ..Pages::new(tables, sql, Default::default()) }, fault: None }
+    }
+
+    /// Moves to the first key at or after `target`; without a round trip if that is further on in the page.
+    pub(crate) fn seek(&mut self, target: &[u8]) {
+        let Pages { rows, range, limit, .. } = &mut self.pages;
+        let is_ahead = rows.front().is_some_and(|(first, _)| first.as_slice() <= target);
+        let passed = rows.partition_point(|(key, _)| key.as_slice() < target);
+        if is_ahead && (passed < rows.len() || range.is_none()) {
+            rows.drain(..passed);
+            return;
+        }
+        rows.clear();
+        (*range, *limit) = (Some((target.to_vec(), range_end(&[]))), FIRST_PAGE_KEYS);
+        self.fill();
+    }
+
+    pub(crate) fn advance(&mut self) {
+        self.pages.rows.pop_front();
+        self.fill();
+    }
+
+    /// The current key; `None` at the end.
+    pub(crate) fn key(&self) -> Result<Option<&[u8]>, PostgresError> {
+        self.fault.clone().map_or_else(|| Ok(self.pages.rows.front().map(|(key, _)| key.as_slice())), Err)
+    }
+
+    fn fill(&mut self) {
+        if let Err(fault) = self.pages.fill() {
+            self.fault = Some(fault);
+        }
+    }
+}
+
+/// Values beyond the page's bytes are `NULL`, and are not read.
+fn rows_query(family: &str, order: &str) -> String {
+    format!(
+        "SELECT key, CASE WHEN sum(octet_length(value)) OVER (ORDER BY key {order} ROWS UNBOUNDED PRECEDING)
+             - octet_length(value) < $4 THEN value END
+         FROM (SELECT key, value FROM rows_{family} WHERE key >= $1 AND key < $2 ORDER BY key {order} LIMIT $3) page
+         ORDER BY key {order}"
+    )
+}
+
+/// The smallest key above this one.
+fn after(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}

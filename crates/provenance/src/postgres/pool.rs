@@ -1,0 +1,107 @@
+//! Connections for reading. Each is taken for one statement only, so that nested reads cannot exhaust them.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+
+use super::connection::{CONNECT_TIMEOUT, Connection, Fault, READ_TIMEOUT, Session};
+use super::servers::{Purpose, Servers};
+
+/// Several processes fit into PostgreSQL's default of 100 connections.
+const CONNECTIONS_MAX: usize = 8;
+
+pub(super) struct Pool {
+    pub(super) servers: Arc<Servers>,
+    server: AtomicUsize,
+    /// A writer's. Its reads must come from the primary that it writes to.
+    epoch: Option<i64>,
+    state: Mutex<State>,
+    returned: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    idle: Vec<Connection>,
+    /// Connections in use, by server: those stuck at a failed server must not block the next one.
+    busy: Vec<usize>,
+}
+
+impl Pool {
+    pub(super) fn new(servers: &Arc<Servers>, server: usize, epoch: Option<i64>) -> Self {
+        let (servers, server) = (Arc::clone(servers), AtomicUsize::new(server));
+        Self { servers, server, epoch, state: Mutex::default(), returned: Condvar::new() }
+    }
+
+    pub(super) fn server(&self) -> usize {
+        self.server.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn host(&self) -> &str {
+        self.servers.host(self.server())
+    }
+
+    pub(super) fn switch_to(&self, server: usize) {
+        if self.server.swap(server, Ordering::Relaxed) != server {
+            self.state().idle.clear();
+            self.returned.notify_all();
+        }
+    }
+
+    pub(super) fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Session) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let is_full = |state: &mut State| {
+            let server = self.server();
+            state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX
+        };
+        let (mut state, waited) = self
+            .returned
+            .wait_timeout_while(self.state(), READ_TIMEOUT, is_full)
+            .unwrap_or_else(PoisonError::into_inner);
+        if waited.timed_out() {
+            return Err(Fault::new("all connections are busy"));
+        }
+        let server = self.server();
+        state.busy.push(server);
+        let idle = state.idle.pop().filter(|connection| connection.server == server);
+        drop(state);
+        let connection = idle.map_or_else(|| self.connect(server, Purpose::Read), Ok);
+        let outcome = connection.and_then(|connection| Ok((connection.run(READ_TIMEOUT, job)?, connection)));
+        let mut state = self.state();
+        if let Some(at) = state.busy.iter().position(|busy| *busy == server) {
+            state.busy.swap_remove(at);
+        }
+        self.returned.notify_one();
+        match outcome {
+            Ok((value, connection)) => {
+                state.idle.push(connection);
+                Ok(value)
+            }
+            Err(fault) => {
+                // What broke one has probably broken all.
+                state.idle.retain(|connection| connection.server != server);
+                Err(fault)
+            }
+        }
+    }
+
+    /// A connection outside the pool.
+    pub(super) fn connect(&self, server: usize, purpose: Purpose) -> Result<Connection, Fault> {
+        let (connection, epoch) = (self.servers.connect(server, purpose)?, self.epoch);
+        connection.run(CONNECT_TIMEOUT, move |session| {
+            session.client.batch_execute("SET idle_session_timeout = 0")?;
+            let sql = "SELECT FROM writer WHERE epoch = $1 AND NOT pg_is_in_recovery()";
+            match epoch {
+                Some(epoch) if session.query(sql, &[&epoch])?.is_empty() => {
+                    Err(Fault::new("the server is no longer this writer's primary"))
+                }
+                _ => Ok(()),
+            }
+        })?;
+        Ok(connection)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,82 @@
+//! How readers learn of commits: each one also updates a row of counters, which they poll.
+
+use cresset_protocol::ids::ObjectUuid;
+use minicbor::{Decode, Encode};
+
+use super::layout::FILES;
+use super::writes::Writes;
+use crate::schema::Cf;
+
+/// Events with changed sightings that the row names. A reader that missed more assumes that all have changed.
+const SIGHTED_MAX: usize = 32;
+
+/// What the writer's latest commits changed. After a change of writer, everything counts as changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Changes {
+    /// The change feed has grown.
+    pub objects: bool,
+    /// [`Files`](super::Files) were written or deleted.
+    pub files: bool,
+    /// The events whose sightings changed; `None` if they are unknown.
+    pub(super) sighted: Option<Vec<ObjectUuid>>,
+}
+
+/// Counts the commits of one epoch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Counters {
+    #[n(0)]
+    pub(super) epoch: u64,
+    #[n(1)]
+    commits: u64,
+    #[n(2)]
+    objects: u64,
+    #[n(3)]
+    files: u64,
+    #[n(4)]
+    sightings: u64,
+    /// The events of the last changes that `sightings` counts.
+    #[n(5)]
+    sighted: Vec<ObjectUuid>,
+}
+
+impl Counters {
+    pub(super) fn new(epoch: u64) -> Self {
+        Self { epoch, ..Self::default() }
+    }
+
+    /// Orders all commits.
+    pub(super) const fn position(&self) -> (u64, u64) {
+        (self.epoch, self.commits)
+    }
+
+    pub(super) fn count(&mut self, writes: &Writes) {
+        self.commits += 1;
+        self.objects += u64::from(writes.family(Cf::Change.name()).is_some());
+        self.files += u64::from(writes.family(FILES).is_some());
+        let Some(sightings) = writes.family(Cf::Sighting.name()) else { return };
+        let mut events: Vec<_> = sightings.rows.keys().filter_map(|key| crate::sightings::event_of_row(key)).collect();
+        events.dedup();
+        self.sightings += events.len() as u64;
+        self.sighted.append(&mut events);
+        self.sighted.drain(..self.sighted.len().saturating_sub(SIGHTED_MAX));
+        if !sightings.ranges.is_empty() {
+            self.sightings += 1;
+            self.sighted.clear();
+        }
+    }
+
+    pub(super) fn since(&self, earlier: &Self) -> Changes {
+        if self.epoch != earlier.epoch || self.commits < earlier.commits {
+            return Changes { objects: true, files: true, sighted: None };
+        }
+        let count = self.sightings.checked_sub(earlier.sightings).and_then(|count| usize::try_from(count).ok());
+        let sighted = count.and_then(|count| self.sighted.get(self.sighted.len().checked_sub(count)?..));
+        Changes {
+            objects: self.objects != earlier.objects,
+            files: self.files != earlier.files,
+            sighted: sighted.map(<[_]>::to_vec),
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Reading what another process writes.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::error::PostgresError;
+use super::files::Files;
+use super::follower::{Follower, ReadFrom};
+use super::progress::Changes;
+use super::servers::Servers;
+use super::tables::{Databases, Tables};
+
+/// Read-only access that moves to another server when its own fails or falls behind. Each server is polled ten times a second.
+#[derive(Clone)]
+pub struct Replica {
+    main: Arc<Follower>,
+    keys: Arc<Follower>,
+}
+
+impl Replica {
+    pub(super) fn start(
+        main: &Arc<Servers>,
+        keys: Option<&Arc<Servers>>,
+        preference: ReadFrom,
+    ) -> Result<Self, PostgresError> {
+        let main = Follower::start(main, preference)?;
+        // A key must be there as soon as its object is, which a standby of another cluster cannot promise.
+        let keys = keys.map_or_else(|| Ok(Arc::clone(&main)), |keys| Follower::start(keys, ReadFrom::Primary))?;
+        Ok(Self { main, keys })
+    }
+
+    /// Reads see every commit that is older than this. About 0.1 s when all is well, with or without a writer. It grows while no
+    /// primary answers, and is [`Duration::MAX`] if unknown. The store does not refuse reads by itself.
+    pub fn lag(&self) -> Duration {
+        self.main.lag().max(self.keys.lag())
+    }
+
+    /// Whether a primary answers. If not, the database is failing over or this process is cut off from it.
+    pub fn sees_primary(&self) -> bool {
+        self.main.sees_primary() && self.keys.sees_primary()
+    }
+
+    /// The epoch of the latest writer.
+    pub fn epoch(&self) -> u64 {
+        self.main.epoch()
+    }
+
+    /// The server that is read, as the settings name it.
+    pub fn host(&self) -> &str {
+        self.main.pool.host()
+    }
+
+    /// Waits until reads see everything that was committed before this call. Returns whether that happened within `timeout`.
+    pub fn catch_up(&self, timeout: Duration) -> bool {
+        let now = Instant::now();
+        self.main.catch_up(now, timeout) && self.keys.catch_up(now, timeout)
+    }
+
+    /// Calls `listener` on a polling thread after the writer has committed anything. It must not block.
+    pub fn on_change(&self, listener: impl Fn(&Changes) + Send + Sync + 'static) {
+        self.main.subscribe(Box::new(listener));
+    }
+
+    /// The hub's files, for reading.
+    pub fn files(&self) -> Files {
+        Files(self.databases().main)
+    }
+
+    pub(super) fn databases(&self) -> Databases {
+        Databases { main: Tables::Reader(Arc::clone(&self.main)), keys: Tables::Reader(Arc::clone(&self.keys)) }
+    }
+}

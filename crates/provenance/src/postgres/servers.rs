@@ -1,0 +1,178 @@
+//! Connecting to the servers of one database, and finding its primary.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+use postgres::Config;
+use postgres::config::SslMode;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
+use tokio_postgres_rustls::MakeRustlsConnect;
+use zeroize::Zeroizing;
+
+use super::connection::{CONNECT_TIMEOUT, Connection, Fault};
+use super::error::PostgresError;
+use super::settings::{Address, DatabaseSettings, invalid};
+
+/// The server ends a lock's session, and either side a connection, after so much silence.
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// Threads per server. Each attempt at a frozen server leaves one waiting.
+const THREADS_MAX: usize = 64;
+/// Every statement reads one index in its order, whatever the statistics say. Warnings must arrive, and nothing else.
+const SESSION_OPTIONS: &str = "-c enable_seqscan=off -c enable_bitmapscan=off -c jit=off \
+    -c plan_cache_mode=force_generic_plan -c client_min_messages=warning -c statement_timeout=0 -c lock_timeout=0 \
+    -c default_transaction_isolation=read\\ committed \
+    -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=5 -c tcp_keepalives_count=3 -c tcp_user_timeout=20000";
+
+/// What a connection is for; `pg_stat_activity` shows it.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose {
+    Read,
+    Write,
+    Lock,
+}
+
+pub(super) struct Servers {
+    pub(super) database: String,
+    pub(super) schema: String,
+    pub(super) single_server: bool,
+    servers: Vec<Server>,
+    user: String,
+    password_file: Option<PathBuf>,
+    has_ca: bool,
+    tls: MakeRustlsConnect,
+}
+
+struct Server {
+    name: String,
+    address: Address,
+    /// Each connection's thread holds a clone.
+    threads: Arc<()>,
+}
+
+impl Servers {
+    pub(super) fn new(settings: &DatabaseSettings, single_server: bool) -> Result<Self, PostgresError> {
+        let addresses = settings.addresses()?.into_iter().zip(settings.hosts.clone());
+        settings.password_file.as_deref().map(password).transpose()?;
+        Ok(Self {
+            database: settings.name.clone(),
+            schema: settings.schema.clone(),
+            single_server,
+            servers: addresses.map(|(address, name)| Server { name, address, threads: Arc::default() }).collect(),
+            user: settings.user.clone(),
+            password_file: settings.password_file.clone(),
+            has_ca: settings.ca_file.is_some(),
+            tls: tls(settings.ca_file.as_deref())?,
+        })
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.servers.len()
+    }
+
+    pub(super) fn host(&self, server: usize) -> &str {
+        self.servers.get(server).map_or("", |server| &server.name)
+    }
+
+    pub(super) fn application_name(&self, purpose: Purpose) -> String {
+        let purpose = match purpose {
+            Purpose::Read => "read",
+            Purpose::Write => "write",
+            Purpose::Lock => "lock",
+        };
+        format!("cresset {purpose} {}", self.schema)
+    }
+
+    pub(super) fn connect(&self, server: usize, purpose: Purpose) -> Result<Connection, Fault> {
+        let Server { address, threads, .. } = self.servers.get(server).ok_or_else(|| Fault::new("unknown server"))?;
+        if Arc::strong_count(threads) > THREADS_MAX {
+            return Err(Fault::new("earlier connections are still waiting for an answer"));
+        }
+        let mut config = Config::new();
+        config
+            .host(&address.host)
+            .port(address.port)
+            .dbname(&self.database)
+            .user(&self.user)
+            .application_name(&self.application_name(purpose))
+            .options(&format!("{SESSION_OPTIONS} -c search_path=\"{}\"", self.schema))
+            .ssl_mode(if self.has_ca && !address.is_socket() { SslMode::Require } else { SslMode::Disable })
+            .connect_timeout(CONNECT_TIMEOUT)
+            .tcp_user_timeout(SILENCE_MAX)
+            .keepalives_idle(SILENCE_MAX / 4)
+            .keepalives_interval(SILENCE_MAX / 4);
+        // Read each time, so that a new password needs no restart.
+        if let Some(file) = &self.password_file {
+            config.password(password(file).map_err(|error| Fault::new(error.to_string()))?.as_bytes());
+        }
+        Connection::open(config, self.tls.clone(), server, Arc::clone(threads))
+    }
+
+    /// Asks all servers at once, so that a dead one does not delay a takeover.
+    pub(super) fn primary(self: &Arc<Self>) -> Result<Connection, PostgresError> {
+        let (report, reports) = channel();
+        for server in 0..self.count() {
+            let (servers, report) = (Arc::clone(self), report.clone());
+            let ask = move || drop(report.send((server, servers.connect_if_primary(server))));
+            std::thread::Builder::new().name("postgres-find".into()).spawn(ask).map_err(Fault::from)?;
+        }
+        drop(report);
+        let mut faults = Vec::new();
+        for (server, outcome) in reports {
+            match outcome {
+                Ok(connection) => return Ok(connection),
+                Err(fault) => faults.push((server, fault)),
+            }
+        }
+        Err(self.explain(faults))
+    }
+
+    fn connect_if_primary(&self, server: usize) -> Result<Connection, Fault> {
+        let connection = self.connect(server, Purpose::Lock)?;
+        let is_standby = connection
+            .run(CONNECT_TIMEOUT, |session| Ok(session.query_one("SELECT pg_is_in_recovery()", &[])?.try_get(0)?))?;
+        if is_standby { Err(Fault::new("it is a standby")) } else { Ok(connection) }
+    }
+
+    /// One error for the faults of all servers.
+    pub(super) fn explain(&self, mut faults: Vec<(usize, Fault)>) -> PostgresError {
+        faults.sort_by_key(|(server, _)| *server);
+        let each = faults.iter().map(|(server, fault)| format!("{}: {}", self.host(*server), fault.detail));
+        let detail = each.collect::<Vec<_>>().join("; ");
+        let any_in = |classes| faults.iter().any(|(_, fault)| fault.is_in(classes));
+        if any_in(&["28", "3D"]) || detail.contains("password missing") {
+            PostgresError::Login { detail }
+        } else if any_in(&["42P01"]) {
+            PostgresError::Empty { schema: self.schema.clone() }
+        } else {
+            PostgresError::Unavailable { detail }
+        }
+    }
+}
+
+fn password(file: &Path) -> Result<Zeroizing<String>, PostgresError> {
+    let unreadable = |error| invalid("password_file", format!("cannot read `{}`: {error}", file.display()));
+    let text = Zeroizing::new(std::fs::read_to_string(file).map_err(unreadable)?);
+    match text.trim_end_matches(['\r', '\n']) {
+        "" => Err(invalid("password_file", format!("`{}` is empty", file.display()))),
+        password => Ok(Zeroizing::new(password.to_owned())),
+    }
+}
+
+fn tls(ca_file: Option<&Path>) -> Result<MakeRustlsConnect, PostgresError> {
+    let mut roots = RootCertStore::empty();
+    if let Some(file) = ca_file {
+        let certificates = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        let unreadable = |error| invalid("ca_file", format!("cannot read `{}`: {error}", file.display()));
+        if roots.add_parsable_certificates(certificates.map_err(unreadable)?).0 == 0 {
+            return Err(invalid("ca_file", format!("`{}` holds no certificate", file.display())));
+        }
+    }
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| invalid("ca_file", error.to_string()))?;
+    Ok(MakeRustlsConnect::new(config.with_root_certificates(roots).with_no_client_auth()))
+}

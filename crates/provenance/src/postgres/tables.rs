@@ -1,0 +1,127 @@
+//! The rows of one database, as its writer or a reader sees them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::connection::{CONNECT_TIMEOUT, Fault, Session};
+use super::error::PostgresError;
+use super::follower::Follower;
+use super::pool::Pool;
+use super::scrub;
+use super::writer::Writer;
+use super::writes::{Durability, Writes};
+
+const RETRY_PERIOD: Duration = Duration::from_millis(200);
+
+/// The databases of a store; the same one twice if the keys have none of their own.
+#[derive(Clone)]
+pub(crate) struct Databases {
+    pub(crate) main: Tables,
+    pub(crate) keys: Tables,
+}
+
+#[derive(Clone)]
+pub(crate) enum Tables {
+    Writer(Arc<Writer>),
+    Reader(Arc<Follower>),
+}
+
+impl Tables {
+    pub(crate) fn get(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, PostgresError> {
+        let (sql, key) = (format!("SELECT value FROM rows_{family} WHERE key = $1"), key.to_vec());
+        self.read(move |session| Ok(session.query(&sql, &[&key])?.first().map(|row| row.try_get(0)).transpose()?))
+    }
+
+    /// The values of several keys, from one snapshot and in one round trip.
+    pub(crate) fn get_many(&self, family: &str, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, PostgresError> {
+        let sql = format!("SELECT key, value FROM rows_{family} WHERE key = ANY ($1)");
+        let wanted: Vec<Vec<u8>> = keys.iter().map(|key| key.to_vec()).collect();
+        let found: BTreeMap<Vec<u8>, Vec<u8>> = self.read(move |session| {
+            session.query(&sql, &[&wanted])?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+        })?;
+        Ok(keys.iter().map(|key| found.get(*key).cloned()).collect())
+    }
+
+    pub(crate) fn contains(&self, family: &str, key: &[u8]) -> Result<bool, PostgresError> {
+        let (sql, key) = (format!("SELECT FROM rows_{family} WHERE key = $1"), key.to_vec());
+        self.read(move |session| Ok(!session.query(&sql, &[&key])?.is_empty()))
+    }
+
+    /// Bytes of a family on the server's disk.
+    pub(crate) fn bytes(&self, family: &str) -> Result<u64, PostgresError> {
+        let sql = format!("SELECT pg_total_relation_size('rows_{family}')");
+        self.read(move |session| Ok(session.query_one(&sql, &[])?.try_get::<_, i64>(0)?.unsigned_abs()))
+    }
+
+    pub(crate) fn commit(&self, writes: Writes, durability: Durability) -> Result<(), PostgresError> {
+        match self {
+            Self::Writer(writer) => writer.commit(writes, durability),
+            Self::Reader(_) => Err(PostgresError::ReadOnly),
+        }
+    }
+
+    /// Writes one row, durably.
+    pub(crate) fn put(&self, family: &'static str, key: &[u8], value: &[u8]) -> Result<(), PostgresError> {
+        let mut writes = Writes::default();
+        writes.set(family, key, Some(value));
+        self.commit(writes, Durability::Replicated)
+    }
+
+    /// Has the deleted rows of a family taken out of the server's files, soon.
+    pub(crate) fn scrub(&self, family: &str) -> Result<(), PostgresError> {
+        let mut writes = Writes::default();
+        scrub::request(&mut writes, family);
+        self.commit(writes, Durability::Deferred)
+    }
+
+    /// See [`Writer::confirm_reads`].
+    pub(crate) fn confirm_reads(&self) -> Result<(), PostgresError> {
+        match self {
+            Self::Writer(writer) => writer.confirm_reads(),
+            Self::Reader(_) => Ok(()),
+        }
+    }
+
+    pub(crate) fn ensure_held(&self) -> Result<(), PostgresError> {
+        match self {
+            Self::Writer(writer) => writer.ensure_held(),
+            Self::Reader(_) => Ok(()),
+        }
+    }
+
+    pub(crate) const fn is_read_only(&self) -> bool {
+        matches!(self, Self::Reader(_))
+    }
+
+    pub(super) fn schema(&self) -> &str {
+        &self.pool().servers.schema
+    }
+
+    pub(super) fn pool(&self) -> &Pool {
+        match self {
+            Self::Writer(writer) => &writer.pool,
+            Self::Reader(follower) => &follower.pool,
+        }
+    }
+
+    /// Repeats a read whose connection failed, for as long as a reader needs to move to another server.
+    pub(super) fn read<T: Send + 'static>(
+        &self,
+        job: impl Fn(&mut Session) -> Result<T, Fault> + Send + Sync + 'static,
+    ) -> Result<T, PostgresError> {
+        let (job, mut first_failure) = (Arc::new(job), None);
+        loop {
+            self.ensure_held()?;
+            let job = Arc::clone(&job);
+            let fault = match self.pool().run(move |session| job(session)) {
+                Ok(value) => return self.ensure_held().map(|()| value),
+                Err(fault) => fault,
+            };
+            if !fault.is_transient() || first_failure.get_or_insert_with(Instant::now).elapsed() >= CONNECT_TIMEOUT {
+                return Err(Fault { detail: format!("{}: {}", self.pool().host(), fault.detail), ..fault }.into());
+            }
+            std::thread::sleep(RETRY_PERIOD);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Both back ends give the same answers to the same seeded batches and reads.
+
+use super::*;
+use crate::StoreOptions;
+use crate::db::Db;
+use crate::schema::Cf;
+
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, end: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.0 >> 33) as usize % end
+    }
+
+    /// Few byte values, so that keys collide and are prefixes of each other.
+    fn key(&mut self, lengths: std::ops::RangeInclusive<usize>) -> Vec<u8> {
+        let length = *lengths.start() + self.below(lengths.count());
+        (0..length).map(|_| [0, 1, 0x80, 0xff][self.below(4)]).collect()
+    }
+}
+
+/// Everything that was read.
+fn exercise(db: &Db) -> Vec<Vec<u8>> {
+    let (mut random, mut read) = (Random(19), Vec::new());
+    for round in 0..40 {
+        let mut batch = db.batch();
+        for _ in 0..100 {
+            let key = random.key(1..=5);
+            match random.below(100) {
+                0 => batch.delete_from(Cf::Cursor, &key[..key.len().min(2)], &key),
+                1..20 => batch.delete(Cf::Cursor, key),
+                // Larger than a first page.
+                20 => batch.put(Cf::Cursor, key, vec![round; 70_000]),
+                _ => batch.put(Cf::Cursor, key, vec![round; random.below(4)]),
+            }
+        }
+        batch.commit_unsynced().unwrap();
+        let prefix = random.key(0..=2);
+        let from = [prefix.clone(), random.key(0..=2)].concat();
+        for from in [None, Some(from.as_slice())] {
+            let rows = db.scan(Cf::Cursor, &prefix, from).chain(db.scan_back(Cf::Cursor, &prefix, from));
+            read.extend(rows.map(|row| row.map(|(key, value)| [key, value].concat()).unwrap()));
+        }
+        let wanted: Vec<_> = (0..20).map(|_| random.key(1..=3)).collect();
+        read.extend(db.get_many(Cf::Cursor, &wanted).unwrap().into_iter().map(|value| value.unwrap_or(vec![9; 9])));
+        let mut keys = db.keys(Cf::Cursor);
+        for target in wanted {
+            keys.seek(&target);
+            for _ in 0..random.below(60) {
+                read.push(keys.key().unwrap().unwrap_or_default().to_vec());
+                keys.advance();
+            }
+        }
+    }
+    read
+}
+
+#[test]
+fn postgres_reads_and_writes_like_rocksdb() {
+    let (Some(server), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
+    let expected = exercise(&Db::open(dir.path(), &StoreOptions::default()).unwrap());
+    let found = exercise(&Db::postgres(acquire(&server.settings()).databases, dir.path()));
+    assert_eq!(expected.iter().zip(&found).position(|(expected, found)| expected != found), None);
+    assert!(found.len() == expected.len() && found.len() > 20_000);
+}

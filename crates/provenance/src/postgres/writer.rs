@@ -1,0 +1,199 @@
+//! The writer of one database: its lock, its epoch and its commits.
+//!
+//! The lock has a session of its own, which the server ends when it is idle for too long. The lock only elects: what keeps a former
+//! writer out is the epoch, which is raised in the lock's session and checked by every commit.
+
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use cresset_protocol::codec;
+
+use super::check::check;
+use super::connection::{CONNECT_TIMEOUT, Connection, Fault, READ_TIMEOUT, Session, WRITE_TIMEOUT};
+use super::error::PostgresError;
+use super::layout::{self, COUNTERS, LAYOUT, STATE};
+use super::pool::Pool;
+use super::progress::Counters;
+use super::servers::{Purpose, SILENCE_MAX, Servers};
+use super::writes::{Durability, Writes};
+
+const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
+/// Invalid data, a lack of resources, an exceeded limit: the transaction was rolled back, and the session goes on.
+const ROLLED_BACK: [&str; 3] = ["22", "53", "54"];
+/// A large batch gets a second more for each of these.
+const BYTES_PER_SECOND_MIN: usize = 256 << 10;
+
+/// Why a lease has ended. Its writers share it.
+#[derive(Default)]
+pub(super) struct Loss {
+    reason: Mutex<Option<String>>,
+    happened: Condvar,
+}
+
+pub(crate) struct Writer {
+    pub(super) pool: Pool,
+    epoch: i64,
+    /// The value of `synchronous_commit` for replicated commits.
+    synchronous_commit: &'static str,
+    /// One commit at a time: none can follow one whose outcome is unknown.
+    commits: Mutex<(Connection, Counters)>,
+    /// When the lock was last known to be held.
+    renewed: Arc<Mutex<Instant>>,
+    renewal: Mutex<Option<JoinHandle<()>>>,
+    pub(super) loss: Arc<Loss>,
+}
+
+impl Loss {
+    pub(super) fn wait(&self, timeout: Duration) -> Option<String> {
+        let waited = self.happened.wait_timeout_while(lock(&self.reason), timeout, |reason| reason.is_none());
+        waited.unwrap_or_else(PoisonError::into_inner).0.clone()
+    }
+
+    /// Returns the first reason.
+    fn record(&self, reason: String) -> String {
+        let first = lock(&self.reason).get_or_insert(reason).clone();
+        self.happened.notify_all();
+        first
+    }
+}
+
+impl Writer {
+    pub(super) fn try_acquire(servers: &Arc<Servers>, loss: &Arc<Loss>) -> Result<Option<Arc<Self>>, PostgresError> {
+        let session = servers.primary()?;
+        let status = check(servers, &session)?;
+        let synchronous_commit = if status.synchronous_commit == "remote_apply" { "remote_apply" } else { "on" };
+        let Some(epoch) = take_over(servers, &session, synchronous_commit)? else { return Ok(None) };
+        let renewed = Arc::new(Mutex::new(Instant::now()));
+        let pool = Pool::new(servers, session.server, Some(epoch));
+        let commits = Mutex::new((pool.connect(session.server, Purpose::Write)?, Counters::new(epoch.unsigned_abs())));
+        let (loss, shared) = (Arc::clone(loss), (Arc::clone(loss), Arc::clone(&renewed)));
+        let renewal = std::thread::Builder::new()
+            .name("postgres-lease".into())
+            .spawn(move || renew(&session, epoch, &shared.0, &shared.1))
+            .map_err(Fault::from)?;
+        let renewal = Mutex::new(Some(renewal));
+        let writer = Arc::new(Self { pool, epoch, synchronous_commit, commits, renewed, renewal, loss });
+        super::scrub::start(&writer)?;
+        Ok(Some(writer))
+    }
+
+    pub(super) const fn epoch(&self) -> u64 {
+        self.epoch.unsigned_abs()
+    }
+
+    pub(super) fn lost(&self) -> Option<String> {
+        // After a pause, this thread may run before the one that renews.
+        if lock(&self.renewed).elapsed() >= SILENCE_MAX {
+            return Some(self.loss.record(format!("the lock was not renewed for {} s", SILENCE_MAX.as_secs())));
+        }
+        lock(&self.loss.reason).clone()
+    }
+
+    pub(super) fn ensure_held(&self) -> Result<(), PostgresError> {
+        self.lost().map_or(Ok(()), |reason| Err(PostgresError::Lost { reason }))
+    }
+
+    /// Waits for the commit in progress. If this succeeds, nothing that was read before came from a commit with an unknown outcome.
+    pub(super) fn confirm_reads(&self) -> Result<(), PostgresError> {
+        drop(lock(&self.commits));
+        self.ensure_held()
+    }
+
+    pub(super) fn commit(&self, mut writes: Writes, durability: Durability) -> Result<(), PostgresError> {
+        let mut commits = lock(&self.commits);
+        self.ensure_held()?;
+        let (connection, counters) = &mut *commits;
+        counters.count(&writes);
+        writes.set(STATE, COUNTERS, Some(&codec::encode(&*counters)));
+        let is_replicated = durability == Durability::Replicated;
+        let (epoch, level) = (self.epoch, if is_replicated { self.synchronous_commit } else { "off" });
+        let single_server = self.pool.servers.single_server;
+        let timeout = WRITE_TIMEOUT + Duration::from_secs((writes.bytes() / BYTES_PER_SECOND_MIN) as u64);
+        let outcome = connection.run(timeout, move |session| {
+            writes.apply(session, epoch, level)?;
+            if is_replicated { ensure_still_safe(session, single_server) } else { Ok(()) }
+        });
+        outcome.map_err(|fault| match fault.is_in(&ROLLED_BACK) {
+            true => PostgresError::Statement { detail: fault.detail },
+            false => PostgresError::Lost {
+                reason: self.loss.record(format!("a commit was not confirmed: {}", fault.detail)),
+            },
+        })
+    }
+
+    pub(super) fn release(&self) {
+        self.loss.record("the lease was released".to_owned());
+        if let Some(renewal) = lock(&self.renewal).take() {
+            drop(renewal.join());
+        }
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// Takes the lock and returns the new epoch. Once that is replicated, so is everything that earlier writers left.
+fn take_over(servers: &Servers, lock: &Connection, level: &'static str) -> Result<Option<i64>, PostgresError> {
+    let key = digest(&SHA256, servers.application_name(Purpose::Lock).as_bytes());
+    let key = i64::from_be_bytes(key.as_ref().first_chunk().copied().unwrap_or_default());
+    let (schema, former) = (servers.schema.clone(), servers.application_name(Purpose::Write));
+    let layout = lock.run(WRITE_TIMEOUT, move |session| {
+        let silence = SILENCE_MAX.as_millis();
+        session
+            .client
+            .batch_execute(&format!("SET idle_session_timeout = {silence}; SET synchronous_commit = {level}"))?;
+        if !session.query_one("SELECT pg_try_advisory_lock($1)", &[&key])?.try_get::<_, bool>(0)? {
+            return Ok(None);
+        }
+        // A former writer that stopped in mid-transaction would block the new epoch.
+        let sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+            WHERE application_name = $1 AND datname = current_database() AND usename = current_user";
+        session.query(sql, &[&former])?;
+        layout::create(session, &schema).map(Some)
+    })?;
+    match layout {
+        None => return Ok(None),
+        Some(found) if found > LAYOUT => return Err(PostgresError::NewerLayout { found }),
+        Some(_) => {}
+    }
+    let single_server = servers.single_server;
+    Ok(lock.run(WRITE_TIMEOUT, move |session| {
+        let epoch = session.commit("UPDATE writer SET epoch = epoch + 1 RETURNING epoch", &[])?.try_get(0)?;
+        ensure_still_safe(session, single_server).map(|()| Some(epoch))
+    })?)
+}
+
+/// Asked after a commit: a reload that drops the synchronous standby releases waiting commits without a warning.
+fn ensure_still_safe(session: &mut Session, single_server: bool) -> Result<(), Fault> {
+    let sql =
+        "SELECT current_setting('fsync') = 'on' AND ($1 OR trim(current_setting('synchronous_standby_names')) <> '')";
+    // Without its code: the commit was not rolled back.
+    let row = session.query_one(sql, &[&single_server]).map_err(|fault| Fault::new(fault.detail))?;
+    if row.try_get(0)? { Ok(()) } else { Err(Fault::new("fsync or synchronous replication was turned off")) }
+}
+
+/// Keeps the lock's session busy until the lease ends.
+fn renew(session: &Connection, epoch: i64, loss: &Loss, renewed: &Mutex<Instant>) {
+    while loss.wait(RENEWAL_PERIOD).is_none() {
+        let asked = Instant::now();
+        let current = session.run(READ_TIMEOUT, |session| {
+            Ok(session.query_one("SELECT epoch FROM writer", &[])?.try_get::<_, i64>(0)?)
+        });
+        match current {
+            Ok(current) if current == epoch => *lock(renewed) = asked,
+            Ok(_) => drop(loss.record("another writer has raised the epoch".to_owned())),
+            Err(fault) => return drop(loss.record(format!("the lock's connection failed: {}", fault.detail))),
+        }
+    }
+    // Closing would unlock, too, but only some time later.
+    drop(session.run(CONNECT_TIMEOUT, |session| session.query("SELECT pg_advisory_unlock_all()", &[]).map(drop)));
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,92 @@
+//! A batch, reduced to its effect: per family, ranges to delete and then one final value for each key.
+
+use std::collections::BTreeMap;
+
+use super::connection::{Fault, Session};
+
+/// When a commit returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Durability {
+    /// Once it is on disk, and on the disk of a synchronous standby.
+    Replicated,
+    /// At once. The next replicated commit covers it, because the write-ahead log is one sequence.
+    Deferred,
+}
+
+#[derive(Default)]
+pub(crate) struct Writes {
+    families: BTreeMap<&'static str, Family>,
+    bytes: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Family {
+    pub(super) ranges: Vec<(Vec<u8>, Vec<u8>)>,
+    /// `None` deletes.
+    pub(super) rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+}
+
+/// The arguments of `apply`.
+#[derive(Default)]
+struct Steps {
+    steps: Vec<&'static str>,
+    families: Vec<&'static str>,
+    ends: Vec<i32>,
+    keys: Vec<Vec<u8>>,
+    values: Vec<Vec<u8>>,
+}
+
+impl Writes {
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Puts a row, or deletes it.
+    pub(crate) fn set(&mut self, family: &'static str, key: &[u8], value: Option<&[u8]>) {
+        self.bytes += key.len() + value.map_or(0, <[u8]>::len);
+        self.families.entry(family).or_default().rows.insert(key.to_vec(), value.map(<[u8]>::to_vec));
+    }
+
+    /// Deletes the keys from `from` up to, and without, `end`.
+    pub(crate) fn delete_range(&mut self, family: &'static str, from: &[u8], end: &[u8]) {
+        self.bytes += from.len() + end.len();
+        let family = self.families.entry(family).or_default();
+        family.rows.retain(|key, _| !(from..end).contains(&key.as_slice()));
+        family.ranges.push((from.to_vec(), end.to_vec()));
+    }
+
+    pub(super) fn family(&self, family: &str) -> Option<&Family> {
+        self.families.get(family)
+    }
+
+    /// One transaction, in one round trip.
+    pub(super) fn apply(self, session: &mut Session, epoch: i64, synchronous_commit: &str) -> Result<(), Fault> {
+        let mut all = Steps::default();
+        for (name, Family { ranges, rows }) in self.families {
+            ranges.into_iter().for_each(|range| all.add("range", name, vec![range]));
+            let (put, deleted): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(_, value)| value.is_some());
+            for (step, rows) in [("delete", deleted), ("put", put)] {
+                all.add(step, name, rows.into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect());
+            }
+        }
+        let Steps { steps, families, ends, keys, values } = all;
+        let sql = "SELECT apply($1, $2, $3, $4, $5, $6, $7)";
+        session.commit(sql, &[&epoch, &synchronous_commit, &steps, &families, &ends, &keys, &values]).map(drop)
+    }
+}
+
+impl Steps {
+    fn add(&mut self, step: &'static str, family: &'static str, rows: Vec<(Vec<u8>, Vec<u8>)>) {
+        if rows.is_empty() {
+            return;
+        }
+        for (key, value) in rows {
+            self.keys.push(key);
+            self.values.push(value);
+        }
+        self.steps.push(step);
+        self.families.push(family);
+        // The client refuses an array that is longer.
+        self.ends.push(i32::try_from(self.keys.len()).unwrap_or(i32::MAX));
+    }
+}
