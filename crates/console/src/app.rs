@@ -13,12 +13,13 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
 
+use crate::activity::Activity;
 use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::frame::{self, PageError, Site};
 use crate::operations::Operations;
-use crate::server;
 use crate::signin::{self, Link, LinkRequest, Provider, SignIn};
+use crate::{participation, server};
 
 /// How often ended sessions are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,6 +28,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Console {
     site: Arc<Site>,
     sign_in: Arc<SignIn>,
+    activity: Arc<Activity>,
     /// `None` in a process that has only a [`GatewayContext`].
     operations: Option<Operations>,
     listener: Mutex<Option<Listener>>,
@@ -43,6 +45,7 @@ impl Console {
         Ok(Self {
             sign_in: Arc::new(SignIn { site: site.clone(), url: url.unwrap_or_default(), provider }),
             site,
+            activity: Arc::new(Activity::new(context)),
             operations: None,
             listener: Mutex::default(),
             closing: CancellationToken::new(),
@@ -90,6 +93,7 @@ impl Console {
         tokio::select! {
             () = server::serve(listener, self.router(), self.closing.clone()) => {}
             () = background => {}
+            () = self.activity.run() => {}
         }
     }
 
@@ -100,9 +104,7 @@ impl Console {
 
         // Objects and the operation of the hub.
 
-        // Participation.
-
-        pages
+        pages.merge(participation::routes(self.activity.clone()))
     }
 
     async fn sweep_sessions(&self) {

@@ -11,6 +11,7 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+mod activity;
 mod app;
 mod config;
 mod error;
@@ -18,6 +19,7 @@ mod error;
 mod fixture;
 pub mod frame;
 pub mod operations;
+mod participation;
 pub mod server;
 mod signin;
 pub mod ui;

@@ -1,0 +1,158 @@
+//! The participation indicators of hubs and contributors. The participation page defines each.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use cresset_protocol::ids::HubId;
+use cresset_protocol::object::marking::Tlp;
+
+use super::fact::{DAY_S, Delay, Fact};
+
+/// The indicators cover this many weeks of seven days, of which the last ends today.
+pub(crate) const WEEKS: usize = 13;
+/// Active weeks from which tier 1, 2 and 3 are suggested.
+const TIER_WEEKS: [usize; 3] = [1, 4, 9];
+/// Percentage of withdrawn objects, or of listed indicators, above which a lower tier is suggested.
+const FAULTS_PERCENT_MAX: u64 = 10;
+
+/// The indicators of everybody who shared something under their name.
+#[derive(Default)]
+pub(crate) struct Participation {
+    pub(crate) hubs: BTreeMap<HubId, Indicators>,
+    /// By hub and the organisation's name.
+    pub(crate) contributors: BTreeMap<(HubId, String), Indicators>,
+    /// Whether the numbers of values come from a sample.
+    pub(crate) is_estimated: bool,
+}
+
+/// Of one hub or contributor. Apart from `withdrawn`, withdrawn objects count for nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Indicators {
+    pub(crate) objects: u64,
+    /// Distinct values, and those of them that no object had earlier.
+    pub(crate) values: u64,
+    pub(crate) first_reported: u64,
+    /// Objects by week, oldest first.
+    pub(crate) weeks: [u64; WEEKS],
+    /// Objects.
+    pub(crate) with_context: u64,
+    pub(crate) sighted: u64,
+    pub(crate) withdrawn: u64,
+    /// Indicators for detection, and those of them that are on a warning list.
+    pub(crate) indicators: u64,
+    pub(crate) listed: u64,
+    /// Objects by type.
+    pub(crate) formats: BTreeMap<&'static str, u64>,
+    pub(crate) sectors: BTreeMap<&'static str, u64>,
+    pub(crate) labels: BTreeMap<Tlp, u64>,
+    pub(crate) to_release: Option<Speed>,
+    pub(crate) to_warning: Option<Speed>,
+    pub(crate) contributors: u64,
+    pub(crate) consumers: u64,
+}
+
+/// Delays in seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Speed {
+    pub(crate) median: u32,
+    pub(crate) p95: u32,
+    /// How many were measured.
+    pub(crate) count: u64,
+}
+
+#[derive(Default)]
+struct Sums<'f> {
+    indicators: Indicators,
+    values: HashSet<u64>,
+    to_release: Vec<u32>,
+    to_warning: Vec<u32>,
+    contributors: BTreeSet<&'f str>,
+    consumers: BTreeSet<u64>,
+}
+
+impl Participation {
+    /// Of facts in the order of their time. Those before the first week only take away first reports.
+    pub(super) fn of(facts: &[&Fact], sampling: u32, today: u64) -> Self {
+        let mut known = HashSet::new();
+        let (mut hubs, mut contributors) = (BTreeMap::<_, Sums<'_>>::new(), BTreeMap::<_, Sums<'_>>::new());
+        for fact in facts {
+            let new = fact.values.iter().filter(|value| !fact.is_withdrawn && known.insert(**value)).count() as u64;
+            let weeks_ago = usize::try_from(today.saturating_sub(fact.time.0 / DAY_S) / 7).unwrap_or(WEEKS);
+            let (Some(hub), Some(week)) = (fact.source.hub, (WEEKS - 1).checked_sub(weeks_ago)) else { continue };
+            hubs.entry(hub).or_default().add(fact, week, new);
+            if !fact.source.contributor.is_empty() {
+                contributors.entry((hub, fact.source.contributor.as_str())).or_default().add(fact, week, new);
+            }
+        }
+        let contributors =
+            contributors.into_iter().map(|((hub, name), sums)| ((hub, name.to_owned()), sums.finish(sampling)));
+        Self {
+            hubs: hubs.into_iter().map(|(hub, sums)| (hub, sums.finish(sampling))).collect(),
+            contributors: contributors.collect(),
+            is_estimated: sampling > 0,
+        }
+    }
+}
+
+impl Indicators {
+    pub(crate) fn active_weeks(&self) -> usize {
+        self.weeks.iter().filter(|objects| **objects > 0).count()
+    }
+
+    /// The contribution tier that they support. It ignores the amount, because quotas produce junk.
+    pub(crate) fn suggested_tier(&self) -> u8 {
+        let tier: u8 = TIER_WEEKS.iter().map(|weeks| u8::from(self.active_weeks() >= *weeks)).sum();
+        let faults = [(self.withdrawn, self.objects + self.withdrawn), (self.listed, self.indicators)];
+        tier.saturating_sub(faults.iter().any(|(part, all)| part * 100 > all * FAULTS_PERCENT_MAX).into())
+    }
+}
+
+impl<'f> Sums<'f> {
+    fn add(&mut self, fact: &'f Fact, week: usize, first_reported: u64) {
+        let sums = &mut self.indicators;
+        if fact.is_withdrawn {
+            sums.withdrawn += 1;
+            return;
+        }
+        sums.objects += 1;
+        sums.first_reported += first_reported;
+        if let Some(objects) = sums.weeks.get_mut(week) {
+            *objects += 1;
+        }
+        sums.with_context += u64::from(fact.has_context);
+        sums.sighted += u64::from(!fact.consumers.is_empty());
+        sums.indicators += u64::from(fact.indicators);
+        sums.listed += u64::from(fact.listed);
+        *sums.formats.entry(fact.format).or_default() += 1;
+        *sums.labels.entry(fact.tlp).or_default() += 1;
+        fact.sectors.iter().for_each(|sector| *sums.sectors.entry(sector).or_default() += 1);
+        self.values.extend(&fact.values);
+        self.consumers.extend(&fact.consumers);
+        self.contributors.extend(Some(fact.source.contributor.as_str()).filter(|name| !name.is_empty()));
+        match fact.delay {
+            Some(Delay::Release(seconds)) => self.to_release.push(seconds),
+            Some(Delay::Warning(seconds)) => self.to_warning.push(seconds),
+            None => {}
+        }
+    }
+
+    fn finish(self, sampling: u32) -> Indicators {
+        Indicators {
+            values: (self.values.len() as u64) << sampling,
+            first_reported: self.indicators.first_reported << sampling,
+            to_release: Speed::of(self.to_release),
+            to_warning: Speed::of(self.to_warning),
+            contributors: self.contributors.len() as u64,
+            consumers: self.consumers.len() as u64,
+            ..self.indicators
+        }
+    }
+}
+
+impl Speed {
+    /// By the nearest rank.
+    fn of(mut delays: Vec<u32>) -> Option<Self> {
+        delays.sort_unstable();
+        let percentile = |percent: usize| delays.get((delays.len() * percent).div_ceil(100).checked_sub(1)?).copied();
+        Some(Self { median: percentile(50)?, p95: percentile(95)?, count: delays.len() as u64 })
+    }
+}

@@ -1,0 +1,101 @@
+//! The sectors that an object names. Taxonomies, galaxies and STIX each have words of their own for them.
+
+use cresset_interop::fields::{text, texts};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+
+/// Beginnings of words in a sector's name. The first row that matches counts, so "waste water" precedes "water" and "waste".
+const WORDS: [(&str, &[&str]); 19] = [
+    ("undersea", &["undersea", "submarine"]),
+    ("waste-water", &["waste water", "wastewater", "sewage"]),
+    ("drinking-water", &["water"]),
+    ("waste", &["waste"]),
+    ("energy", &["energy", "electric", "oil", "gas", "nuclear", "hydrogen", "heating"]),
+    ("transport", &["transport", "aviation", "rail", "maritime", "shipping", "logistic"]),
+    ("financial-market", &["financial market", "trading", "investment"]),
+    ("banking", &["bank", "financ", "payment"]),
+    ("health", &["health", "hospitals", "pharma"]),
+    ("digital-infrastructure", &["digital infrastructure", "telecom", "communications"]),
+    ("digital-providers", &["digital", "social network", "ecommerce"]),
+    ("ict-services", &["ict", "managed service", "information technology", "technology"]),
+    ("public-administration", &["public administration", "government"]),
+    ("space", &["space", "satellite"]),
+    ("postal", &["postal", "courier"]),
+    ("chemicals", &["chemical"]),
+    ("food", &["food", "agricultur"]),
+    ("manufacturing", &["manufactur", "automotive"]),
+    ("research", &["research", "academi", "universit"]),
+];
+
+/// A set of sectors.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Sectors(u32);
+
+impl Sectors {
+    /// Adds those in a tag such as `misp-galaxy:sector="Energy"`, or in a field named `sector` or `sectors`.
+    pub(super) fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
+        if unit.kind == UnitKind::Tag {
+            texts(schema, unit, FieldRoles::LABEL).for_each(|tag| self.add_tag(&tag));
+        } else if unit.kind != UnitKind::Attribute {
+            let fields = unit.attributes.iter().filter(|field| is_sector(field));
+            fields.filter_map(text).for_each(|name| self.add(&name));
+        }
+    }
+
+    /// The sectors in it, named as in alerts.
+    pub(crate) fn iter(self) -> impl Iterator<Item = &'static str> {
+        WORDS.iter().enumerate().filter(move |(bit, _)| self.0 >> bit & 1 == 1).map(|(_, (sector, _))| *sector)
+    }
+
+    fn add_tag(&mut self, tag: &str) {
+        if let Some((kind, name)) = tag.split_once('=').or_else(|| tag.split_once(':'))
+            && kind.to_lowercase().contains("sector")
+        {
+            self.add(name);
+        }
+    }
+
+    fn add(&mut self, name: &str) {
+        let name = format!(" {}", name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), " "));
+        let has = |word: &&str| {
+            name.match_indices(word).any(|(at, _)| name.as_bytes().get(at.wrapping_sub(1)) == Some(&b' '))
+        };
+        if let Some(bit) = WORDS.iter().position(|(_, words)| words.iter().any(has)) {
+            self.0 |= 1 << bit;
+        }
+    }
+}
+
+fn is_sector(field: &Attribute) -> bool {
+    let key = field.path.iter().rev().find_map(|step| if let PathStep::Key(key) = step { Some(key) } else { None });
+    key.is_some_and(|key| key == "sector" || key == "sectors")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_tag(tag: &str) -> Vec<&'static str> {
+        let mut sectors = Sectors::default();
+        sectors.add_tag(tag);
+        sectors.iter().collect()
+    }
+
+    #[test]
+    fn every_sector_is_found_by_its_own_name() {
+        for name in cresset_interop::alert::SECTORS {
+            assert_eq!(of_tag(&format!("sector:{name}")), [name]);
+        }
+    }
+
+    #[test]
+    fn only_tags_about_sectors_count() {
+        assert_eq!(of_tag(r#"misp-galaxy:sector="Government, Administration""#), ["public-administration"]);
+        assert_eq!(of_tag(r#"dhs-ciip-sectors:DHS-critical-sectors="financial-services""#), ["banking"]);
+        for other in
+            [r#"misp-galaxy:threat-actor="Energetic Bear""#, "sector:aerospace", "sector:hospitality", "energy"]
+        {
+            assert!(of_tag(other).is_empty(), "{other}");
+        }
+    }
+}

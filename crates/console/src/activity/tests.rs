@@ -1,0 +1,122 @@
+use std::time::Instant;
+
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_hub::withdrawal::{Class, Order};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
+
+use super::indicators::Indicators;
+use super::*;
+use crate::fixture::{Browser, account};
+
+const DAY_S: u64 = 86_400;
+
+struct Bench {
+    hub: TestGateway,
+    activity: Arc<Activity>,
+    viewer: Principal,
+}
+
+impl Bench {
+    async fn start() -> Self {
+        let hub = TestGateway::start().await;
+        let id = account(&hub, AccountKind::Person, &[Right::Cleared]);
+        let viewer = hub.context.accounts.snapshot().get(&id).unwrap().principal();
+        Self { activity: Arc::new(Activity::new(&hub.context)), hub, viewer }
+    }
+
+    async fn publish(&self, number: u8, creator: &str, tags: &[&str], attributes: Vec<Value>) {
+        let event = json!({ "Event": {
+            "uuid": uuid(number).hyphenated(), "info": "An event", "distribution": "3", "Attribute": attributes,
+            "timestamp": self.hub.context.hub.now().0.to_string(),
+            "Orgc": { "name": creator, "uuid": uuid(creator.len() as u8 + 100).hyphenated() },
+            "Tag": tags.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>(),
+        }});
+        self.hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    }
+
+    async fn counted(&self) -> Arc<Counted> {
+        self.activity.update(self.activity.viewer(self.viewer.clone())).await.unwrap();
+        self.activity.counted(self.viewer.clone()).await.unwrap().unwrap()
+    }
+
+    async fn contributor(&self, name: &str) -> Indicators {
+        self.counted().await.participation.contributors[&(self.hub.context.hub.id(), name.to_owned())].clone()
+    }
+}
+
+fn uuid(number: u8) -> ObjectUuid {
+    ObjectUuid([1, 2, 3, 4, 0, 0, 0x40, 0, 0x80, 0, 0, 0, 0, 0, 0, number])
+}
+
+fn domain(name: &str) -> Value {
+    json!({ "type": "domain", "value": format!("{name}.evil.example"), "to_ids": true })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
+    let bench = Bench::start().await;
+    let mut seen = domain("one");
+    seen["first_seen"] =
+        jiff::Timestamp::from_second(bench.hub.context.hub.now().0 as i64 - 600).unwrap().to_string().into();
+    bench.publish(1, "Grid", &["tlp:green", "misp-galaxy:sector=\"Electric\""], vec![seen, domain("two")]).await;
+    bench.hub.hub.pass(8 * DAY_S);
+    bench.publish(2, "Hospital", &["tlp:clear"], vec![domain("TWO"), domain("three")]).await;
+
+    let (grid, hospital) = (bench.contributor("Grid").await, bench.contributor("Hospital").await);
+    assert_eq!((grid.values, grid.first_reported, grid.with_context), (2, 2, 1));
+    assert_eq!((hospital.values, hospital.first_reported, hospital.with_context), (2, 1, 0));
+    assert_eq!((grid.sectors["energy"], grid.to_release.unwrap().median), (1, 600));
+    let counted = bench.counted().await;
+    let hub = &counted.participation.hubs[&bench.hub.context.hub.id()];
+    assert_eq!((hub.objects, hub.values, hub.active_weeks(), hub.contributors, hub.suggested_tier()), (2, 3, 2, 2, 1));
+    assert_eq!(counted.days[1].day - counted.days[0].day, 8);
+
+    let order = Order { uuid: uuid(1), class: Class::Error, reason: "wrong".into(), by: "test".into() };
+    tokio::task::block_in_place(|| bench.hub.context.withdrawals.withdraw(&order)).unwrap();
+    let grid = bench.contributor("Grid").await;
+    assert_eq!((grid.objects, grid.withdrawn, bench.contributor("Hospital").await.first_reported), (0, 1, 2));
+    let counted = bench.counted().await;
+    assert_eq!((counted.days.len(), counted.participation.hubs[&bench.hub.context.hub.id()].suggested_tier()), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn red_and_exercises_count_for_nothing_even_for_the_cleared() {
+    let bench = Bench::start().await;
+    bench.publish(1, "Secret", &["tlp:red"], vec![domain("one")]).await;
+    bench.publish(2, "Drill", &["tlp:green", "exercise:generic=\"comcheck\""], vec![domain("one")]).await;
+    bench.hub.hub.pass(60);
+    let mut red = domain("two");
+    red["Tag"] = json!([{ "name": "tlp:red" }]);
+    bench.publish(3, "Grid", &["tlp:green"], vec![domain("one"), red]).await;
+
+    let counted = bench.counted().await;
+    assert_eq!(counted.days.iter().map(|day| (day.objects, day.indicators)).collect::<Vec<_>>(), [(1, 1)]);
+    assert_eq!(counted.participation.contributors.len(), 1);
+    let grid = bench.contributor("Grid").await;
+    assert_eq!((grid.values, grid.first_reported), (1, 1));
+    assert!(bench.hub.context.access.records(0, 10).unwrap().is_empty(), "no read of TLP:RED is logged");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
+    let bench = Bench::start().await;
+    bench.publish(1, "=1+1,<b>", &["tlp:green"], vec![domain("one")]).await;
+    let router = crate::Console::new(&bench.hub.context, &crate::ConsoleConfig::default()).unwrap().router();
+    let browser = Browser::signed_in(router, &bench.hub.context, &bench.viewer.account);
+    let began = Instant::now();
+    let csv = loop {
+        let reply = browser.get("/participation.csv").await;
+        if reply.status.is_success() || began.elapsed() > Duration::from_secs(60) {
+            break reply.text();
+        }
+    };
+    let lines: Vec<&str> = csv.lines().collect();
+    assert_eq!(lines.len(), 5, "a header, three hubs and a contributor: {csv}");
+    assert_eq!(lines[0].split(',').count(), lines[1].split(',').count());
+    assert!(lines[4].contains(",\"'=1+1,<b>\","), "{csv}");
+    let page = browser.get("/participation").await.text();
+    assert!(page.contains("=1+1,&#60;b&#62;") && !page.contains(",<b>"), "{page}");
+}

@@ -1,0 +1,55 @@
+//! The indicators as CSV: one row for each hub and contributor, with counts in place of shares.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use cresset_interop::spreadsheet::quote;
+
+use super::Row;
+use crate::activity::indicators::Speed;
+
+const HEADER: &str = "country,hub,contributor,counted,tier,suggested_tier,objects,values,first_reported,active_weeks,\
+    with_context,sighted,withdrawn,indicators,on_warning_lists,formats,sectors,labels,\
+    releases_timed,release_median_s,release_p95_s,warnings_timed,warning_median_s,warning_p95_s,contributors,consumers";
+
+pub(super) fn write<'r>(rows: impl Iterator<Item = &'r Row>, counted: &str) -> String {
+    // The byte order mark tells spreadsheets that names are in UTF-8.
+    let mut text = format!("\u{feff}{HEADER}\r\n");
+    for row in rows {
+        let figures = &row.figures;
+        let tiers = [row.tier, figures.suggested_tier()];
+        let tiers = tiers.map(|tier| if row.contributor.is_none() { tier.to_string() } else { String::new() });
+        let names = [&row.country, &row.domain, row.contributor.as_deref().unwrap_or_default(), counted];
+        let counts = [
+            figures.objects,
+            figures.values,
+            figures.first_reported,
+            figures.active_weeks() as u64,
+            figures.with_context,
+            figures.sighted,
+            figures.withdrawn,
+            figures.indicators,
+            figures.listed,
+        ];
+        let cells = (names.map(quote).into_iter().chain(tiers))
+            .chain(counts.map(|count| count.to_string()))
+            .chain([list(&figures.formats), list(&figures.sectors), list(&figures.labels)])
+            .chain([figures.to_release, figures.to_warning].into_iter().flat_map(speed))
+            .chain([figures.contributors, figures.consumers].map(|count| count.to_string()));
+        text += &cells.collect::<Vec<_>>().join(",");
+        text += "\r\n";
+    }
+    text
+}
+
+/// `misp=12 stix=3`.
+fn list(counts: &BTreeMap<impl Display, u64>) -> String {
+    counts.iter().map(|(name, count)| format!("{name}={count}")).collect::<Vec<_>>().join(" ")
+}
+
+fn speed(speed: Option<Speed>) -> [String; 3] {
+    match speed {
+        Some(Speed { count, median, p95 }) => [count.to_string(), median.to_string(), p95.to_string()],
+        None => ["0".to_owned(), String::new(), String::new()],
+    }
+}

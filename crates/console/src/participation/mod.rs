@@ -1,0 +1,151 @@
+//! The participation page: indicators by hub and contributor, with their definitions and as CSV.
+
+mod csv;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::get;
+use cresset_gateway::HubInfo;
+use cresset_policy::input::contribution_tier;
+use cresset_protocol::membership::roster::HubEntry;
+
+use crate::activity::indicators::{Indicators, Participation, WEEKS};
+use crate::activity::{Activity, format_title};
+use crate::frame::{Nav, Page, PageError, PageResult, Viewer, render};
+use crate::ui::{Bars, Sparkline, text};
+
+/// Contributors on the page; the CSV file has all.
+const CONTRIBUTORS_SHOWN_MAX: usize = 200;
+
+pub(crate) fn routes(activity: Arc<Activity>) -> Router {
+    Router::new().route("/participation", get(show)).route("/participation.csv", get(download)).with_state(activity)
+}
+
+#[derive(Template)]
+#[template(path = "participation.html")]
+struct ParticipationPage {
+    page: Page,
+    /// `None` while the first count is under way.
+    counted_at: Option<u64>,
+    is_estimated: bool,
+    hubs: Vec<Row>,
+    contributors: Vec<Row>,
+    more_contributors: usize,
+    /// Objects of all hubs by format, sector and label.
+    types: [(&'static str, Bars); 3],
+}
+
+/// A hub, or a contributor at a hub.
+struct Row {
+    country: String,
+    domain: String,
+    contributor: Option<String>,
+    /// The hub's tier in the roster.
+    tier: u8,
+    figures: Indicators,
+}
+
+async fn show(State(activity): State<Arc<Activity>>, viewer: Viewer) -> PageResult {
+    let counted = activity.counted(viewer.account.principal()).await?;
+    let none = Participation::default();
+    let participation = counted.as_ref().map_or(&none, |counted| &counted.participation);
+    let (hubs, mut contributors) = rows(&viewer.context().hub, participation);
+    let more_contributors = contributors.len().saturating_sub(CONTRIBUTORS_SHOWN_MAX);
+    contributors.truncate(CONTRIBUTORS_SHOWN_MAX);
+    let types = [
+        ("By format", bars("Format", &hubs, |figures| &figures.formats, format_title)),
+        ("By sector", bars("Sector", &hubs, |figures| &figures.sectors, text::label)),
+        ("By label", bars("Label", &hubs, |figures| &figures.labels, |tlp| tlp.to_string())),
+    ];
+    render(&ParticipationPage {
+        page: viewer.page(Nav::Participation, "Participation"),
+        counted_at: counted.as_ref().map(|counted| counted.at.0),
+        is_estimated: participation.is_estimated,
+        hubs,
+        contributors,
+        more_contributors,
+        types,
+    })
+}
+
+async fn download(State(activity): State<Arc<Activity>>, viewer: Viewer) -> PageResult {
+    let counted = activity.counted(viewer.account.principal()).await?.ok_or_else(|| {
+        PageError::new(StatusCode::SERVICE_UNAVAILABLE, "The indicators are being counted.")
+            .hint("Try again in a minute.")
+    })?;
+    let (hubs, contributors) = rows(&viewer.context().hub, &counted.participation);
+    let headers = [
+        (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
+        (header::CONTENT_DISPOSITION, "attachment; filename=\"participation.csv\""),
+    ];
+    Ok((headers, csv::write(hubs.iter().chain(&contributors), &text::iso(counted.at))).into_response())
+}
+
+/// Every hub of the roster and every contributor, by name: a ranking would reward volume.
+fn rows(hub: &HubInfo, participation: &Participation) -> (Vec<Row>, Vec<Row>) {
+    let membership = hub.membership();
+    let row = |entry: &HubEntry, contributor: Option<&String>, figures: Option<&Indicators>| Row {
+        country: entry.country.to_string(),
+        domain: entry.domain.clone(),
+        contributor: contributor.cloned(),
+        tier: contribution_tier(&entry.roles),
+        figures: figures.cloned().unwrap_or_default(),
+    };
+    let hubs = membership.roster.hubs().iter().map(|entry| row(entry, None, participation.hubs.get(&entry.id)));
+    let contributors = participation.contributors.iter();
+    let contributors = contributors
+        .filter_map(|((id, name), figures)| Some(row(membership.roster.hub(id)?, Some(name), Some(figures))));
+    let sorted = |mut rows: Vec<Row>| {
+        rows.sort_by_cached_key(|row| (text::country(&row.country), row.domain.clone(), row.contributor.clone()));
+        rows
+    };
+    (sorted(hubs.collect()), sorted(contributors.collect()))
+}
+
+fn bars<K: Ord + Copy>(
+    name: &str,
+    hubs: &[Row],
+    counts: impl Fn(&Indicators) -> &BTreeMap<K, u64>,
+    label: impl Fn(K) -> String,
+) -> Bars {
+    let mut sums = BTreeMap::<K, u64>::new();
+    for (key, objects) in hubs.iter().flat_map(|row| counts(&row.figures)) {
+        *sums.entry(*key).or_default() += objects;
+    }
+    let mut sums = Vec::from_iter(sums);
+    sums.sort_by_key(|(_, objects)| std::cmp::Reverse(*objects));
+    let mut bars = Bars::new(name, "Objects");
+    sums.into_iter().for_each(|(key, objects)| bars.push(label(key), objects, None));
+    bars
+}
+
+impl Row {
+    fn trend(&self) -> Sparkline {
+        Sparkline::new(&self.figures.weeks)
+    }
+
+    /// With context, sighted, listed and withdrawn: each as a percentage, and as "3 of 40".
+    fn quality(&self) -> [(String, String); 4] {
+        let Indicators { objects, with_context, sighted, listed, indicators, withdrawn, .. } = self.figures;
+        [(with_context, objects), (sighted, objects), (listed, indicators), (withdrawn, objects + withdrawn)].map(
+            |(part, all)| match (part * 100 + all / 2).checked_div(all) {
+                Some(percent) => (format!("{percent}%"), format!("{} of {}", text::number(part), text::number(all))),
+                None => ("–".to_owned(), String::new()),
+            },
+        )
+    }
+
+    /// To release and to warning: the median and the 95th percentile.
+    fn speeds(&self) -> [(String, String); 2] {
+        [self.figures.to_release, self.figures.to_warning].map(|speed| match speed {
+            Some(speed) => (text::duration(speed.median), format!("95%: {}", text::duration(speed.p95))),
+            None => ("–".to_owned(), String::new()),
+        })
+    }
+}
