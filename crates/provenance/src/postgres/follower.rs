@@ -1,6 +1,7 @@
 //! Polls every server of one database, measures how far each is behind the primary, and picks the one to read.
 
 use std::collections::VecDeque;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -34,6 +35,7 @@ type Listener = Box<dyn Fn(&Changes) + Send + Sync>;
 
 pub(crate) struct Follower {
     pub(super) pool: Pool,
+    pub(super) refused_writes: AtomicU64,
     preference: ReadFrom,
     state: Mutex<State>,
     /// Signalled after each poll.
@@ -63,6 +65,8 @@ struct State {
 struct Poll {
     started: Instant,
     role: ReadFrom,
+    /// Whether it has replayed all that it has received.
+    has_replayed: bool,
     layout: i32,
     counters: Counters,
 }
@@ -73,6 +77,7 @@ impl Follower {
         let state = State { polls, history: VecDeque::new(), current: Counters::default(), wanted: Instant::now() };
         let follower = Arc::new(Self {
             pool: Pool::new(servers, 0, None),
+            refused_writes: AtomicU64::new(0),
             preference,
             state: Mutex::new(state),
             polled: Condvar::new(),
@@ -135,6 +140,9 @@ impl Follower {
         if let Some(slot) = state.polls.get_mut(server) {
             *slot = Some(poll);
         }
+        if !self.pool.servers.single_server {
+            state.record_standbys();
+        }
         let read = self.pool.server();
         let best = state.answering().min_by_key(|(server, poll)| {
             // Among servers that are all behind, the one with the most commits.
@@ -180,8 +188,26 @@ impl State {
         if self.answering().any(|(_, other)| is_later_primary(other)) {
             return;
         }
+        self.record_newest(position, poll.started);
+    }
+
+    /// Keeps reads going in a failover. Every acknowledged commit is on some standby, so if all servers but one answer as standbys, the
+    /// furthest has them all, whether the missing server is dead or only out of reach.
+    fn record_standbys(&mut self) {
+        let polls: Vec<&Poll> = self.answering().map(|(_, poll)| poll).collect();
+        let is_complete = polls.len() + 1 >= self.polls.len()
+            && self.polls.len() > 1
+            && polls.iter().all(|poll| poll.role == ReadFrom::Standby && poll.has_replayed);
+        let newest =
+            polls.iter().map(|poll| poll.counters.position()).max().zip(polls.iter().map(|poll| poll.started).min());
+        if let Some((position, at)) = newest.filter(|_| is_complete) {
+            self.record_newest(position, at);
+        }
+    }
+
+    fn record_newest(&mut self, position: (u64, u64), at: Instant) {
         self.history.pop_back_if(|(last, _)| *last == position);
-        self.history.push_back((position, poll.started));
+        self.history.push_back((position, at));
         self.history.drain(..self.history.len().saturating_sub(HISTORY_MAX));
     }
 
@@ -216,16 +242,23 @@ fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
 
 fn poll(connection: &Connection, started: Instant) -> Result<Poll, Fault> {
     let sql = format!(
-        "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1) FROM writer"
+        "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1),
+        coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true) FROM writer"
     );
-    let (is_standby, layout, epoch, row): (bool, i32, i64, Option<Vec<u8>>) =
+    let (is_standby, layout, epoch, row, has_replayed): (bool, i32, i64, Option<Vec<u8>>, bool) =
         connection.run(CONNECT_TIMEOUT, move |session| {
             let row = session.query_one(&sql, &[&COUNTERS])?;
-            Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?))
+            Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, row.try_get(4)?))
         })?;
     let epoch = epoch.unsigned_abs();
     let counters = row.and_then(|row| codec::decode::<Counters>(&row, COUNTERS_BYTES_MAX).ok());
     // Until a new writer's first commit, the row is its predecessor's.
     let counters = counters.filter(|counters| counters.epoch == epoch).unwrap_or_else(|| Counters::new(epoch));
-    Ok(Poll { started, role: if is_standby { ReadFrom::Standby } else { ReadFrom::Primary }, layout, counters })
+    Ok(Poll {
+        started,
+        role: if is_standby { ReadFrom::Standby } else { ReadFrom::Primary },
+        has_replayed,
+        layout,
+        counters,
+    })
 }

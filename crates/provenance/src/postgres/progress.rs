@@ -18,6 +18,8 @@ pub struct Changes {
     pub objects: bool,
     /// [`Files`](super::Files) were written or deleted.
     pub files: bool,
+    /// Drafts or submitted documents were added, changed or removed.
+    pub drafts: bool,
     /// The events whose sightings changed; `None` if they are unknown.
     pub(super) sighted: Option<Vec<ObjectUuid>>,
 }
@@ -39,6 +41,8 @@ pub(super) struct Counters {
     /// The events of the last changes that `sightings` counts.
     #[n(5)]
     sighted: Vec<ObjectUuid>,
+    #[n(6)]
+    drafts: u64,
 }
 
 impl Counters {
@@ -55,6 +59,7 @@ impl Counters {
         self.commits += 1;
         self.objects += u64::from(writes.family(Cf::Change.name()).is_some());
         self.files += u64::from(writes.family(FILES).is_some());
+        self.drafts += u64::from(writes.family(Cf::Contribution.name()).is_some());
         let Some(sightings) = writes.family(Cf::Sighting.name()) else { return };
         let mut events: Vec<_> = sightings.rows.keys().filter_map(|key| crate::sightings::event_of_row(key)).collect();
         events.dedup();
@@ -69,13 +74,14 @@ impl Counters {
 
     pub(super) fn since(&self, earlier: &Self) -> Changes {
         if self.epoch != earlier.epoch || self.commits < earlier.commits {
-            return Changes { objects: true, files: true, sighted: None };
+            return Changes { objects: true, files: true, drafts: true, sighted: None };
         }
         let count = self.sightings.checked_sub(earlier.sightings).and_then(|count| usize::try_from(count).ok());
         let sighted = count.and_then(|count| self.sighted.get(self.sighted.len().checked_sub(count)?..));
         Changes {
             objects: self.objects != earlier.objects,
             files: self.files != earlier.files,
+            drafts: self.drafts != earlier.drafts,
             sighted: sighted.map(<[_]>::to_vec),
         }
     }

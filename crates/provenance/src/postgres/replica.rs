@@ -1,6 +1,7 @@
 //! Reading what another process writes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::error::PostgresError;
@@ -29,8 +30,8 @@ impl Replica {
         Ok(Self { main, keys })
     }
 
-    /// Reads see every commit that is older than this. About 0.1 s when all is well, with or without a writer. It grows while no
-    /// primary answers, and is [`Duration::MAX`] if unknown. The store does not refuse reads by itself.
+    /// Reads see every commit that is older than this. About 0.1 s when all is well, with or without a writer. It grows while
+    /// neither the primary nor all of its standbys answer, and is [`Duration::MAX`] if unknown. The store does not refuse reads by itself.
     pub fn lag(&self) -> Duration {
         self.main.lag().max(self.keys.lag())
     }
@@ -38,6 +39,11 @@ impl Replica {
     /// Whether a primary answers. If not, the database is failing over or this process is cut off from it.
     pub fn sees_primary(&self) -> bool {
         self.main.sees_primary() && self.keys.sees_primary()
+    }
+
+    /// How many writes were attempted through it. A request that caused one belongs to the writer.
+    pub fn refused_writes(&self) -> u64 {
+        self.main.refused_writes.load(Ordering::SeqCst) + self.keys.refused_writes.load(Ordering::SeqCst)
     }
 
     /// The epoch of the latest writer.

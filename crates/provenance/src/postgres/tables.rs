@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::connection::{CONNECT_TIMEOUT, Fault, Session};
@@ -57,7 +58,10 @@ impl Tables {
     pub(crate) fn commit(&self, writes: Writes, durability: Durability) -> Result<(), PostgresError> {
         match self {
             Self::Writer(writer) => writer.commit(writes, durability),
-            Self::Reader(_) => Err(PostgresError::ReadOnly),
+            Self::Reader(follower) => {
+                follower.refused_writes.fetch_add(1, Ordering::SeqCst);
+                Err(PostgresError::ReadOnly)
+            }
         }
     }
 
