@@ -16,6 +16,13 @@ groups:
         annotations:
           summary: "The hub runs but cannot publish."
           description: "/readyz and `cresset status` give the reason."
+      - alert: CressetDatabaseUnusable
+        expr: cresset_database_unusable == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A standby or gateway process cannot use PostgreSQL."
+          description: "Its log and `cresset doctor` give the reason."
       - alert: CressetNotSigning
         expr: cresset_writer_outstanding_leaves > 0 and changes(cresset_log_signed_leaves[5m]) == 0
         for: 5m
@@ -79,7 +86,7 @@ groups:
           summary: "The hub's certificate expires within 14 days."
           description: "Run `cresset renew --certificate-only -o FILE` and send the file to the officers."
       - alert: CressetBackupOld
-        expr: time() - cresset_last_backup_timestamp_seconds > 2 * 86400
+        expr: time() - cresset_last_backup_timestamp_seconds > 2 * 86400 unless cresset_database_epoch > 0
         for: 1h
         labels: {severity: warning}
         annotations:

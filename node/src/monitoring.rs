@@ -1,41 +1,113 @@
 //! The pages for monitoring: `/healthz`, `/readyz` and `/metrics`. They answer before the node runs, since a start can take long.
 
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use cresset_gateway::forwarding::View;
+use prometheus_client::encoding::text::encode_registry;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
 use crate::control::status::Status;
 use crate::metrics;
+use crate::replica::ReplicaView;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-const NOT_RUNNING: (StatusCode, &str) = (StatusCode::SERVICE_UNAVAILABLE, "the hub is starting or stopping\n");
+const NOT_RUNNING: &str = "the hub is starting or stopping";
 
-/// The node's status while it runs.
-type Running = watch::Receiver<Option<Status>>;
+/// What the process is doing.
+#[derive(Clone)]
+pub(crate) enum Role {
+    /// Starting or stopping.
+    Changing,
+    /// It runs the hub.
+    Writer(Box<Status>),
+    /// It waits to become the writer.
+    Standby {
+        /// Why it could not take over now, even if the writer were gone.
+        fault: Option<String>,
+    },
+    /// It serves reads beside the writer.
+    Gateway(Arc<ReplicaView>),
+}
 
-pub(crate) fn router(running: Running) -> Router {
+pub(crate) fn router(role: watch::Receiver<Role>) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .route("/metrics", get(scrape))
-        .with_state(running)
+        .with_state(role)
 }
 
-async fn ready(State(running): State<Running>) -> Response {
-    let Some(status) = running.borrow().clone() else { return NOT_RUNNING.into_response() };
-    match status.not_ready().as_slice() {
+async fn ready(State(role): State<watch::Receiver<Role>>) -> Response {
+    let role = role.borrow().clone();
+    let reasons = match role {
+        Role::Changing => vec![NOT_RUNNING],
+        Role::Writer(status) => status.not_ready(),
+        Role::Standby { fault: None } => vec!["standby: another process is the writer"],
+        Role::Standby { fault: Some(_) } => vec!["standby: the database cannot be used; see `cresset status`"],
+        Role::Gateway(view) if view.is_current() => Vec::new(),
+        Role::Gateway(_) => vec!["this gateway process is behind the database"],
+    };
+    match reasons.as_slice() {
         [] => "ok\n".into_response(),
         reasons => (StatusCode::SERVICE_UNAVAILABLE, reasons.join("\n") + "\n").into_response(),
     }
 }
 
-async fn scrape(State(running): State<Running>) -> Response {
-    let Some(status) = running.borrow().clone() else { return NOT_RUNNING.into_response() };
-    match metrics::render(&status.figures()) {
-        Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
-        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+async fn scrape(State(role): State<watch::Receiver<Role>>) -> Response {
+    let role = role.borrow().clone();
+    let rest = match &role {
+        Role::Changing => return (StatusCode::SERVICE_UNAVAILABLE, format!("{NOT_RUNNING}\n")).into_response(),
+        Role::Writer(status) => metrics::render(&status.figures()),
+        Role::Standby { .. } | Role::Gateway(_) => Ok("# EOF\n".to_owned()),
+    };
+    match (role_metrics(&role), rest) {
+        (Ok(role), Ok(rest)) => ([(header::CONTENT_TYPE, OPENMETRICS)], role + &rest).into_response(),
+        _ => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
+}
+
+/// The metrics that every process has.
+fn role_metrics(role: &Role) -> Result<String, fmt::Error> {
+    let (current, is_cut_off, lag_s) = match role {
+        Role::Changing | Role::Writer(_) => ("writer", false, 0.0),
+        Role::Standby { fault } => ("standby", fault.is_some(), 0.0),
+        Role::Gateway(view) => {
+            ("gateway", !view.is_current(), view.lag().map_or(f64::INFINITY, |lag| lag.as_secs_f64()))
+        }
+    };
+    let roles = Family::<[(&str, &str); 1], Gauge>::default();
+    for name in ["writer", "standby", "gateway"] {
+        roles.get_or_create(&[("role", name)]).set(i64::from(name == current));
+    }
+    let (cut_off, lag) = (Gauge::<i64>::default(), Gauge::<f64, AtomicU64>::default());
+    cut_off.set(i64::from(is_cut_off));
+    lag.set(lag_s);
+    let epoch = Gauge::<i64>::default();
+    if let Role::Writer(status) = role
+        && let Some(lease) = &status.lease
+    {
+        epoch.set(lease.epoch().try_into().unwrap_or(i64::MAX));
+    }
+    let mut registry = Registry::with_prefix("cresset");
+    registry.register("role", "Whether this process is the writer, a standby or a gateway process", roles);
+    registry.register("database_unusable", "Whether a standby or gateway process cannot use PostgreSQL", cut_off);
+    registry.register("database_lag_seconds", "How far a gateway process may be behind the writer", lag);
+    registry.register(
+        "database_epoch",
+        "Epoch of the writer on PostgreSQL, which rises with each takeover; otherwise 0",
+        epoch,
+    );
+    let mut text = String::new();
+    encode_registry(&mut text, &registry)?;
+    Ok(text)
 }

@@ -9,6 +9,8 @@ use cresset_gateway::HubInfo;
 use cresset_gateway::storage::Storage;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::startup::{self, Services, Setup};
+use cresset_hub::state::backend::Backend;
+use cresset_hub::state::clock::system_clock;
 use cresset_interop::Formats;
 use cresset_misp::contributions::{Contributions, DraftLookup};
 use cresset_network::transport::Clock;
@@ -32,23 +34,37 @@ pub(crate) struct Node {
 
 impl Node {
     /// Opens everything and starts every task.
-    pub(crate) async fn start(config: &Config, keys: Arc<dyn KeyStore>) -> Result<Self, StartError> {
-        Self::start_at(config, keys, cresset_hub::state::clock::system_clock()).await
+    pub(crate) async fn start(config: &Config, backend: Backend, keys: Arc<dyn KeyStore>) -> Result<Self, StartError> {
+        Self::start_at(config, backend, keys, system_clock()).await
     }
 
     /// [`Self::start`] with another clock.
-    pub(crate) async fn start_at(config: &Config, keys: Arc<dyn KeyStore>, clock: Clock) -> Result<Self, StartError> {
+    pub(crate) async fn start_at(
+        config: &Config,
+        backend: Backend,
+        keys: Arc<dyn KeyStore>,
+        clock: Clock,
+    ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
-        let (checks, detectors) = (config.checks()?, config.detectors()?);
-        let setup = Setup { keys, clock, formats: Formats::default(), detectors, checks, drafts: drafts.clone() };
-        let services = Services::start(&config.hub, setup).await?;
+        let services = Services::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
+        Ok(Self::around(services, &drafts))
+    }
+
+    /// The node of a gateway process; see [`Services::read_only`].
+    pub(crate) fn read_only(config: &Config, backend: Backend, keys: Arc<dyn KeyStore>) -> Result<Self, StartError> {
+        let drafts = Arc::new(DraftLookup::default());
+        let services = Services::read_only(&config.hub, setup(config, backend, keys, system_clock(), drafts.clone())?)?;
+        Ok(Self::around(services, &drafts))
+    }
+
+    fn around(services: Services, drafts: &DraftLookup) -> Self {
         let queue = Storage::new(services.log.store.clone()).contributions();
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);
         let submissions = Arc::new(SubmissionQueue::new(&services));
         let control = Control::new(&services, &contributions, &submissions);
-        Ok(Self { control, contributions, submissions, services })
+        Self { control, contributions, submissions, services }
     }
 
     /// Stops every task and waits until the database is closed.
@@ -56,6 +72,17 @@ impl Node {
         drop((self.control, self.contributions, self.submissions));
         self.services.stop().await;
     }
+}
+
+fn setup(
+    config: &Config,
+    backend: Backend,
+    keys: Arc<dyn KeyStore>,
+    clock: Clock,
+    drafts: Arc<DraftLookup>,
+) -> Result<Setup, ConfigError> {
+    let (checks, detectors) = (config.checks()?, config.detectors()?);
+    Ok(Setup { backend, keys, clock, formats: Formats::default(), detectors, checks, drafts })
 }
 
 /// Why a node does not start.

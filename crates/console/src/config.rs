@@ -69,7 +69,8 @@ impl ConsoleConfig {
         [&mut self.certificate, &mut self.key, &mut self.client_ca].into_iter().chain(oidc)
     }
 
-    pub(crate) fn is_plain(&self) -> bool {
+    /// Whether it serves plain HTTP, which it does on loopback without TLS settings.
+    pub fn is_plain(&self) -> bool {
         let has_tls_settings = self.certificate.is_some() || self.key.is_some() || self.client_ca.is_some();
         self.listen.is_some_and(|address| address.ip().is_loopback()) && !has_tls_settings
     }

@@ -21,6 +21,9 @@ pub enum OpenError {
     /// Accounts have one subject, so two providers could sign each other's people in.
     #[error("[console.oidc] and [national.oidc] must name the same `issuer` and `claim`")]
     TwoProviders,
+    /// Its address cannot be stored for gateway processes.
+    #[error(transparent)]
+    Store(#[from] cresset_provenance::StoreError),
     /// The client secret cannot be read.
     #[error("cannot read the client secret `{}`", path.display())]
     Secret {

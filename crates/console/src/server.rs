@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use cresset_gateway::config::GatewayConfig;
 use cresset_gateway::listener::Listener;
+use cresset_hub::state::folder::Folder;
 use cresset_protocol::ids::UnixSeconds;
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +23,7 @@ const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 /// Binds the configured address; `None` if the console is off. `directory` holds the hub's self-signed certificate.
 pub fn bind(
     config: &ConsoleConfig,
-    directory: &Path,
+    directory: impl Into<Folder>,
     domain: &str,
     now: UnixSeconds,
 ) -> Result<Option<Listener>, OpenError> {

@@ -18,6 +18,7 @@ mod error;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::panic)]
 pub mod fixture;
+pub mod forwarding;
 mod hub_info;
 pub mod limits;
 pub mod listener;

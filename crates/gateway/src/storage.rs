@@ -71,6 +71,11 @@ impl KeyValues {
         Self { store: self.store.clone(), prefix: format!("private/{}", self.prefix) }
     }
 
+    /// Whether writes are refused, as in a gateway process.
+    pub fn is_read_only(&self) -> bool {
+        self.store.is_read_only()
+    }
+
     /// Reads a value.
     pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         self.store.cursor(&format!("{}{name}", self.prefix))
@@ -163,6 +168,11 @@ impl IdRegistry {
         candidate: impl Fn(&ObjectUuid, u32) -> u32,
     ) -> Result<Vec<(ObjectUuid, u32)>, StoreError> {
         self.0.claim_numbers(uuids, candidate)
+    }
+
+    /// Whether claims are refused, as in a gateway process.
+    pub fn is_read_only(&self) -> bool {
+        self.0.is_read_only()
     }
 
     /// The UUID that has a number.

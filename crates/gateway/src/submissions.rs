@@ -103,6 +103,11 @@ impl SubmissionQueue {
         }
     }
 
+    /// Forgets the index, after another process has changed the queue.
+    pub fn unload(&self) {
+        *self.index.lock() = None;
+    }
+
     /// Stores a document durably, in place of one that the organisation submitted for the same version.
     pub fn submit(&self, by: &Account, new: NewSubmission, document: Vec<u8>) -> Result<QueueNumber, ServiceError> {
         let new = Submission {

@@ -69,16 +69,6 @@ impl HubConfig {
     pub fn erase_dir(&self) -> PathBuf {
         self.data_dir.join("erase")
     }
-
-    /// Roster chain, certificates, consortium id.
-    pub(crate) fn roster_dir(&self) -> PathBuf {
-        self.data_dir.join("roster")
-    }
-
-    /// Wrapped encryption keys and the log manifest.
-    pub(crate) fn keys_dir(&self) -> PathBuf {
-        self.data_dir.join("keys")
-    }
 }
 
 /// `[network]`
@@ -123,11 +113,64 @@ pub struct Storage {
     pub relay_retention_days: u32,
     /// The most bytes that they may take; beyond it the oldest are deleted first.
     pub relay_bytes: u64,
+    /// Where the hub's state is.
+    pub backend: BackendKind,
+    /// The PostgreSQL database.
+    pub database: Option<Database>,
+    /// Another one for the data keys.
+    pub key_database: Option<Database>,
+    /// Accepts PostgreSQL without a synchronous standby.
+    pub single_server: bool,
+    /// The name or address at which gateway processes reach this machine while it is the writer.
+    pub advertise: Option<String>,
 }
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { relay_retention_days: 7, relay_bytes: 10 << 30 }
+        Self {
+            relay_retention_days: 7,
+            relay_bytes: 10 << 30,
+            backend: BackendKind::Embedded,
+            database: None,
+            key_database: None,
+            single_server: false,
+            advertise: None,
+        }
+    }
+}
+
+/// `[storage] backend`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum BackendKind {
+    /// RocksDB and files in the data directory.
+    Embedded,
+    /// PostgreSQL.
+    Postgres,
+}
+
+/// `[storage.database]` and `[storage.key_database]`
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Database {
+    /// Every server of the cluster.
+    pub hosts: Vec<String>,
+    /// Name of the database.
+    pub name: String,
+    /// Schema of the tables.
+    pub schema: String,
+    /// The role to log in as.
+    pub user: String,
+    /// File with its password.
+    pub password_file: Option<PathBuf>,
+    /// The authorities of the servers' certificates, in PEM.
+    pub ca_file: Option<PathBuf>,
+}
+
+impl Default for Database {
+    fn default() -> Self {
+        let [name, schema, user] = ["cresset"; 3].map(str::to_owned);
+        Self { hosts: Vec::new(), name, schema, user, password_file: None, ca_file: None }
     }
 }
 

@@ -85,6 +85,12 @@ impl Supervisor {
     }
 }
 
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        self.adopted.iter().for_each(AbortHandle::abort);
+    }
+}
+
 async fn repeat<F: Future<Output = ()>>(
     name: &'static str,
     start: impl Fn() -> F,

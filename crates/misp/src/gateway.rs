@@ -9,6 +9,7 @@ use cresset_gateway::storage::Storage;
 use cresset_gateway::{Gateway, GatewayContext};
 use cresset_hub::access::Follower;
 use cresset_hub::error::ServiceError;
+use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::{GatewayData, Needle, Recipient, Visit};
 use cresset_interop::misp::server::EventName;
 use cresset_policy::Surface;
@@ -55,7 +56,7 @@ impl MispGateway {
     pub fn open(
         context: &GatewayContext,
         contributions: Arc<Contributions>,
-        directory: &Path,
+        directory: impl Into<Folder>,
         taxonomies: Option<&Path>,
         connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, OpenError> {
@@ -74,6 +75,11 @@ impl MispGateway {
         };
         let (follower, storage) = (context.access.follower("misp"), context.storage.clone());
         Ok(Self { api: Arc::new(api), connectors, follower, storage })
+    }
+
+    /// Reads the local tags again, after another process has changed them.
+    pub fn reload_local_tags(&self) -> Result<(), OpenError> {
+        Ok(self.api.events.local_tags.reload()?)
     }
 
     /// The description of its routes, without a running hub.

@@ -1,5 +1,7 @@
 //! MISP's numeric ids. The store records which UUID has which, so that no two share one.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use cresset_gateway::storage::IdRegistry;
 use cresset_hub::access::{Grant, Memo, Reader};
 use cresset_interop::misp::server::{EventName, Numbering, candidate_number, first_uuid};
@@ -13,8 +15,9 @@ pub(crate) struct NumericIds {
     numbering: Numbering,
 }
 
-/// Marks a cached event whose ids are registered.
-struct Registered;
+/// Whether the ids of a cached event are registered.
+#[derive(Default)]
+struct Registered(AtomicBool);
 
 impl Memo for Registered {
     fn bytes(&self) -> usize {
@@ -40,20 +43,21 @@ impl NumericIds {
 
     /// Registers an event and everything in it. This has to happen before any of it is served.
     pub(crate) fn register_event(&self, reader: &Reader<'_>, grant: &Grant, event: &VerifiedView) {
-        reader.memoise(grant, || {
+        let registered = reader.memoise(grant, Registered::default);
+        if !registered.0.load(Ordering::Acquire) {
             let mut uuids = vec![event.share().uuid];
             uuids.extend(event.units().iter().filter_map(|unit| unit.uuid));
-            self.register(&uuids);
-            Registered
-        });
+            registered.0.store(self.register(&uuids), Ordering::Release);
+        }
     }
 
-    /// Registers UUIDs. Reads go on when the store cannot be written, for example on a full disk.
-    pub(crate) fn register(&self, uuids: &[ObjectUuid]) {
-        match self.registry.claim(uuids, candidate_number) {
-            Ok(displaced) => self.numbering.extend(displaced),
-            Err(error) => tracing::warn!(%error, "cannot store numeric ids: clients have to use UUIDs for this event"),
+    /// Registers UUIDs, and returns whether that worked. Reads go on when the store cannot be written, for example on a full disk.
+    pub(crate) fn register(&self, uuids: &[ObjectUuid]) -> bool {
+        let claimed = self.registry.claim(uuids, candidate_number).map(|displaced| self.numbering.extend(displaced));
+        if let Some(error) = claimed.as_ref().err().filter(|_| !self.registry.is_read_only()) {
+            tracing::warn!(%error, "cannot store numeric ids: clients have to use UUIDs for this event");
         }
+        claimed.is_ok()
     }
 
     /// Replaces a registered id with its UUID. Any other number stays: it may be a legacy id, which is a UUID prefix.

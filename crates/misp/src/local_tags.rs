@@ -2,16 +2,16 @@
 //! sees them, and the event does not change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cresset_hub::state::data_dir;
 use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::state::folder::Folder;
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
 
+const FILE: &str = "local-tags.cbor";
 /// Tags of one organisation on one event.
 const TAGS_PER_EVENT_MAX: usize = 32;
 /// Events that one organisation has tags on.
@@ -32,7 +32,7 @@ type Row = (ObjectUuid, ObjectUuid, BTreeSet<String>);
 /// All of them, in memory and in one file.
 #[derive(Debug)]
 pub(crate) struct LocalTags {
-    path: PathBuf,
+    folder: Folder,
     tags: RwLock<BTreeMap<ObjectUuid, Arc<OwnTags>>>,
     /// Serialises changes, so that none is lost.
     write_lock: Mutex<()>,
@@ -40,11 +40,17 @@ pub(crate) struct LocalTags {
 
 impl LocalTags {
     /// Reads the file in a directory. A missing file means no tags.
-    pub(crate) fn open(directory: &Path) -> Result<Self, LocalTagsError> {
-        let path = directory.join("local-tags.cbor");
-        let rows: Vec<Row> = match data_dir::read(&path, FILE_BYTES_MAX) {
+    pub(crate) fn open(folder: impl Into<Folder>) -> Result<Self, LocalTagsError> {
+        let tags = Self { folder: folder.into(), tags: RwLock::default(), write_lock: Mutex::new(()) };
+        tags.reload()?;
+        Ok(tags)
+    }
+
+    /// Reads the file again, after another process has changed it.
+    pub(crate) fn reload(&self) -> Result<(), LocalTagsError> {
+        let rows: Vec<Row> = match self.folder.read(FILE, FILE_BYTES_MAX) {
             Ok(bytes) => codec::decode(&bytes, FILE_BYTES_MAX)
-                .map_err(|_| DataDirError::Damaged { path: path.clone(), what: "local tags" })?,
+                .map_err(|_| DataDirError::Damaged { path: self.folder.path(FILE), what: "local tags" })?,
             Err(DataDirError::Missing { .. }) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
@@ -52,7 +58,8 @@ impl LocalTags {
         for (organisation, event, own) in rows {
             Arc::make_mut(tags.entry(organisation).or_default()).insert(event, own);
         }
-        Ok(Self { path, tags: RwLock::new(tags), write_lock: Mutex::new(()) })
+        *self.tags.write() = tags;
+        Ok(())
     }
 
     /// All tags of an organisation.
@@ -138,7 +145,7 @@ impl LocalTags {
         if bytes.len() > FILE_BYTES_MAX {
             return Err(LocalTagsError::TooMany);
         }
-        data_dir::write(&self.path, &bytes)?;
+        self.folder.write(FILE, &bytes)?;
         *self.tags.write() = all;
         Ok(outcome)
     }

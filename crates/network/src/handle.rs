@@ -37,7 +37,7 @@ pub struct NetworkHandle {
     commands: mpsc::Sender<Command>,
     control: Control,
     peers: Peers,
-    handshaker: Arc<Handshaker>,
+    handshaker: Option<Arc<Handshaker>>,
 }
 
 /// A command for the swarm task. A dropped reply channel means that it has stopped.
@@ -57,7 +57,13 @@ impl NetworkHandle {
         peers: Peers,
         handshaker: Arc<Handshaker>,
     ) -> Self {
-        Self { commands, control, peers, handshaker }
+        Self { commands, control, peers, handshaker: Some(handshaker) }
+    }
+
+    /// A handle without a network, for a process that talks to no hub.
+    pub fn stopped() -> Self {
+        let control = libp2p_stream::Behaviour::new().new_control();
+        Self { commands: mpsc::channel(1).0, control, peers: Peers::default(), handshaker: None }
     }
 
     /// Shows another certificate or other keys from the next connection on. Those that stand go on.
@@ -65,7 +71,7 @@ impl NetworkHandle {
     /// # Errors
     /// [`TlsError`] if certificate and key store do not fit.
     pub fn present(&self, identity: &Identity) -> Result<(), TlsError> {
-        self.handshaker.present(identity)
+        self.handshaker.as_ref().map_or(Ok(()), |handshaker| handshaker.present(identity))
     }
 
     /// Connected hubs in ascending hub id, limited sessions among them.

@@ -16,6 +16,7 @@ use super::{CommandError, Outcome, block_on, init};
 use crate::config::Config;
 use crate::control::disk::backup::{answer, back_up, restore_warnings};
 use crate::control::disk::{BackupAnswer, BackupRequest};
+use crate::storage;
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArguments {
@@ -37,6 +38,7 @@ pub(crate) struct RestoreArguments {
 
 /// Through the daemon if it runs, else from the files themselves.
 pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> Outcome {
+    storage::require_embedded(&config.hub, "`cresset backup`")?;
     let directory = absolute(&arguments.directory)?;
     let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
     let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
@@ -55,6 +57,7 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
 
 /// The fence of this machine, if there is one, stays: it is what tells the node that it was restored.
 pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Output) -> Outcome {
+    storage::require_embedded(&config.hub, "`cresset restore`")?;
     let directory = absolute(&arguments.directory)?;
     let name = match &arguments.name {
         Some(name) => name.clone(),

@@ -154,7 +154,7 @@ impl ClientError {
 fn exit_code_of(code: &str) -> ExitCode {
     match code {
         "not-found" => ExitCode::NotFound,
-        "busy" | "disk-full" => ExitCode::Busy,
+        "busy" | "disk-full" | "standby" => ExitCode::Busy,
         "integrity" => ExitCode::Integrity,
         "token" => ExitCode::Token,
         "unreachable" => ExitCode::Unreachable,

@@ -29,7 +29,15 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     let config = Config::load(path)?;
     let detectors = config.detectors()?;
     config.checks()?;
-    let checked = Checked { config: path.display().to_string(), settings: settings(&config, &detectors) };
+    let mut settings = settings(&config, &detectors);
+    match crate::storage::check(&config.hub)?.as_slice() {
+        [] => settings.push(("storage.backend", "embedded".to_owned())),
+        databases => {
+            settings.push(("storage.backend", "postgres".to_owned()));
+            settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases.iter().cloned()));
+        }
+    }
+    let checked = Checked { config: path.display().to_string(), settings };
     output.print(&checked, |checked| {
         let mut table = Table::new(2);
         checked.settings.iter().for_each(|(key, value)| table.row([key, value]));

@@ -3,11 +3,13 @@
 mod environment;
 mod links;
 mod membership;
+mod storage;
 mod targets;
 mod token;
 
 use std::path::Path;
 
+use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use serde::Serialize;
 
@@ -75,21 +77,24 @@ impl Finding {
 /// Checks everything; a failed check does not stop the others.
 pub(crate) fn run(path: &Path, output: Output) -> Outcome {
     let config = Config::load(path)?;
-    let home = DataDir::new(&config.hub);
+    let home = DataDir::on(&crate::storage::for_reading(&config.hub).unwrap_or_default(), &config.hub);
     let client = Client::new(&config.api.socket);
     let daemon = block_on(client.get::<StatusAnswer>("/v1/status", Query::default()));
     let running = daemon.is_ok();
 
     let mut checks = vec![environment::daemon(&daemon)];
     checks.extend(daemon.as_ref().ok().and_then(environment::store));
+    checks.extend(storage::check(&config));
     checks.extend(environment::data_keys(&config, daemon.as_ref().ok()));
     checks.extend(daemon.as_ref().ok().and_then(environment::contributions));
     checks.extend(token::check(&config, &home));
     checks.extend(membership::check(&home, &config.hub.network.networks));
     checks.push(environment::clock(&home, &client, running));
     checks.push(environment::disk(&config));
-    checks.push(environment::fence(&config));
-    checks.extend(environment::ports(&config, running));
+    checks.extend((config.hub.storage.backend == BackendKind::Embedded).then(|| environment::fence(&config)));
+    if !environment::is_standby(&daemon) {
+        checks.extend(environment::ports(&config, running));
+    }
     checks.extend(daemon.iter().flat_map(|status| &status.targets).map(targets::check));
     if running {
         checks.extend(links::check(&client));

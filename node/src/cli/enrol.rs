@@ -27,7 +27,7 @@ use super::output::Output;
 use super::output::table::Table;
 use super::{CommandError, Outcome, files, init};
 use crate::config::Config;
-use crate::key_stores;
+use crate::{key_stores, storage};
 
 /// A designation act is a document, not an archive.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
@@ -102,10 +102,10 @@ struct Finished {
 
 pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> Outcome {
     let now = system_clock()();
-    let home = DataDir::new(&config.hub);
     if let Some(text) = &arguments.consortium {
         init::create_data_dir(config, &init::consortium(text)?)?;
     }
+    let home = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
     let consortium = known_consortium(&home)?;
     // Everything that can be wrong with the arguments comes before any key is made.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
@@ -158,7 +158,7 @@ pub(crate) fn request(config: &Config, arguments: &EnrolRequestArguments, output
 
 pub(crate) fn finish(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> Outcome {
     let now = system_clock()();
-    let home = DataDir::new(&config.hub);
+    let home = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
     known_consortium(&home)?;
     let bundle = files::read_kind(&arguments.welcome, WELCOME_BYTES_MAX, FileKind::Welcome)?;
     let keys: Arc<dyn KeyStore> = key_stores::open(config)?;

@@ -19,6 +19,8 @@ use cresset_policy::{EngineError, SourceError};
 use cresset_protocol::membership::spoken::SpokenError;
 use cresset_provenance::StoreError;
 use cresset_provenance::backup::RestoreError;
+use cresset_provenance::postgres::PostgresError;
+use cresset_provenance::postgres::migrate::MigrateError;
 use cresset_token::isolated::ServeError;
 use cresset_token::{KeyStoreError, PinError};
 use thiserror::Error;
@@ -29,6 +31,7 @@ use super::policy::case_file::CaseFileError;
 use crate::config::ConfigError;
 use crate::control::socket::SocketError;
 use crate::startup::StartError;
+use crate::storage::StorageError;
 
 /// A command failed.
 #[derive(Debug, Error)]
@@ -45,6 +48,15 @@ pub(crate) enum CommandError {
     /// The database.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The back end.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// A migration.
+    #[error(transparent)]
+    Migrate(#[from] MigrateError),
+    /// A gateway process cannot read the hub.
+    #[error(transparent)]
+    Replica(#[from] crate::replica::OpenError),
     /// A backup that is not restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),
@@ -146,7 +158,7 @@ pub(crate) enum CommandError {
     #[error("`{}` belongs to the user cresset, which could not read files that root writes there", .0.display())]
     Root(PathBuf),
     /// A reload cannot change these settings.
-    #[error("a change of data_dir, fence_dir, [keys] or [former_keys] needs a restart")]
+    #[error("a change of data_dir, fence_dir, backend, [keys] or [former_keys] needs a restart")]
     NeedsRestart,
     /// A file of another kind than the command needs.
     #[error("`{}` is {}, not {}", path.display(), found.name(), wanted.name())]
@@ -262,6 +274,20 @@ impl CommandError {
             Self::Socket(SocketError::Taken(_)) | Self::DaemonRuns | Self::Store(StoreError::Locked { .. }) => {
                 ExitCode::Busy
             }
+            Self::Storage(StorageError::WriterRuns) | Self::Migrate(MigrateError::Store(StoreError::Locked { .. })) => {
+                ExitCode::Busy
+            }
+            Self::Storage(
+                StorageError::NoDatabase
+                | StorageError::NoGateway
+                | StorageError::Postgres(PostgresError::Settings { .. }),
+            ) => ExitCode::Usage,
+            Self::Migrate(MigrateError::Differs { .. }) | Self::Storage(StorageError::Differs(_)) => {
+                ExitCode::Integrity
+            }
+            Self::Replica(crate::replica::OpenError::Start(StartError::Hub(
+                HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
+            ))) if error.forbids_login() => ExitCode::PinRefused,
             Self::Restore(RestoreError::Absent { .. }) => ExitCode::NotFound,
             Self::Restore(RestoreError::Damaged { .. }) => ExitCode::Integrity,
             Self::Store(StoreError::Damaged { .. } | StoreError::Inconsistent { .. }) => ExitCode::Integrity,

@@ -21,7 +21,7 @@ use super::{CommandError, Outcome, block_on};
 use crate::config::Config;
 use crate::control::disk::inspection::{Scope, answer, repair_answer};
 use crate::control::disk::{FsckAnswer, FsckState};
-use crate::key_stores;
+use crate::{key_stores, storage};
 
 /// How often the daemon is asked how far it is.
 const POLL: Duration = Duration::from_millis(300);
@@ -37,6 +37,9 @@ pub(crate) struct FsckArguments {
 }
 
 pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) -> Outcome {
+    if arguments.repair {
+        storage::require_embedded(&config.hub, "a repair")?;
+    }
     let client = Client::new(&config.api.socket);
     let bar = progress_bar();
     let daemon = match arguments.repair {
@@ -69,13 +72,23 @@ fn through_daemon(client: &Client, mut state: FsckState, bar: &ProgressBar) -> R
 
 fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckAnswer, CommandError> {
     super::refuse_root(config)?;
-    let home = DataDir::new(&config.hub);
+    let backend = storage::for_writing(&config.hub)?;
+    let home = DataDir::on(&backend, &config.hub);
     let chain = home.chain(system_clock()(), &Verifier)?;
     let roster = chain.effective();
     let directory = Directory::from_roster(roster.consortium(), roster.body());
     let scope = Scope { directory: &directory, own: LogManifest::log_id(&home.manifest()?) };
     let progress = |progress: Progress<'_>| show(bar, progress.part, progress.done, progress.total);
     let path = config.hub.database_dir();
+    if let Some(lease) = backend.lease() {
+        let store = Store::open_postgres(lease, &path)?;
+        store.attach_data_keys(store.open_data_keys(
+            &config.hub.erase_dir(),
+            &*key_stores::open(config)?,
+            &wrapping_key()?,
+        )?);
+        return Ok(answer(&store, &scope.look(&store, &progress)?));
+    }
     let (keys, not_decrypted) = key_access(config)?;
     let found = if arguments.repair {
         let (store, mut repair) = scope.repair(&path, keys, &progress)?;

@@ -4,7 +4,7 @@ use cresset_cli::Help;
 
 pub(super) const HELP: Help = Help {
     groups: &[
-        ("Set up", &["init", "enrol", "config", "run"]),
+        ("Set up", &["init", "enrol", "config", "run", "migrate"]),
         ("Share", &["publish", "plan", "marking", "policy"]),
         ("Take back and erase", &["withdraw", "withdrawals", "legal-hold", "subject"]),
         ("Find", &["list", "search", "show", "log"]),
@@ -23,6 +23,8 @@ pub(super) const HELP: Help = Help {
         "cresset enrol finish hub-at.welcome",
         "cresset config check",
         "cresset run --config /etc/cresset/cresset.toml",
+        "cresset run --gateway",
+        "cresset migrate --to postgres",
         "cresset publish event.json --dry-run",
         "cresset publish event.json --group energy --hold 5m",
         "cresset publish red.json --to EE,FI --lane urgent",

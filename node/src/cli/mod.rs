@@ -28,6 +28,7 @@ mod leaving;
 mod legal_hold;
 mod list;
 mod marking;
+mod migrate;
 mod misp;
 mod orders;
 mod output;
@@ -149,7 +150,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Enrol(EnrolCommand),
     /// Run the hub.
-    Run,
+    Run(run::RunArguments),
     /// Run a token's PKCS#11 module in a separate process. The hub starts this itself.
     #[command(hide = true)]
     Signer,
@@ -247,6 +248,8 @@ pub(crate) enum Command {
     Backup(BackupArguments),
     /// Restore a backup into an empty data directory.
     Restore(RestoreArguments),
+    /// Move a stopped hub between its data directory and PostgreSQL.
+    Migrate(migrate::MigrateArguments),
     /// Check token, clock, disk, ports and roster, and suggest fixes.
     Doctor,
     /// Check the configuration file.
@@ -265,7 +268,8 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Doctor => doctor::run(config, output),
         Command::Enrol(EnrolCommand::Request(arguments)) => enrol::request(&as_owner(config)?, arguments, output),
         Command::Enrol(EnrolCommand::Finish(arguments)) => enrol::finish(&as_owner(config)?, arguments, output),
-        Command::Run => run::run(config, as_owner(config)?),
+        Command::Run(arguments) => run::run(config, as_owner(config)?, arguments),
+        Command::Migrate(arguments) => migrate::run(&as_owner(config)?, arguments, output),
         Command::Signer => signer::run(),
         Command::Publish(arguments) => publish::run(&client(config)?, arguments, output),
         Command::Alert(command) => alert::run(&client(config)?, command, output),

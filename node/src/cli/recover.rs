@@ -29,6 +29,7 @@ use crate::config::Config;
 use crate::control::socket;
 use crate::key_stores;
 use crate::startup::{Node, StartError};
+use crate::storage;
 
 const WELCOME_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (4 << 10);
 /// Work under way at the end gets this long.
@@ -111,12 +112,11 @@ struct Asked {
 
 /// Writes back what recovery file and welcome hold and the data directory lacks. Only a valid welcome replaces anything.
 fn restore_files(
-    config: &Config,
+    home: &DataDir,
     keys: &dyn KeyStore,
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
 ) -> Result<(), CommandError> {
-    let home = DataDir::new(&config.hub);
     let manifest = file.manifest.as_ref().ok_or_else(|| CommandError::RecoveryFile(arguments.recovery_key.clone()))?;
     home.set_consortium(&manifest.value().consortium)?;
     if matches!(home.manifest(), Err(DataDirError::Missing { .. })) {
@@ -137,7 +137,7 @@ fn restore_files(
     };
     // Roster and certificate of a backup may be older than the keys on the token.
     let welcome = files::read(welcome, WELCOME_BYTES_MAX)?;
-    match finish::finish(&home, keys, &welcome, system_clock()(), finish::Occasion::Recovery) {
+    match finish::finish(home, keys, &welcome, system_clock()(), finish::Occasion::Recovery) {
         Err(error) if is_needed => return Err(error.into()),
         Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),
         Ok(_) => {}
@@ -153,11 +153,12 @@ async fn recover(
 ) -> Result<Recovered, CommandError> {
     // Held so that no daemon starts beside this one.
     let _socket = socket::claim(&config.api.socket)?;
-    restore_files(config, &*keys, file, arguments)?;
+    restore_files(&DataDir::on(&storage::for_writing(&config.hub)?, &config.hub), &*keys, file, arguments)?;
     loop {
+        let backend = storage::for_writing(&config.hub)?;
         eprintln!("asking other hubs which log this hub writes now");
-        find_log(&config.hub, keys.clone()).await.map_err(StartError::Hub)?;
-        let node = Node::start(config, keys.clone()).await?;
+        find_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
+        let node = Node::start(config, backend, keys.clone()).await?;
         let recovered = tokio::select! {
             recovered = recover::run(&node.services.lifecycle, &file.pair, |words| eprintln!("{words}")) => Some(recovered),
             // Whoever was asked first did not know the newest roster.

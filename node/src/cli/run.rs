@@ -1,6 +1,8 @@
 //! `cresset run`: open the token, start the node, serve the control API and metrics, drain with a deadline.
 
+mod gateway;
 mod signals;
+mod standby;
 
 use std::future::IntoFuture;
 use std::io;
@@ -8,12 +10,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use cresset_crypto::Verifier;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
+use cresset_hub::config::BackendKind;
 use cresset_hub::lifecycle::{repair, succession};
 use cresset_hub::membership::Snapshot;
+use cresset_hub::state::backend::Backend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_token::KeyStore;
@@ -24,16 +29,17 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::signals::Signals;
+use self::standby::Occasion;
 use super::exit_code::ExitCode;
 use super::{CommandError, Outcome, signer};
 use crate::config::Config;
 use crate::control::socket::{self, Caller};
-use crate::control::status::Status;
 use crate::gateways::Gateways;
 use crate::key_stores::KeyStores;
-use crate::monitoring;
+use crate::monitoring::{self, Role};
 use crate::service::notify::notify;
 use crate::startup::Node;
+use crate::storage;
 use crate::telemetry::names;
 
 /// Answers under way at the end get this long; systemd kills after 30 s.
@@ -47,26 +53,47 @@ const REOPEN_PAUSE_MAX: Duration = Duration::from_secs(3_600);
 const MONITORING_DEADLINE: Duration = Duration::from_secs(1);
 /// Blocking work (a signature under way) gets this long after that.
 const THREADS_DEADLINE: Duration = Duration::from_secs(5);
+/// An error that is caused by the database shows a moment before the lease is known to be lost.
+const LEASE_VERDICT_WAIT: Duration = Duration::from_secs(5);
+/// Answers under way get this long after the lease is lost: until this node is gone, peers do not listen to the next writer.
+const LOST_DRAIN_DEADLINE: Duration = Duration::from_secs(1);
 
-pub(crate) fn run(config_file: &Path, config: Config) -> Outcome {
+#[derive(Debug, Args)]
+pub(crate) struct RunArguments {
+    /// Only serve HTTPS from PostgreSQL, without a log key, and pass writes to the writer.
+    #[arg(long)]
+    gateway: bool,
+}
+
+pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) -> Outcome {
+    if config.hub.storage.backend == BackendKind::Postgres {
+        // A standby's disk may be new, and the key store makes its own directory but not the parents.
+        DataDir::new(&config.hub).create()?;
+    }
     let keys = KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::command))?.joined();
     // Hubs connect while the node starts. An unreadable roster is reported by that start.
     if let Ok(chain) = DataDir::new(&config.hub).chain(system_clock()(), &Verifier) {
         names::learn(&chain.effective());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CommandError::Runtime)?;
-    let outcome = runtime.block_on(serve(config_file, config, keys));
+    let outcome = runtime.block_on(serve(config_file, config, keys, arguments));
     runtime.shutdown_timeout(THREADS_DEADLINE);
     outcome
 }
 
-async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>) -> Outcome {
+async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>, arguments: &RunArguments) -> Outcome {
     let mut signals = Signals::install(config_file).map_err(CommandError::Runtime)?;
     let mut pause = Duration::ZERO;
     let mut before_reload = None;
+    let mut occasion = Occasion::Start;
     loop {
         let began = Instant::now();
-        let end = match (monitored(&config, keys.clone(), &mut signals, pause).await, before_reload.take()) {
+        let end = match arguments.gateway {
+            true => as_gateway(&config, keys.clone(), &mut signals).await,
+            false => as_writer(&config, keys.clone(), &mut signals, pause, occasion).await,
+        };
+        occasion = if matches!(end, Ok(End::LeaseLost(_))) { Occasion::LostLease } else { Occasion::Start };
+        let end = match (end, before_reload.take()) {
             (Ok(end), _) => end,
             (Err(error), None) => return Err(error),
             (Err(error), Some(previous)) => {
@@ -86,6 +113,9 @@ async fn serve(config_file: &Path, mut config: Config, keys: Arc<dyn KeyStore>) 
                 before_reload = Some(std::mem::replace(&mut config, *next));
             }
             End::NextGeneration => tracing::info!("the roster lists the next generation of this log: starting with it"),
+            End::LeaseLost(reason) => {
+                tracing::warn!(reason, "this process is no longer the writer, and becomes a standby")
+            }
             End::DiskIsBack => {
                 tracing::warn!("the disk works again after an error: opening the database anew");
                 // A sector that cannot be read fails again soon: then the node serves what it has for longer and longer.
@@ -103,24 +133,59 @@ enum End {
     Failed(CommandError),
     NextGeneration,
     DiskIsBack,
+    LeaseLost(String),
 }
 
-/// Serves the monitoring pages from before a node's start until after its end. An error means that it did not start.
-async fn monitored(
+impl End {
+    fn after_signal(next: Option<Config>) -> Self {
+        next.map_or(Self::Asked, |next| Self::Reload(Box::new(next)))
+    }
+}
+
+/// Waits for the turn of this process, then runs one node. An error means that it did not start.
+async fn as_writer(
     config: &Config,
     keys: Arc<dyn KeyStore>,
     signals: &mut Signals,
     reopen_pause: Duration,
+    occasion: Occasion,
 ) -> Result<End, CommandError> {
     let (control, _socket_file) = socket::claim(&config.api.socket)?;
+    monitored(config, async |role| {
+        let backend = tokio::select! {
+            biased;
+            backend = standby::wait(&config.hub, &control, role, occasion) => backend?,
+            next = signals.next(config, "localhost") => return Ok(End::after_signal(next)),
+        };
+        let end = live(config, &backend, keys, control, role, signals, reopen_pause).await;
+        let Some(lease) = backend.lease() else { return end };
+        tokio::task::block_in_place(|| {
+            let lost =
+                matches!(end, Err(_) | Ok(End::Failed(_))).then(|| lease.wait_lost(LEASE_VERDICT_WAIT)).flatten();
+            lease.release();
+            lost.map_or(end, |reason| Ok(End::LeaseLost(reason)))
+        })
+    })
+    .await
+}
+
+async fn as_gateway(config: &Config, keys: Arc<dyn KeyStore>, signals: &mut Signals) -> Result<End, CommandError> {
+    monitored(config, async |role| gateway::serve(config, keys, role, signals).await.map(End::after_signal)).await
+}
+
+/// Serves the monitoring pages from before a start until after the end.
+async fn monitored(
+    config: &Config,
+    work: impl AsyncFnOnce(&watch::Sender<Role>) -> Result<End, CommandError>,
+) -> Result<End, CommandError> {
     let address = config.metrics.listen;
     let listener = TcpListener::bind(address).await.map_err(|source| CommandError::Metrics { address, source })?;
-    let (running, watched) = watch::channel(None);
+    let (role, watched) = watch::channel(Role::Changing);
     let stop = CancellationToken::new();
     let pages =
         axum::serve(listener, monitoring::router(watched)).with_graceful_shutdown(stop.clone().cancelled_owned());
     let pages = tokio::spawn(pages.into_future());
-    let end = live(config, keys, control, &running, signals, reopen_pause).await;
+    let end = work(&role).await;
     stop.cancel();
     // The address is free at once; only a stalled client makes this wait.
     let _ = tokio::time::timeout(MONITORING_DEADLINE, pages).await;
@@ -130,16 +195,17 @@ async fn monitored(
 /// One node from start to end, with its control API and gateways.
 async fn live(
     config: &Config,
+    backend: &Backend,
     keys: Arc<dyn KeyStore>,
     control: UnixListener,
-    running: &watch::Sender<Option<Status>>,
+    role: &watch::Sender<Role>,
     signals: &mut Signals,
     reopen_pause: Duration,
 ) -> Result<End, CommandError> {
-    let accounts = Arc::new(Accounts::open(&config.national_dir())?);
+    let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
 
     let authority = config.timestamp_authority()?;
-    let mut node = Node::start(config, keys).await?;
+    let mut node = Node::start(config, backend.clone(), keys).await?;
     let (gateways, https) = match open_gateways(config, &node, accounts) {
         Ok(opened) => opened,
         Err(error) => {
@@ -149,7 +215,7 @@ async fn live(
     };
     tracing::info!(socket = %config.api.socket.display(), metrics = %config.metrics.listen, "the hub runs");
 
-    running.send_replace(Some(node.control.status.clone()));
+    role.send_replace(Role::Writer(Box::new(node.control.status.clone())));
     let stop = CancellationToken::new();
     let mut servers = JoinSet::new();
 
@@ -184,17 +250,19 @@ async fn live(
     );
     notify("READY=1");
     let end = tokio::select! {
-        next = signals.next(config, &domain) => next.map_or(End::Asked, |next| End::Reload(Box::new(next))),
+        next = signals.next(config, &domain) => End::after_signal(next),
+        reason = standby::lease_lost(backend) => End::LeaseLost(reason),
         () = succession::listed(&node.services.lifecycle) => End::NextGeneration,
-        () = repair::disk_is_back(&node.services.lifecycle, reopen_pause) => End::DiskIsBack,
+        () = repair::disk_is_back(&node.services.lifecycle, reopen_pause), if backend.lease().is_none() => End::DiskIsBack,
         ended = node.services.tasks.failure() => End::Failed(CommandError::Task(ended)),
         _ = servers.join_next() => End::Failed(CommandError::Runtime(io::Error::other("a listener ended"))),
     };
     notify(if matches!(end, End::Asked | End::Failed(_)) { "STOPPING=1" } else { "RELOADING=1" });
-    running.send_replace(None);
+    role.send_replace(Role::Changing);
     stop.cancel();
-    https_handle.graceful_shutdown(Some(DRAIN_DEADLINE));
-    let drained = tokio::time::timeout(DRAIN_DEADLINE, async { while servers.join_next().await.is_some() {} }).await;
+    let deadline = if matches!(end, End::LeaseLost(_)) { LOST_DRAIN_DEADLINE } else { DRAIN_DEADLINE };
+    https_handle.graceful_shutdown(Some(deadline));
+    let drained = tokio::time::timeout(deadline, async { while servers.join_next().await.is_some() {} }).await;
     if drained.is_err() {
         tracing::warn!("some answers were still under way; what is durable stays");
     }
@@ -225,20 +293,23 @@ fn open_gateways(
     node: &Node,
     accounts: Arc<Accounts>,
 ) -> Result<(Gateways, Option<Https>), CommandError> {
-    let directory = config.national_dir();
+    let folder = node.services.backend.national(&config.hub);
     let gateways = Gateways::open(
         &node.services,
         node.contributions.clone(),
         node.submissions.clone(),
         accounts,
-        &directory,
+        folder.clone(),
         &config.national,
         config.connectors(),
     )?
     .with_taxii(&config.taxii)
     .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
-    let gateways = gateways.with_console(config)?;
-    let listener = Listener::open(&config.national, &directory, &domain(&gateways), gateways.context.hub.now())?;
+    let gateways = gateways.with_console(config, &node.services.backend)?;
+    let listener = Listener::open(&config.national, folder, &domain(&gateways), gateways.context.hub.now())?;
+    let listener = listener
+        .map(|listener| storage::announce(&config.hub, &gateways.context, storage::NATIONAL, listener))
+        .transpose()?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     Ok((gateways, listener.map(|listener| (listener, tokens))))
 }

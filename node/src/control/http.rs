@@ -19,6 +19,9 @@ const UPLOADS_CONCURRENT_MAX: usize = 4;
 /// Largest body of a request that carries no document.
 pub(super) const REQUEST_BYTES_MAX: usize = 64 << 10;
 
+/// The code with which a standby refuses every request.
+pub(crate) const STANDBY: &str = "standby";
+
 pub(super) type Answer<T> = Result<Json<T>, Refusal>;
 
 pub(super) type Asked<T> = Result<Query<T>, QueryRejection>;

@@ -177,6 +177,7 @@ impl Control {
             orders: orders.clone(),
         };
         let status = Status {
+            lease: services.backend.lease().cloned(),
             me: services.log.me,
             store: services.log.store.clone(),
             membership: services.log.membership.clone(),

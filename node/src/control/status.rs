@@ -30,6 +30,7 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{CustodyDemand, PqCustody};
 use cresset_provenance::Store;
 use cresset_provenance::desk::Desk;
+use cresset_provenance::postgres::Lease;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -164,6 +165,9 @@ pub(crate) struct StatusAnswer {
     /// `works`, or what is wrong with it and what to do.
     #[serde(default)]
     pub(crate) disk: String,
+    /// The primary and this writer's epoch, if the hub is on PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) database: Option<String>,
     /// POSIX seconds since start.
     pub(crate) uptime_s: u64,
 }
@@ -172,6 +176,7 @@ pub(crate) struct StatusAnswer {
 #[derive(Clone)]
 pub(crate) struct Status {
     pub(super) me: HubId,
+    pub(crate) lease: Option<Lease>,
     pub(super) store: Arc<Store>,
     pub(super) membership: Arc<Membership>,
     pub(super) log: Arc<LocalLog>,
@@ -287,6 +292,10 @@ impl Status {
             targets: self.targets.all(),
             warnings: self.warnings(now),
             disk: self.disk.disk(),
+            database: self
+                .lease
+                .as_ref()
+                .map(|lease| format!("writer in epoch {}, on PostgreSQL at {}", lease.epoch(), lease.host())),
             uptime_s: now.0.saturating_sub(self.started.0),
         })
     }

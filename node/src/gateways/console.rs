@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use cresset_console::{Console, OpenError, server};
+use cresset_hub::state::backend::Backend;
 
 use super::Gateways;
 use crate::config::Config;
+use crate::storage;
 
 impl Gateways {
     /// With the console and its listener, if one is configured. Call it last: the console reports on the other gateways.
-    pub(crate) fn with_console(self, config: &Config) -> Result<Self, OpenError> {
+    pub(crate) fn with_console(self, config: &Config, backend: &Backend) -> Result<Self, OpenError> {
         if let (Some(console), Some(api)) = (&config.console.oidc, &config.national.oidc)
             && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
         {
@@ -17,9 +19,10 @@ impl Gateways {
         }
         let hub = &self.context.hub;
         let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
-        let Some(listener) = server::bind(&config.console, &config.national_dir(), &domain, hub.now())? else {
+        let Some(listener) = server::bind(&config.console, backend.national(&config.hub), &domain, hub.now())? else {
             return Ok(self);
         };
+        let listener = storage::announce(&config.hub, &self.context, storage::CONSOLE, listener)?;
         let console = Console::new(&self.context, &config.console)?;
         Ok(Self { console: Some(Arc::new(console.listening(listener))), ..self })
     }

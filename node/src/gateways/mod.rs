@@ -4,7 +4,6 @@ mod console;
 #[cfg(test)]
 mod tests;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
@@ -17,6 +16,7 @@ use cresset_gateway::oidc::TokenVerifier;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_gateway::{Gateway, GatewayContext};
 use cresset_hub::startup::Services;
+use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::GatewayData;
 use cresset_intelmq::IntelMqGateway;
 use cresset_misp::connector::ConnectorConfig;
@@ -24,6 +24,9 @@ use cresset_misp::contributions::Contributions;
 use cresset_misp::{MispGateway, OpenError};
 use cresset_taxii::TaxiiGateway;
 use utoipa::openapi::OpenApi;
+
+use crate::config::Config;
+use crate::startup::Node;
 
 /// The gateways of a running node. They keep its database open.
 pub(crate) struct Gateways {
@@ -43,7 +46,7 @@ impl Gateways {
         contributions: Arc<Contributions>,
         submissions: Arc<SubmissionQueue>,
         accounts: Arc<Accounts>,
-        directory: &Path,
+        directory: impl Into<Folder>,
         config: &GatewayConfig,
         connectors: Vec<ConnectorConfig>,
     ) -> Result<Self, OpenError> {
@@ -56,6 +59,22 @@ impl Gateways {
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
         let alerts = Arc::new(Alerts::new(&context));
         Ok(Self { context, console: None, misp, taxii, alerts, csaf, intelmq })
+    }
+
+    /// Those of a gateway process: the routes, without the connections to other servers, which only the writer makes.
+    pub(crate) fn for_serving(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Self, OpenError> {
+        let Node { services, contributions, submissions, .. } = node;
+        let folder = services.backend.national(&config.hub);
+        let gateways = Self::open(
+            services,
+            contributions.clone(),
+            submissions.clone(),
+            accounts,
+            folder,
+            &config.national,
+            Vec::new(),
+        )?;
+        Ok(gateways.with_csaf(config.csaf_provider.clone(), Vec::new()))
     }
 
     /// With the operator's CSAF settings in place of the defaults.

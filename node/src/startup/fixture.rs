@@ -42,7 +42,7 @@ impl TestNode {
             csaf_provider: ProviderConfig::default(),
             csaf: Vec::new(),
         };
-        let node = Node::start_at(&config, consortium.keys(), consortium.clock()).await.unwrap();
+        let node = Node::start_at(&config, Default::default(), consortium.keys(), consortium.clock()).await.unwrap();
         until_signed(&node.services.log).await;
         Self { node, consortium }
     }

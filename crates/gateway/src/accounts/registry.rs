@@ -3,12 +3,12 @@
 //! The file holds names of people. A removed account is gone from it at once; backups must not keep it longer than the names may be kept.
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
 use cresset_hub::state::data_dir;
 use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::state::folder::Folder;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
 use parking_lot::{Mutex, RwLock};
@@ -17,6 +17,7 @@ use rustls::pki_types::CertificateDer;
 use super::account::{KEYS_MAX, NAME_BYTES_MAX};
 use super::{Account, AccountError, KeyDigest, KeyScope};
 
+const FILE: &str = "accounts.cbor";
 /// Accounts of one hub.
 const ACCOUNTS_MAX: usize = 10_000;
 const ACCOUNTS_BYTES_MAX: usize = ACCOUNTS_MAX * 8_192;
@@ -24,7 +25,7 @@ const ACCOUNTS_BYTES_MAX: usize = ACCOUNTS_MAX * 8_192;
 /// Every account of this hub.
 #[derive(Debug)]
 pub struct Accounts {
-    path: PathBuf,
+    folder: Folder,
     index: RwLock<Arc<AccountIndex>>,
     /// Serialises changes, so that none is lost.
     write_lock: Mutex<()>,
@@ -41,16 +42,23 @@ pub struct AccountIndex {
 
 impl Accounts {
     /// Reads the file in a directory, which is created if it is missing. A missing file means no accounts.
-    pub fn open(directory: &Path) -> Result<Self, AccountError> {
-        data_dir::create_private(directory)?;
-        let path = directory.join("accounts.cbor");
-        let accounts = match data_dir::read(&path, ACCOUNTS_BYTES_MAX) {
+    pub fn open(folder: impl Into<Folder>) -> Result<Self, AccountError> {
+        let accounts = Self { folder: folder.into(), index: RwLock::default(), write_lock: Mutex::new(()) };
+        data_dir::create_private(accounts.folder.directory())?;
+        accounts.reload()?;
+        Ok(accounts)
+    }
+
+    /// Reads the file again, after another process has changed it.
+    pub fn reload(&self) -> Result<(), AccountError> {
+        let accounts = match self.folder.read(FILE, ACCOUNTS_BYTES_MAX) {
             Ok(bytes) => codec::decode(&bytes, ACCOUNTS_BYTES_MAX)
-                .map_err(|_| DataDirError::Damaged { path: path.clone(), what: "accounts" })?,
+                .map_err(|_| DataDirError::Damaged { path: self.folder.path(FILE), what: "accounts" })?,
             Err(DataDirError::Missing { .. }) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
-        Ok(Self { path, index: RwLock::new(Arc::new(AccountIndex::new(accounts))), write_lock: Mutex::new(()) })
+        *self.index.write() = Arc::new(AccountIndex::new(accounts));
+        Ok(())
     }
 
     /// The accounts as they are now.
@@ -101,7 +109,7 @@ impl Accounts {
         let outcome = change(&mut accounts)?;
         let accounts: Vec<Account> = accounts.into_values().map(Arc::unwrap_or_clone).collect();
         accounts.iter().try_for_each(check)?;
-        data_dir::write(&self.path, &codec::encode(&accounts))?;
+        self.folder.write(FILE, &codec::encode(&accounts))?;
         *self.index.write() = Arc::new(AccountIndex::new(accounts));
         Ok(outcome)
     }

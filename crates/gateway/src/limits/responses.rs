@@ -44,7 +44,7 @@ impl ResponseLimit {
         let (mut parts, content) = response.into_parts();
         let (throughput, (connection, chunks)) = (self.throughput, mpsc::channel(1));
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
-        if parts.extensions.remove::<Streaming>().is_some() && !content.is_end_stream() {
+        if parts.extensions.get::<Streaming>().is_some() && !content.is_end_stream() {
             let kept = (self.reserve(STREAMING_BYTES, &caller)?, caller);
             tokio::spawn(async move {
                 forward(content.into_data_stream(), connection, |sent| throughput.time_for(sent)).await;

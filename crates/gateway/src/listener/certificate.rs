@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cresset_hub::state::data_dir;
+use cresset_hub::state::folder::Folder;
 use cresset_protocol::ids::UnixSeconds;
 use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P384_SHA384, date_time_ymd};
 use rustls::pki_types::pem::PemObject;
@@ -12,6 +13,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::ListenerError;
 
+const CERTIFICATE: &str = "certificate.pem";
+const KEY: &str = "key.pem";
+const PEM_BYTES_MAX: usize = 1 << 20;
 /// Lifetime of a self-signed certificate. Clients pin it, so frequent rotation would only break them.
 const SELF_SIGNED_LIFE_S: u64 = 5 * 365 * 86_400;
 
@@ -24,34 +28,46 @@ pub(super) struct Identity {
 impl Identity {
     /// Reads the configured files.
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, ListenerError> {
-        let chain = certificates(certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&read(key)?)
-            .map_err(|_| ListenerError::Pem { path: key.to_owned(), what: "private key" })?;
-        Ok(Self { chain, key })
+        Self::parse((certificate, &read(certificate)?), (key, &read(key)?))
     }
 
     /// Reads the self-signed certificate, or generates it.
-    pub(super) fn own(directory: &Path, domain: &str, now: UnixSeconds) -> Result<Self, ListenerError> {
-        let (certificate, key) = (self_signed_path(directory), directory.join("key.pem"));
+    pub(super) fn own(folder: &Folder, domain: &str, now: UnixSeconds) -> Result<Self, ListenerError> {
+        let copy = self_signed_path(folder.directory());
         // The certificate is written last: if it exists, so does the key.
-        if !certificate.exists() {
+        if !folder.has(CERTIFICATE)? {
             let (made, pair) = self_signed(domain, now)?;
-            data_dir::write(&key, pair.serialize_pem().as_bytes())?;
-            data_dir::write(&certificate, made.as_bytes())?;
-            tracing::info!(path = %certificate.display(), "generated a self-signed HTTPS certificate");
+            folder.write(KEY, pair.serialize_pem().as_bytes())?;
+            folder.write(CERTIFICATE, made.as_bytes())?;
+            tracing::info!(path = %copy.display(), "generated a self-signed HTTPS certificate");
         }
-        Self::read(&certificate, &key)
+        let (certificate, key) = (folder.read(CERTIFICATE, PEM_BYTES_MAX)?, folder.read(KEY, PEM_BYTES_MAX)?);
+        if folder.is_shared() && fs::read(&copy).ok().as_ref() != Some(&certificate) {
+            data_dir::write(&copy, &certificate)?;
+        }
+        Self::parse((&folder.path(CERTIFICATE), &certificate), (&folder.path(KEY), &key))
+    }
+
+    fn parse(certificate: (&Path, &[u8]), (key_path, key): (&Path, &[u8])) -> Result<Self, ListenerError> {
+        let chain = parse_certificates(certificate.0, certificate.1)?;
+        let key = PrivateKeyDer::from_pem_slice(key)
+            .map_err(|_| ListenerError::Pem { path: key_path.to_owned(), what: "private key" })?;
+        Ok(Self { chain, key })
     }
 }
 
 /// The path of the self-signed certificate; clients need a copy.
 pub fn self_signed_path(directory: &Path) -> PathBuf {
-    directory.join("certificate.pem")
+    directory.join(CERTIFICATE)
 }
 
 /// All certificates of a PEM file; at least one.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, ListenerError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+    parse_certificates(path, &read(path)?)
+}
+
+fn parse_certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, ListenerError> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match found {
         Ok(chain) if !chain.is_empty() => Ok(chain),
         _ => Err(ListenerError::Pem { path: path.to_owned(), what: "certificate" }),
@@ -80,7 +96,7 @@ mod tests {
     #[test]
     fn the_self_signed_certificate_is_generated_once() {
         let directory = tempfile::tempdir().unwrap();
-        let make = || Identity::own(directory.path(), "at.hub.example", UnixSeconds(1_790_000_000)).unwrap();
+        let make = || Identity::own(&directory.path().into(), "at.hub.example", UnixSeconds(1_790_000_000)).unwrap();
         let first = make();
         assert_eq!(first.chain, make().chain);
         webpki::EndEntityCert::try_from(&first.chain[0]).unwrap();

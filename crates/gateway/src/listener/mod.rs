@@ -12,6 +12,7 @@ use std::time::Duration;
 use axum::Router;
 use axum_server::Handle;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
+use cresset_hub::state::folder::Folder;
 use cresset_protocol::ids::UnixSeconds;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
@@ -35,6 +36,9 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A bound socket with its TLS configuration.
 pub struct Listener {
     socket: TcpListener,
+    address: SocketAddr,
+    certificate: Vec<u8>,
+    wrap: Option<Box<dyn FnOnce(Router) -> Router + Send + Sync>>,
     /// `None` on a loopback address only.
     tls: Option<Arc<ServerConfig>>,
     connections: ConnectionLimit,
@@ -44,20 +48,24 @@ impl Listener {
     /// Binds the configured address; `None` if there is none.
     pub fn open(
         config: &GatewayConfig,
-        directory: &Path,
+        folder: impl Into<Folder>,
         domain: &str,
         now: UnixSeconds,
     ) -> Result<Option<Self>, ListenerError> {
         let Some(address) = config.listen else { return Ok(None) };
         let identity = match (&config.certificate, &config.key) {
             (Some(certificate), Some(key)) => Identity::read(certificate, key)?,
-            (None, None) => Identity::own(directory, domain, now)?,
+            (None, None) => Identity::own(&folder.into(), domain, now)?,
             _ => return Err(ListenerError::IncompleteIdentity),
         };
+        let certificate = identity.chain.first().map(|leaf| leaf.to_vec()).unwrap_or_default();
         let tls = tls(identity, config.client_ca.as_deref())?;
         let socket = TcpListener::bind(address).map_err(|source| ListenerError::Address { address, source })?;
         Ok(Some(Self {
+            address: socket.local_addr().unwrap_or(address),
             socket,
+            certificate,
+            wrap: None,
             tls: Some(Arc::new(tls)),
             connections: ConnectionLimit::new(config.connections_per_address),
         }))
@@ -69,7 +77,29 @@ impl Listener {
             return Ok(None);
         }
         let socket = TcpListener::bind(address).map_err(|source| ListenerError::Address { address, source })?;
-        Ok(Some(Self { socket, tls: None, connections: ConnectionLimit::new(connections_max) }))
+        Ok(Some(Self {
+            address: socket.local_addr().unwrap_or(address),
+            socket,
+            certificate: Vec::new(),
+            wrap: None,
+            tls: None,
+            connections: ConnectionLimit::new(connections_max),
+        }))
+    }
+
+    /// The address that it is bound to.
+    pub const fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Its own certificate, in DER; empty without TLS.
+    pub(crate) fn certificate(&self) -> &[u8] {
+        &self.certificate
+    }
+
+    /// Puts a layer around whatever it is going to serve.
+    pub(crate) fn wrapping(self, wrap: impl FnOnce(Router) -> Router + Send + Sync + 'static) -> Self {
+        Self { wrap: Some(Box::new(wrap)), ..self }
     }
 
     /// Serves until it is shut down through the handle.
@@ -80,6 +110,7 @@ impl Listener {
             // An HTTP/2 connection could be kept open for ever without a request.
             .http1_only();
         server.http_builder().http1().header_read_timeout(HEADERS_TIMEOUT);
+        let routes = self.wrap.into_iter().fold(routes, |routes, wrap| wrap(routes));
         let service = routes.into_make_service_with_connect_info::<SocketAddr>();
         let Some(tls) = self.tls else { return server.acceptor(self.connections).serve(service).await };
         let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(tls)).handshake_timeout(HANDSHAKE_TIMEOUT);

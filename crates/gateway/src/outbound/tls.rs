@@ -33,6 +33,18 @@ pub(super) fn config(ca: Option<&Path>) -> Result<ClientConfig, OutboundError> {
     Ok(config.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
+/// Trusts one certificate.
+pub(crate) fn pinned(certificate: &[u8]) -> Result<ClientConfig, Error> {
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate.into())?;
+    let provider = Arc::new(default_provider());
+    let by_authority = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
+    let by_authority = by_authority.map_err(|error| Error::General(error.to_string()))?;
+    let verifier = Verifier { pinned: [certificate.to_vec()].into(), by_authority };
+    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(config.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+}
+
 /// Accepts a pinned certificate, or a chain to a trusted authority.
 ///
 /// Servers are often installed with a self-signed CA certificate for no particular name. WebPKI rejects that, but pinned byte for byte it

@@ -25,7 +25,8 @@ impl FirstContact {
     /// Fails until a majority has confirmed the roster. After that it always succeeds, since the roster only moves
     /// forward.
     pub fn check(&self, now: UnixSeconds) -> Result<(), ServiceError> {
-        if !self.membership.data_dir.awaits_first_contact() {
+        let awaits = self.membership.data_dir.awaits_first_contact();
+        if !awaits.map_err(|error| ServiceError::not_yet(error.to_string()))? {
             return Ok(());
         }
         // A full session shows that both sides had the same newest version.

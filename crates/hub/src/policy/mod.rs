@@ -82,6 +82,16 @@ impl Policy {
         })
     }
 
+    /// Takes up the policy that the writer has put in force, in a process that only reads. After an error nothing may be served.
+    pub fn reload(&self) -> Result<(), PolicyError> {
+        let selection = selection::wanted(&self.store, &self.log.id, &self.membership)?;
+        if !selection.is(self.current().bundles()) {
+            let engine = Arc::new(selection.engine()?);
+            *self.write() = InForce { engine, consortium: selection.consortium(), fault: None };
+        }
+        Ok(())
+    }
+
     /// The engine in force, for everything but a release.
     pub fn current(&self) -> Arc<Engine> {
         self.read().engine.clone()

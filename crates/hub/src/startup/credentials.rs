@@ -24,8 +24,7 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    pub(super) fn read(config: &HubConfig, keys: &dyn KeyStore, clock: &Clock) -> Result<Self, StartError> {
-        let data_dir = DataDir::new(config);
+    pub(super) fn read(data_dir: DataDir, keys: &dyn KeyStore, clock: &Clock) -> Result<Self, StartError> {
         let me = data_dir.manifest()?.value().hub;
         let certificates = data_dir.certificates()?;
         let encryption_keys = data_dir.encryption_keys(keys, &wrapping_key()?)?;

@@ -164,6 +164,7 @@ impl TestHub {
 
 async fn start_services(config: &HubConfig, clock: Clock, formats: Formats) -> Services {
     let setup = Setup {
+        backend: crate::state::backend::Backend::Embedded,
         keys: cresset_token::open(&config.keys).unwrap(),
         clock,
         formats,

@@ -6,6 +6,7 @@ mod credentials;
 pub mod fixture;
 #[cfg(test)]
 mod format_tests;
+mod store;
 mod writer;
 
 use std::sync::Arc;
@@ -14,14 +15,14 @@ use std::time::Duration;
 
 use cresset_crypto::{RandomnessError, SelfTestError, self_test};
 use cresset_interop::Formats;
-use cresset_network::NetworkError;
 use cresset_network::transport::Clock;
+use cresset_network::{NetworkError, NetworkHandle};
+use cresset_policy::EngineError;
 use cresset_policy::detectors::Detectors;
-use cresset_policy::{EngineError, PolicyBundle};
+use cresset_protocol::codec::Canonical;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_provenance::erasure::DataKeys;
-use cresset_provenance::store::Identity as StoreIdentity;
-use cresset_provenance::{Store, StoreError, StoreOptions};
+use cresset_provenance::{Store, StoreError, WriterEvent};
 use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -35,22 +36,24 @@ use crate::log::audiences::{self, Audiences};
 use crate::log::departure::Leaving;
 use crate::log::status::LogState;
 use crate::log::{LocalLog, erasures};
+use crate::membership::MembershipError;
 use crate::membership::first_contact::FirstContact;
-use crate::membership::{Membership, MembershipError};
 use crate::policy::{self, Policy};
 use crate::publish::{Publisher, embargo, hold};
 use crate::retention::Retention;
 use crate::review::quality::Checks;
 use crate::review::{Drafts, ReviewQueue, ReviewTerms};
 use crate::sightings::{self, Sightings};
+use crate::state::backend::Backend;
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use crate::state::shared_keys::SharedKeys;
 use crate::subject::{Ledger, Subjects};
 use crate::supervisor::Supervisor;
 use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::replicate::{Replication, ReplicationStatus};
 use crate::sync::serve::StoreServer;
-use crate::sync::{Replicator, announce, catch_up, contacts, deliver, gate, withdrawals};
+use crate::sync::{Replicator, SeenNote, announce, catch_up, contacts, deliver, gate, withdrawals};
 use crate::withdrawal::{self, Withdrawals};
 use credentials::Credentials;
 
@@ -70,6 +73,8 @@ const CLOSE_LOOK_PERIOD: Duration = Duration::from_millis(20);
 
 /// What the node prepares for the hub, besides its configuration.
 pub struct Setup {
+    /// Where its state is.
+    pub backend: Backend,
     /// The keys of the hub.
     pub keys: Arc<dyn KeyStore>,
     /// The wall clock.
@@ -86,6 +91,8 @@ pub struct Setup {
 
 /// The services of a running hub. Only the code that wires them holds this value; everything else gets the services that it needs.
 pub struct Services {
+    /// Where the hub's state is.
+    pub backend: Backend,
     /// The local log.
     pub log: Arc<LocalLog>,
     /// The policy in force.
@@ -116,21 +123,113 @@ pub struct Services {
     pub tasks: Supervisor,
 }
 
+/// The ends of the services' channels that belong to background tasks.
+struct Channels {
+    writer_events: mpsc::Receiver<WriterEvent>,
+    seen_notes: mpsc::Receiver<SeenNote>,
+    status: watch::Sender<ReplicationStatus>,
+}
+
 impl Services {
     /// Opens everything and starts every task.
     pub async fn start(config: &HubConfig, setup: Setup) -> Result<Self, StartError> {
-        let Setup { keys, clock, formats, detectors, checks, drafts } = setup;
         self_test()?;
+        let (keys, data_dir) = (setup.keys.clone(), DataDir::on(&setup.backend, config));
+        let shared_keys = SharedKeys::restore(&setup.backend, config)?;
         if config.former_keys.is_some() {
-            take_over_wrapping(config, &*keys)?;
+            take_over_wrapping(&data_dir, &*keys)?;
         }
-        let credentials = Credentials::read(config, &*keys, &clock)?;
-        succession::adopt(&credentials.data_dir, &credentials.membership.snapshot().roster, &credentials.me)?;
+        let credentials = Credentials::read(data_dir, &*keys, &setup.clock)?;
+        let snapshot = credentials.membership.snapshot();
+        succession::adopt(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
         let manifest = credentials.data_dir.manifest()?;
-        let id = LogManifest::log_id(&manifest);
-        let store = open_store(config, &*keys, &credentials.membership, &manifest)?;
+        let store = store::open(config, &setup.backend, &*keys, snapshot.consortium(), &manifest)?;
         let server = Arc::new(StoreServer::default());
-        let network = credentials.connect(config, &keys, &clock, server.clone())?;
+        let network = credentials.connect(config, &keys, &setup.clock, server.clone())?;
+        // From here on, an error must free the ports for the next attempt.
+        let mut tasks = Supervisor::default();
+        tasks.adopt("network", network.task);
+        let peers = network.handle;
+        let (services, channels) = Self::build(config, setup, credentials, &manifest, store.clone(), peers.clone())?;
+        let Self { log, policy, catalog, publisher, subjects, sightings, ingest, sync, lifecycle, .. } = &services;
+        let (recalls, Channels { writer_events, seen_notes, status }) = (&services.withdrawals, channels);
+
+        log.state.begin(log.now());
+        erasures::apply(log)?;
+        subjects.apply_ledger();
+        ingest::resume_deferred(ingest)?;
+        DataKeys::after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
+        server.attach(sync.clone());
+        writer::start(lifecycle, &manifest)?;
+
+        let (noteworthy, changes) = mpsc::channel(1);
+        let replicating = Replication::resume(sync.clone(), noteworthy, status)?;
+        let (keys_checked, key_check) = oneshot::channel();
+        tasks.essential("replication", replicating.run(network.events, seen_notes));
+        tasks.essential("announcements", announce::run(sync.clone(), writer_events, services.sign_us.clone()));
+        tasks.essential("heartbeat", HeartbeatWriter::resume(sync.clone()).run(changes));
+        tasks.essential("data key check", unreadable::watch(store, config.erase_dir(), keys_checked));
+        let (relay_bytes, issuer) = (config.storage.relay_bytes, config.certificate.desk.clone());
+        tasks.restarting("housekeeping", on(log, move |log| housekeeping(log, relay_bytes)));
+        tasks.restarting("policy", on(policy, move |policy| policy::run(policy, peers.clone())));
+        tasks.restarting("holds", on(publisher, hold::run));
+        tasks.restarting("withdrawals", on(sync, withdrawals::follow));
+        tasks.restarting("receipts", on(sync, withdrawals::collect_receipts));
+        tasks.restarting("destruction", on(recalls, withdrawal::destroy_when_due));
+        tasks.restarting("clean-up", on(publisher, cleanup::run));
+        tasks
+            .restarting("retention", on(&Arc::new(Retention::new(publisher.clone(), recalls.clone())), Retention::run));
+        tasks.restarting("erasures", on(subjects, Subjects::enforce));
+        tasks.restarting("stricter versions", on(recalls, withdrawal::withdraw_too_wide));
+        tasks.restarting("embargoes", on(publisher, embargo::run));
+        tasks.restarting("sightings", on(sightings, sightings::run));
+        tasks.restarting("start-up check", on(sync, gate::watch));
+        tasks.restarting("direct deliveries", on(sync, deliver::run));
+        tasks.restarting("contacts", on(sync, contacts::run));
+        tasks.restarting("own envelopes", on(lifecycle, own_envelopes::run));
+        tasks.restarting("republishing", on(lifecycle, republish::run));
+        tasks.restarting("repair", on(lifecycle, repair::run));
+        tasks.restarting("key renewal", on(lifecycle, renewal::run));
+        tasks.restarting(
+            "certificate",
+            on(lifecycle, move |service| renewal::certificate::run(service, issuer.clone())),
+        );
+        tasks.job("search index", on(catalog, Catalog::index_remaining));
+        tasks.job("earlier refusals", on(ingest, ingest::revisit_refusals));
+        tasks.job("log recovery", on(lifecycle, pull::run));
+        tasks.job("leaving", on(lifecycle, leaving::run));
+        if let Some(shared_keys) = shared_keys {
+            shared_keys.store(log.now())?;
+            let clock = log.clock.clone();
+            tasks.essential("software keys", async move { shared_keys.run(clock).await });
+        }
+        // The first response should already know what is unreadable.
+        let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
+        catch_up::before_serving(sync, Duration::from_secs(config.withdrawal.start_wait)).await;
+        Ok(Self { tasks, ..services })
+    }
+
+    /// The services over a [`Backend::Replica`], for a process that only serves reads. It starts no task, connects to no hub and has no
+    /// log key; whatever would write fails. It does not follow changes of the roster: build it again then.
+    pub fn read_only(config: &HubConfig, setup: Setup) -> Result<Self, StartError> {
+        self_test()?;
+        let credentials = Credentials::read(DataDir::on(&setup.backend, config), &*setup.keys, &setup.clock)?;
+        let (consortium, manifest) = (credentials.membership.snapshot().consortium(), credentials.data_dir.manifest()?);
+        let store = store::open(config, &setup.backend, &*setup.keys, consortium, &manifest)?;
+        Ok(Self::build(config, setup, credentials, &manifest, store, NetworkHandle::stopped())?.0)
+    }
+
+    /// Connects the services with each other. Nothing runs yet.
+    fn build(
+        config: &HubConfig,
+        setup: Setup,
+        credentials: Credentials,
+        manifest: &Canonical<LogManifest>,
+        store: Arc<Store>,
+        peers: NetworkHandle,
+    ) -> Result<(Self, Channels), StartError> {
+        let Setup { backend, keys, clock, formats, detectors, checks, drafts } = setup;
+        let id = LogManifest::log_id(manifest);
         let Credentials { me, data_dir, membership, .. } = credentials;
         let detectors = Detectors { pseudonyms: Some(data_dir.pseudonym_key(&*keys)?), ..detectors };
 
@@ -150,10 +249,9 @@ impl Services {
             data_dir,
             outbox: Notify::new(),
         });
-        let peers = network.handle.clone();
         let first_contact = FirstContact::new(membership, peers.clone());
         let policy = Arc::new(Policy::open(log.clone())?);
-        let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
+        let catalog = Arc::new(Catalog::new(me, store, formats));
         let terms = ReviewTerms { due_s: config.review.due, units_max: config.review.units_max };
         let review = Arc::new(ReviewQueue::new(log.clone(), terms, drafts));
         let publisher = Publisher::new(
@@ -166,7 +264,7 @@ impl Services {
             checks,
         );
         let publisher = Arc::new(Publisher { retention_classes: config.publish.retention.clone(), ..publisher });
-        let ledger = Arc::new(Ledger::open(&config.fence_dir())?);
+        let ledger = Arc::new(Ledger::open(backend.fence(config))?);
         let recalls = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
         let subjects = Arc::new(Subjects::new(publisher.clone(), recalls.clone(), ledger));
         let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));
@@ -182,60 +280,10 @@ impl Services {
             recalls.clone(),
             notes,
         ));
-        let lifecycle = Arc::new(Lifecycle::new(log.clone(), keys, peers.clone(), publisher.clone(), sync.clone()));
-
-        log.state.begin(log.now());
-        erasures::apply(&log)?;
-        subjects.apply_ledger();
-        ingest::resume_deferred(&ingest)?;
-        DataKeys::after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
-        server.attach(sync.clone());
-        writer::start(&lifecycle, &manifest)?;
-
-        let (noteworthy, changes) = mpsc::channel(1);
+        let lifecycle = Arc::new(Lifecycle::new(log.clone(), keys, peers, publisher.clone(), sync.clone()));
         let (status, replication) = watch::channel(ReplicationStatus::default());
-        let replicating = Replication::resume(sync.clone(), noteworthy, status)?;
-        let sign_us = Arc::new(AtomicU64::new(0));
-        let (keys_checked, key_check) = oneshot::channel();
-        let mut tasks = Supervisor::default();
-        tasks.adopt("network", network.task);
-        tasks.essential("replication", replicating.run(network.events, seen_notes));
-        tasks.essential("announcements", announce::run(sync.clone(), writer_events, sign_us.clone()));
-        tasks.essential("heartbeat", HeartbeatWriter::resume(sync.clone()).run(changes));
-        tasks.essential("data key check", unreadable::watch(store, config.erase_dir(), keys_checked));
-        let (relay_bytes, issuer) = (config.storage.relay_bytes, config.certificate.desk.clone());
-        tasks.restarting("housekeeping", on(&log, move |log| housekeeping(log, relay_bytes)));
-        tasks.restarting("policy", on(&policy, move |policy| policy::run(policy, peers.clone())));
-        tasks.restarting("holds", on(&publisher, hold::run));
-        tasks.restarting("withdrawals", on(&sync, withdrawals::follow));
-        tasks.restarting("receipts", on(&sync, withdrawals::collect_receipts));
-        tasks.restarting("destruction", on(&recalls, withdrawal::destroy_when_due));
-        tasks.restarting("clean-up", on(&publisher, cleanup::run));
-        tasks
-            .restarting("retention", on(&Arc::new(Retention::new(publisher.clone(), recalls.clone())), Retention::run));
-        tasks.restarting("erasures", on(&subjects, Subjects::enforce));
-        tasks.restarting("stricter versions", on(&recalls, withdrawal::withdraw_too_wide));
-        tasks.restarting("embargoes", on(&publisher, embargo::run));
-        tasks.restarting("sightings", on(&sightings, sightings::run));
-        tasks.restarting("start-up check", on(&sync, gate::watch));
-        tasks.restarting("direct deliveries", on(&sync, deliver::run));
-        tasks.restarting("contacts", on(&sync, contacts::run));
-        tasks.restarting("own envelopes", on(&lifecycle, own_envelopes::run));
-        tasks.restarting("republishing", on(&lifecycle, republish::run));
-        tasks.restarting("repair", on(&lifecycle, repair::run));
-        tasks.restarting("key renewal", on(&lifecycle, renewal::run));
-        tasks.restarting(
-            "certificate",
-            on(&lifecycle, move |service| renewal::certificate::run(service, issuer.clone())),
-        );
-        tasks.job("search index", on(&catalog, Catalog::index_remaining));
-        tasks.job("earlier refusals", on(&ingest, ingest::revisit_refusals));
-        tasks.job("log recovery", on(&lifecycle, pull::run));
-        tasks.job("leaving", on(&lifecycle, leaving::run));
-        // The first response should already know what is unreadable.
-        let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
-        catch_up::before_serving(&sync, Duration::from_secs(config.withdrawal.start_wait)).await;
-        Ok(Self {
+        let services = Self {
+            backend,
             log,
             policy,
             catalog,
@@ -248,9 +296,10 @@ impl Services {
             sync,
             lifecycle,
             replication,
-            sign_us,
-            tasks,
-        })
+            sign_us: Arc::default(),
+            tasks: Supervisor::default(),
+        };
+        Ok((services, Channels { writer_events, seen_notes, status }))
     }
 
     /// Stops every task and waits until the database is closed, so that another node can open it. What is durable stays;
@@ -278,9 +327,9 @@ fn on<S, F, T: Fn(Arc<S>) -> F>(service: &Arc<S>, task: T) -> impl Fn() -> F + u
 }
 
 /// Learns from peers which log this hub writes now, before anything of it is opened.
-pub async fn find_log(config: &HubConfig, keys: Arc<dyn KeyStore>) -> Result<(), StartError> {
+pub async fn find_log(config: &HubConfig, backend: &Backend, keys: Arc<dyn KeyStore>) -> Result<(), StartError> {
     let clock = system_clock();
-    let credentials = Credentials::read(config, &*keys, &clock)?;
+    let credentials = Credentials::read(DataDir::on(backend, config), &*keys, &clock)?;
     // Peers that ask are told that this hub is busy.
     let network = credentials.connect(config, &keys, &clock, Arc::new(StoreServer::default()))?;
     let found = current_log::find(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;
@@ -291,31 +340,13 @@ pub async fn find_log(config: &HubConfig, keys: Arc<dyn KeyStore>) -> Result<(),
 }
 
 /// Rewraps under the new token what the former one wrapped. Signing keys change through the roster.
-fn take_over_wrapping(config: &HubConfig, keys: &dyn KeyStore) -> Result<(), StartError> {
+fn take_over_wrapping(data_dir: &DataDir, keys: &dyn KeyStore) -> Result<(), StartError> {
     let wrapping = wrapping_key()?;
     match keys.generate_wrapping(&wrapping) {
         Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
         Err(error) => return Err(error.into()),
     }
-    DataDir::new(config).rewrap(keys)?;
-    Ok(DataKeys::rewrap(&config.erase_dir(), keys, &wrapping)?)
-}
-
-fn open_store(
-    config: &HubConfig,
-    keys: &dyn KeyStore,
-    membership: &Membership,
-    manifest: &cresset_protocol::codec::Canonical<LogManifest>,
-) -> Result<Arc<Store>, StartError> {
-    let store = Store::create(&config.database_dir(), &StoreOptions::default())?;
-    let snapshot = membership.snapshot();
-    let log = LogManifest::log_id(manifest);
-    store.bind(&StoreIdentity { consortium: snapshot.consortium(), hub: manifest.value().hub, log })?;
-    store.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;
-    store.attach_data_keys(DataKeys::open(&config.erase_dir(), keys, &wrapping_key()?)?);
-    let baseline = PolicyBundle::baseline();
-    store.put_policy(&baseline.digest(), &baseline.to_bytes())?;
-    Ok(Arc::new(store))
+    Ok(data_dir.rewrap(keys)?)
 }
 
 async fn housekeeping(local: Arc<LocalLog>, relay_bytes: u64) {

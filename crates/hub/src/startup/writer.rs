@@ -48,7 +48,7 @@ pub(super) fn prepare(
     let writer_config = LogWriterConfig {
         log,
         origin,
-        keys: log_keys::held(&*keys, listed)?,
+        keys: if store.is_read_only() { Vec::new() } else { log_keys::held(&*keys, listed)? },
         active_hubs: snapshot.active().len(),
         pace: Pace {
             sign_wait_ms: config.log.sign_wait_s.saturating_mul(1_000),
@@ -69,7 +69,7 @@ pub(super) fn prepare(
 pub(super) fn start(lifecycle: &Lifecycle, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     if lifecycle.store.head(&lifecycle.log.id)?.is_some() {
         lifecycle.log.data_dir.mark_log_begun(&lifecycle.log.origin)?;
-    } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin) {
+    } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
         // The database may predate this generation: what the previous one queued is published again, not signed here.
         if let Some(before) =
             manifest.value().prologue.as_ref().filter(|_| !matches!(pull::is_wanted(lifecycle), Ok(true)))

@@ -2,22 +2,17 @@
 //!
 //! Written by enrolment, read at start. Every write is atomic and synced; secrets are wrapped by the token first.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
-
-use cresset_crypto::at_rest::{AtRestError, DataKey};
-use cresset_crypto::{EncryptionKeyPair, HpkeError};
+use cresset_crypto::EncryptionKeyPair;
+use cresset_crypto::at_rest::DataKey;
 use cresset_policy::detectors::PseudonymKey;
-use cresset_protocol::codec::{Canonical, CodecError};
+use cresset_protocol::codec::Canonical;
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ConsortiumId, KeyPeriod, LogId, UnixSeconds};
 use cresset_protocol::limits::{GROUPS_MAX, HUBS_MAX, OFFICERS_MAX, REASON_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::log::bundle;
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_protocol::membership::chain::{ChainError, RosterChain, RosterFile};
+use cresset_protocol::membership::chain::{RosterChain, RosterFile};
 use cresset_protocol::membership::group::PLAINTEXT_BYTES;
 use cresset_protocol::membership::roster::GroupDocument;
 use cresset_protocol::membership::suspension::SignedSuspension;
@@ -25,9 +20,12 @@ use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_protocol::signing::SignatureVerifier;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 use minicbor::{Decode, Encode};
-use thiserror::Error;
 
 use crate::config::HubConfig;
+use crate::state::backend::Backend;
+pub use crate::state::error::DataDirError;
+use crate::state::folder::Folder;
+pub use crate::state::folder::{create_private, read, write};
 use crate::state::orders::{LeavingOrder, Restrictions};
 use crate::state::past_suspensions;
 use crate::state::software_keys::SoftwareKeys;
@@ -47,12 +45,21 @@ pub const LEGAL_HOLDS_MAX: usize = 10_000;
 const LEAVING_BYTES_MAX: usize = (LEGAL_HOLDS_MAX + 1) * (REASON_BYTES_MAX + 64);
 /// File name prefix of manifests that wait for the officers; the log id follows.
 const NEXT_MANIFEST: &str = "next-manifest-";
+/// File of the log's manifest, in the folder of the keys. No hub starts without it.
+pub const MANIFEST: &str = "manifest.cbor";
+const FIRST_CONTACT: &str = "unconfirmed";
+const SUSPENSIONS: &str = "suspensions.cbor";
+const PAST_SUSPENSIONS: &str = "past-suspensions.cbor";
+const BRAKE: &str = "brake.cbor";
+const LEAVING: &str = "leaving.cbor";
+const PSEUDONYMS: &str = "pseudonyms.wrapped";
+const GROUPS: &str = "groups.wrapped";
 
 /// The small files of the data directory.
 #[derive(Clone, Debug)]
 pub struct DataDir {
-    roster: PathBuf,
-    keys: PathBuf,
+    roster: Folder,
+    keys: Folder,
     software_keys: SoftwareKeys,
 }
 
@@ -66,9 +73,14 @@ pub struct Certificates {
 }
 
 impl DataDir {
-    /// The data directory of a configured hub.
+    /// The files on this disk.
     pub fn new(config: &HubConfig) -> Self {
-        Self { roster: config.roster_dir(), keys: config.keys_dir(), software_keys: SoftwareKeys::new(config) }
+        Self::on(&Backend::Embedded, config)
+    }
+
+    /// The files where a back end keeps them.
+    pub fn on(backend: &Backend, config: &HubConfig) -> Self {
+        Self { roster: backend.roster(config), keys: backend.keys(config), software_keys: SoftwareKeys::new(config) }
     }
 
     /// Where the wrapped ML-DSA keys of a token without ML-DSA are.
@@ -78,13 +90,13 @@ impl DataDir {
 
     /// Creates the folders, readable by the hub's user only.
     pub fn create(&self) -> Result<(), DataDirError> {
-        [&self.roster, &self.keys].into_iter().try_for_each(|directory| create_private(directory))
+        [&self.roster, &self.keys].into_iter().try_for_each(|folder| create_private(folder.directory()))
     }
 
     /// The consortium that this hub belongs to, as told out of band.
     pub fn consortium(&self) -> Result<ConsortiumId, DataDirError> {
-        let path = self.roster.join("consortium");
-        let text = read(&path, 256)?;
+        let path = self.roster.path("consortium");
+        let text = self.roster.read("consortium", 256)?;
         let text = String::from_utf8_lossy(&text);
         ConsortiumId::from_hex(text.trim()).map_err(|_| DataDirError::Damaged { path, what: "a consortium id" })
     }
@@ -94,49 +106,41 @@ impl DataDir {
         match self.consortium() {
             Ok(known) if known != *id => Err(DataDirError::OtherConsortium(known)),
             Ok(_) => Ok(()),
-            Err(DataDirError::Missing { .. }) => write(&self.roster.join("consortium"), format!("{id}\n").as_bytes()),
+            Err(DataDirError::Missing { .. }) => self.roster.write("consortium", format!("{id}\n").as_bytes()),
             Err(error) => Err(error),
         }
     }
 
     /// The roster chain, verified from the consortium id on.
     pub fn chain(&self, now: UnixSeconds, verifier: &dyn SignatureVerifier) -> Result<RosterChain, DataDirError> {
-        let path = self.roster.join("chain.cbor");
-        let file = RosterFile::from_bytes(&read(&path, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?)?;
+        let file =
+            RosterFile::from_bytes(&self.roster.read("chain.cbor", cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?)?;
         Ok(RosterChain::verify_file(&self.consortium()?, &file, now, verifier)?)
     }
 
     /// Replaces the roster chain.
     pub(crate) fn set_chain(&self, chain: &RosterChain) -> Result<(), DataDirError> {
-        write(&self.roster.join("chain.cbor"), &chain.to_file().to_bytes())
+        self.roster.write("chain.cbor", &chain.to_file().to_bytes())
     }
 
     /// Whether the roster from the welcome bundle is still unconfirmed.
-    pub(crate) fn awaits_first_contact(&self) -> bool {
-        self.first_contact_path().exists()
+    pub(crate) fn awaits_first_contact(&self) -> Result<bool, DataDirError> {
+        self.roster.has(FIRST_CONTACT)
     }
 
     /// Marks the first roster as unconfirmed.
     pub(crate) fn begin_first_contact(&self) -> Result<(), DataDirError> {
-        write(&self.first_contact_path(), b"")
+        self.roster.write(FIRST_CONTACT, b"")
     }
 
     /// Marks it as confirmed.
     pub(crate) fn end_first_contact(&self) -> Result<(), DataDirError> {
-        let path = self.first_contact_path();
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            done => done.map_err(at(&path)),
-        }
-    }
-
-    fn first_contact_path(&self) -> PathBuf {
-        self.roster.join("unconfirmed")
+        self.roster.remove(FIRST_CONTACT)
     }
 
     /// Officers' suspensions that were accepted, not yet verified again.
     pub fn suspensions(&self) -> Result<Vec<SignedSuspension>, DataDirError> {
-        match read(&self.suspensions_path(), SUSPENSIONS_BYTES_MAX) {
+        match self.roster.read(SUSPENSIONS, SUSPENSIONS_BYTES_MAX) {
             Ok(bytes) => Ok(cresset_protocol::codec::decode(&bytes, SUSPENSIONS_BYTES_MAX)?),
             Err(DataDirError::Missing { .. }) => Ok(Vec::new()),
             Err(error) => Err(error),
@@ -145,12 +149,12 @@ impl DataDir {
 
     /// Replaces the suspensions.
     pub(crate) fn set_suspensions(&self, suspensions: &Vec<SignedSuspension>) -> Result<(), DataDirError> {
-        write(&self.suspensions_path(), &cresset_protocol::codec::encode(suspensions))
+        self.roster.write(SUSPENSIONS, &cresset_protocol::codec::encode(suspensions))
     }
 
     /// Every suspension that this hub acted on, as auditors get it; empty if there was none.
     pub fn past_suspensions(&self) -> Result<Vec<u8>, DataDirError> {
-        match read(&self.past_suspensions_path(), bundle::SUSPENSIONS_BYTES_MAX) {
+        match self.roster.read(PAST_SUSPENSIONS, bundle::SUSPENSIONS_BYTES_MAX) {
             Err(DataDirError::Missing { .. }) => Ok(Vec::new()),
             read => read,
         }
@@ -166,16 +170,12 @@ impl DataDir {
         past_suspensions::add(&mut all, new);
         let bytes = cresset_protocol::codec::encode(&all);
         // Even stolen officer keys would take years to fill this; when it is full, the oldest are kept.
-        if bytes.len() > bundle::SUSPENSIONS_BYTES_MAX { Ok(()) } else { write(&self.past_suspensions_path(), &bytes) }
-    }
-
-    fn past_suspensions_path(&self) -> PathBuf {
-        self.roster.join("past-suspensions.cbor")
+        if bytes.len() > bundle::SUSPENSIONS_BYTES_MAX { Ok(()) } else { self.roster.write(PAST_SUSPENSIONS, &bytes) }
     }
 
     /// The operators' blocks and emergency stop.
     pub fn brake(&self) -> Result<Restrictions, DataDirError> {
-        match read(&self.brake_path(), BRAKE_BYTES_MAX) {
+        match self.roster.read(BRAKE, BRAKE_BYTES_MAX) {
             Ok(bytes) => Ok(cresset_protocol::codec::decode(&bytes, BRAKE_BYTES_MAX)?),
             Err(DataDirError::Missing { .. }) => Ok(Restrictions::default()),
             Err(error) => Err(error),
@@ -184,12 +184,12 @@ impl DataDir {
 
     /// Replaces them.
     pub(crate) fn set_brake(&self, brake: &Restrictions) -> Result<(), DataDirError> {
-        write(&self.brake_path(), &cresset_protocol::codec::encode(brake))
+        self.roster.write(BRAKE, &cresset_protocol::codec::encode(brake))
     }
 
     /// The order to leave the consortium, if there is one.
     pub fn leaving(&self) -> Result<Option<LeavingOrder>, DataDirError> {
-        match read(&self.leaving_path(), LEAVING_BYTES_MAX) {
+        match self.roster.read(LEAVING, LEAVING_BYTES_MAX) {
             Ok(bytes) => Ok(Some(cresset_protocol::codec::decode(&bytes, LEAVING_BYTES_MAX)?)),
             Err(DataDirError::Missing { .. }) => Ok(None),
             Err(error) => Err(error),
@@ -198,25 +198,13 @@ impl DataDir {
 
     /// Stores the order to leave the consortium.
     pub fn set_leaving(&self, order: &LeavingOrder) -> Result<(), DataDirError> {
-        write(&self.leaving_path(), &cresset_protocol::codec::encode(order))
-    }
-
-    fn leaving_path(&self) -> PathBuf {
-        self.roster.join("leaving.cbor")
-    }
-
-    fn suspensions_path(&self) -> PathBuf {
-        self.roster.join("suspensions.cbor")
-    }
-
-    fn brake_path(&self) -> PathBuf {
-        self.roster.join("brake.cbor")
+        self.roster.write(LEAVING, &cresset_protocol::codec::encode(order))
     }
 
     /// This hub's certificates.
     pub fn certificates(&self) -> Result<Certificates, DataDirError> {
-        let path = self.roster.join("certificates.cbor");
-        let bytes = read(&path, CERTIFICATES_BYTES_MAX)?;
+        let path = self.roster.path("certificates.cbor");
+        let bytes = self.roster.read("certificates.cbor", CERTIFICATES_BYTES_MAX)?;
         let mut chain: Vec<Vec<u8>> =
             cresset_protocol::codec::decode::<Vec<CertificateDer>>(&bytes, CERTIFICATES_BYTES_MAX)?
                 .into_iter()
@@ -229,33 +217,32 @@ impl DataDir {
 
     /// Stores the certificates of a welcome bundle: leaf, issuing CA, root.
     pub(crate) fn set_certificates(&self, certificates: &[CertificateDer]) -> Result<(), DataDirError> {
-        write(&self.roster.join("certificates.cbor"), &cresset_protocol::codec::encode(&certificates.to_vec()))
+        self.roster.write("certificates.cbor", &cresset_protocol::codec::encode(&certificates.to_vec()))
     }
 
     /// What the issuing CA has revoked.
     pub(crate) fn revocations(&self, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
-        read(&self.roster.join("revocations.cbor"), bytes_max)
+        self.roster.read("revocations.cbor", bytes_max)
     }
 
     /// Replaces it.
     pub(crate) fn set_revocations(&self, bytes: &[u8]) -> Result<(), DataDirError> {
-        write(&self.roster.join("revocations.cbor"), bytes)
+        self.roster.write("revocations.cbor", bytes)
     }
 
     /// The manifest of the log that this hub writes.
     pub fn manifest(&self) -> Result<Canonical<LogManifest>, DataDirError> {
-        let path = self.keys.join("manifest.cbor");
-        Ok(LogManifest::decode(&read(&path, cresset_protocol::limits::LOG_MANIFEST_BYTES_MAX)?)?)
+        Ok(LogManifest::decode(&self.keys.read(MANIFEST, cresset_protocol::limits::LOG_MANIFEST_BYTES_MAX)?)?)
     }
 
     /// Stores the manifest, which changes only with the log's generation.
     pub fn set_manifest(&self, manifest: &Canonical<LogManifest>) -> Result<(), DataDirError> {
-        write(&self.keys.join("manifest.cbor"), manifest.bytes())
+        self.keys.write(MANIFEST, manifest.bytes())
     }
 
     /// The manifest of a next generation that this hub asked for, by its log's id.
     pub(crate) fn next_manifest(&self, log: &LogId) -> Result<Option<Canonical<LogManifest>>, DataDirError> {
-        match read(&self.next_manifest_path(log), cresset_protocol::limits::LOG_MANIFEST_BYTES_MAX) {
+        match self.keys.read(&next_manifest_name(log), cresset_protocol::limits::LOG_MANIFEST_BYTES_MAX) {
             Ok(bytes) => Ok(Some(LogManifest::decode(&bytes)?)),
             Err(DataDirError::Missing { .. }) => Ok(None),
             Err(error) => Err(error),
@@ -264,28 +251,18 @@ impl DataDir {
 
     /// Stores the manifest of a next generation beside earlier requests, since the officers may list any of them.
     pub(crate) fn add_next_manifest(&self, manifest: &Canonical<LogManifest>) -> Result<(), DataDirError> {
-        write(&self.next_manifest_path(&LogManifest::log_id(manifest)), manifest.bytes())
+        self.keys.write(&next_manifest_name(&LogManifest::log_id(manifest)), manifest.bytes())
     }
 
     /// Whether a next generation was asked for that the officers have not listed.
     pub(crate) fn awaits_next_generation(&self) -> Result<bool, DataDirError> {
-        Ok(!self.next_manifest_paths()?.is_empty())
+        Ok(!self.next_manifest_names()?.is_empty())
     }
 
-    fn next_manifest_paths(&self) -> Result<Vec<PathBuf>, DataDirError> {
-        let mut paths = Vec::new();
-        for entry in fs::read_dir(&self.keys).map_err(at(&self.keys))? {
-            let path = entry.map_err(at(&self.keys))?.path();
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            if name.starts_with(NEXT_MANIFEST) && name.ends_with(".cbor") {
-                paths.push(path);
-            }
-        }
-        Ok(paths)
-    }
-
-    fn next_manifest_path(&self, log: &LogId) -> PathBuf {
-        self.keys.join(format!("{NEXT_MANIFEST}{log}.cbor"))
+    fn next_manifest_names(&self) -> Result<Vec<String>, DataDirError> {
+        let mut names = self.keys.names()?;
+        names.retain(|name| name.starts_with(NEXT_MANIFEST) && name.ends_with(".cbor"));
+        Ok(names)
     }
 
     /// Switches to the next generation. The previous manifest is kept under its generation number.
@@ -293,27 +270,23 @@ impl DataDir {
         let before = self.manifest()?;
         if before.bytes() != next.bytes() {
             let generation = before.value().origin.generation();
-            write(&self.keys.join(format!("manifest-{generation}.cbor")), before.bytes())?;
+            self.keys.write(&format!("manifest-{generation}.cbor"), before.bytes())?;
             self.set_manifest(next)?;
         }
         // The others can no longer be listed. Delete the adopted one last, so that a crash repeats these steps.
-        let adopted = self.next_manifest_path(&LogManifest::log_id(next));
-        let others = self.next_manifest_paths()?.into_iter().filter(|path| *path != adopted);
-        others.chain([adopted.clone()]).try_for_each(|path| fs::remove_file(&path).map_err(at(&path)))
+        let adopted = next_manifest_name(&LogManifest::log_id(next));
+        let others = self.next_manifest_names()?.into_iter().filter(|name| *name != adopted);
+        others.chain([adopted.clone()]).try_for_each(|name| self.keys.remove(&name))
     }
 
     /// Whether this generation was ever signed. If so, an empty database has lost it.
-    pub(crate) fn log_has_begun(&self, origin: &Origin) -> bool {
-        self.begun_path(origin).exists()
+    pub(crate) fn log_has_begun(&self, origin: &Origin) -> Result<bool, DataDirError> {
+        self.keys.has(&begun_name(origin))
     }
 
     /// Notes that a generation has its first signature.
     pub fn mark_log_begun(&self, origin: &Origin) -> Result<(), DataDirError> {
-        if self.log_has_begun(origin) { Ok(()) } else { write(&self.begun_path(origin), b"") }
-    }
-
-    fn begun_path(&self, origin: &Origin) -> PathBuf {
-        self.keys.join(format!("log-{}-begun", origin.generation()))
+        if self.log_has_begun(origin)? { Ok(()) } else { self.keys.write(&begun_name(origin), b"") }
     }
 
     /// Wraps an encryption key under the token's wrapping key and keeps it.
@@ -325,7 +298,7 @@ impl DataDir {
         pair: &EncryptionKeyPair,
     ) -> Result<(), DataDirError> {
         let wrapped = keys.wrap(wrapping, &wrap_context(period), &*pair.to_secret_bytes())?;
-        write(&self.encryption_key_path(period), &wrapped)
+        self.keys.write(&encryption_key_name(period), &wrapped)
     }
 
     /// Unwraps all encryption keys that are kept, ascending by period.
@@ -335,15 +308,14 @@ impl DataDir {
         wrapping: &KeyName,
     ) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, DataDirError> {
         let mut out = Vec::new();
-        for entry in fs::read_dir(&self.keys).map_err(at(&self.keys))? {
-            let path = entry.map_err(at(&self.keys))?.path();
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        for name in self.keys.names()? {
             let Some(number) = name.strip_prefix("encryption-").and_then(|rest| rest.strip_suffix(".wrapped")) else {
                 continue;
             };
             let period = number.parse().map(KeyPeriod);
-            let period = period.map_err(|_| DataDirError::Damaged { path: path.clone(), what: "a key period" })?;
-            let secret = keys.unwrap(wrapping, &wrap_context(period), &read(&path, WRAPPED_BYTES_MAX)?)?;
+            let period =
+                period.map_err(|_| DataDirError::Damaged { path: self.keys.path(&name), what: "a key period" })?;
+            let secret = keys.unwrap(wrapping, &wrap_context(period), &self.keys.read(&name, WRAPPED_BYTES_MAX)?)?;
             out.push((period, EncryptionKeyPair::from_secret_bytes(&secret)?));
         }
         out.sort_by_key(|(period, _)| *period);
@@ -367,19 +339,12 @@ impl DataDir {
 
     /// Destroys the key of a period. Copies in backups stay until those are deleted.
     pub(crate) fn remove_encryption_key(&self, period: KeyPeriod) -> Result<(), DataDirError> {
-        self.remove_from_keys(&self.encryption_key_path(period))
+        self.keys.remove(&encryption_key_name(period))
     }
 
     /// Destroys the group documents that are kept.
     pub(crate) fn remove_group_documents(&self) -> Result<(), DataDirError> {
-        self.remove_from_keys(&self.groups_path())
-    }
-
-    fn remove_from_keys(&self, path: &Path) -> Result<(), DataDirError> {
-        match fs::remove_file(path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(at(path)(error)),
-            _ => File::open(&self.keys).and_then(|folder| folder.sync_all()).map_err(at(&self.keys)),
-        }
+        self.keys.remove(GROUPS)
     }
 
     /// The key for pseudonyms, generated on first use. If it is lost, pseudonyms change.
@@ -396,7 +361,7 @@ impl DataDir {
     }
 
     fn kept_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<Option<DataKey>, DataDirError> {
-        match read(&self.pseudonyms_path(), WRAPPED_BYTES_MAX) {
+        match self.keys.read(PSEUDONYMS, WRAPPED_BYTES_MAX) {
             Ok(wrapped) => {
                 let secret = keys.unwrap(&wrapping_key()?, &pseudonyms_context(), &wrapped)?;
                 Ok(Some(DataKey::from_secret_bytes(&secret)?))
@@ -407,13 +372,13 @@ impl DataDir {
     }
 
     fn keep_pseudonym_key(&self, keys: &dyn KeyStore, key: &DataKey) -> Result<(), DataDirError> {
-        write(&self.pseudonyms_path(), &keys.wrap(&wrapping_key()?, &pseudonyms_context(), key.secret_bytes())?)
+        self.keys.write(PSEUDONYMS, &keys.wrap(&wrapping_key()?, &pseudonyms_context(), key.secret_bytes())?)
     }
 
     /// Group documents that were opened with keys which are destroyed by now.
     pub(crate) fn group_documents(&self, keys: &dyn KeyStore) -> Result<Vec<GroupDocument>, DataDirError> {
-        let path = self.groups_path();
-        let stored: KeptGroups = match read(&path, GROUPS_BYTES_MAX) {
+        let path = self.keys.path(GROUPS);
+        let stored: KeptGroups = match self.keys.read(GROUPS, GROUPS_BYTES_MAX) {
             Ok(bytes) => cresset_protocol::codec::decode(&bytes, GROUPS_BYTES_MAX)?,
             Err(DataDirError::Missing { .. }) => return Ok(Vec::new()),
             Err(error) => return Err(error),
@@ -436,19 +401,7 @@ impl DataDir {
             key: keys.wrap(&wrapping_key()?, &groups_context(), key.secret_bytes())?,
             documents: key.encrypt(&groups_context(), &cresset_protocol::codec::encode(&documents.to_vec()))?,
         };
-        write(&self.groups_path(), &cresset_protocol::codec::encode(&stored))
-    }
-
-    fn pseudonyms_path(&self) -> PathBuf {
-        self.keys.join("pseudonyms.wrapped")
-    }
-
-    fn groups_path(&self) -> PathBuf {
-        self.keys.join("groups.wrapped")
-    }
-
-    fn encryption_key_path(&self, period: KeyPeriod) -> PathBuf {
-        self.keys.join(format!("encryption-{period}.wrapped"))
+        self.keys.write(GROUPS, &cresset_protocol::codec::encode(&stored))
     }
 }
 
@@ -469,6 +422,18 @@ pub fn wrapping_key() -> Result<KeyName, KeyStoreError> {
     KeyName::new("wrap")
 }
 
+fn next_manifest_name(log: &LogId) -> String {
+    format!("{NEXT_MANIFEST}{log}.cbor")
+}
+
+fn begun_name(origin: &Origin) -> String {
+    format!("log-{}-begun", origin.generation())
+}
+
+fn encryption_key_name(period: KeyPeriod) -> String {
+    format!("encryption-{period}.wrapped")
+}
+
 fn pseudonyms_context() -> Vec<u8> {
     domain::KEY_WRAP.message(&[b"pseudonyms"])
 }
@@ -479,88 +444,4 @@ fn groups_context() -> Vec<u8> {
 
 fn wrap_context(period: KeyPeriod) -> Vec<u8> {
     domain::KEY_WRAP.message(&[b"hub encryption ", &period.0.to_be_bytes()])
-}
-
-/// Reads a small file, no further than its limit.
-pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
-    let file = match File::open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return Err(DataDirError::Missing { path: path.to_owned() });
-        }
-        Err(error) => return Err(at(path)(error)),
-    };
-    let mut bytes = Vec::new();
-    std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes).map_err(at(path))?;
-    if bytes.len() > bytes_max {
-        return Err(DataDirError::Damaged { path: path.to_owned(), what: "of a sane size" });
-    }
-    Ok(bytes)
-}
-
-/// Creates a folder, readable by the hub's user only, if it is missing.
-pub fn create_private(directory: &Path) -> Result<(), DataDirError> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(at(directory))
-}
-
-/// Replaces a file atomically and durably: a crash leaves the old content or the new.
-pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
-    let beside = path.with_extension("new");
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&beside).map_err(at(&beside))?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(&beside))?;
-    fs::rename(&beside, path).map_err(at(path))?;
-    let folder = path.parent().unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
-}
-
-fn at(path: &Path) -> impl Fn(std::io::Error) -> DataDirError + use<> {
-    let path = path.to_owned();
-    move |source| DataDirError::Io { path: path.clone(), source }
-}
-
-/// Why the hub's files cannot be used.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum DataDirError {
-    /// A file that enrolment writes is not there.
-    #[error("`{}` is missing\nhint: enrol this hub first (cresset enrol request, cresset enrol finish)", path.display())]
-    Missing {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A file is damaged.
-    #[error("`{}` does not hold {what}", path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// What it should hold.
-        what: &'static str,
-    },
-    /// The hub belongs to another consortium.
-    #[error("this data directory belongs to consortium `{0}`")]
-    OtherConsortium(ConsortiumId),
-    /// The disk refused.
-    #[error("cannot use `{}`", path.display())]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// A file is not in canonical form.
-    #[error(transparent)]
-    Codec(#[from] CodecError),
-    /// The roster chain does not verify.
-    #[error(transparent)]
-    Chain(#[from] ChainError),
-    /// The token refused.
-    #[error(transparent)]
-    KeyStore(#[from] KeyStoreError),
-    /// A wrapped key is not an encryption key.
-    #[error(transparent)]
-    Hpke(#[from] HpkeError),
-    /// Something cannot be encrypted for the disk.
-    #[error(transparent)]
-    AtRest(#[from] AtRestError),
 }

@@ -1,7 +1,11 @@
 //! What a hub keeps outside its database: the small files of the data directory, and the clock.
 
+pub mod backend;
 pub mod clock;
 pub mod data_dir;
+mod error;
+pub mod folder;
 pub mod orders;
 mod past_suspensions;
+pub mod shared_keys;
 pub mod software_keys;

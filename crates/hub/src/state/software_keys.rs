@@ -13,7 +13,8 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use crate::config::HubConfig;
-use crate::state::data_dir::{self, DataDirError};
+use crate::state::error::DataDirError;
+use crate::state::folder::{create_private, read, write};
 
 /// Names of the folders of `[keys]` and `[former_keys]` in backups and snapshots.
 const FOLDERS: [&str; 2] = ["software-keys", "former-software-keys"];
@@ -62,7 +63,7 @@ impl SoftwareKeys {
         let mut files = Vec::new();
         for (folder, directory) in self.folders() {
             for (name, path) in key_files(directory)? {
-                files.push((format!("{folder}/{name}"), data_dir::read(&path, KEY_FILE_BYTES_MAX)?.into()));
+                files.push((format!("{folder}/{name}"), read(&path, KEY_FILE_BYTES_MAX)?.into()));
             }
         }
         files.sort();
@@ -88,12 +89,10 @@ impl SoftwareKeys {
                 let path = directory.join(name);
                 match fs::read(&path) {
                     Ok(there) if there == content => continue,
-                    Ok(there) => {
-                        data_dir::write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &there)?
-                    }
-                    Err(_) => data_dir::create_private(directory)?,
+                    Ok(there) => write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &there)?,
+                    Err(_) => create_private(directory)?,
                 }
-                data_dir::write(&path, content)?;
+                write(&path, content)?;
                 File::open(&path).and_then(|file| file.set_modified(taken)).map_err(io_error(&path))?;
                 written += 1;
             }

@@ -4,7 +4,6 @@
 //! a file beside the fence, which is in no backup and goes back with none.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +14,8 @@ use parking_lot::Mutex;
 
 use super::Subjects;
 use crate::error::ServiceError;
-use crate::state::data_dir::{self, DataDirError};
+use crate::state::data_dir::DataDirError;
+use crate::state::folder::Folder;
 use crate::withdrawal::Destruction;
 
 const FILE: &str = "erased-objects.cbor";
@@ -28,31 +28,30 @@ const GATHER_PAUSE: Duration = Duration::from_millis(200);
 
 /// The file, and those of its versions that are not known to be destroyed.
 pub(crate) struct Ledger {
-    path: PathBuf,
+    folder: Folder,
     pending: Mutex<BTreeSet<ObjectRef>>,
 }
 
 impl Ledger {
     /// Reads the file in the fence's directory. A missing one is empty.
-    pub(crate) fn open(directory: &Path) -> Result<Self, DataDirError> {
-        let path = directory.join(FILE);
-        Ok(Self { pending: Mutex::new(read(&path)?), path })
+    pub(crate) fn open(folder: Folder) -> Result<Self, DataDirError> {
+        Ok(Self { pending: Mutex::new(read(&folder)?), folder })
     }
 
     pub(super) fn add(&self, objects: &[ObjectRef]) -> Result<(), DataDirError> {
         let mut pending = self.pending.lock();
-        let mut all = read(&self.path)?;
+        let mut all = read(&self.folder)?;
         all.extend(objects);
-        data_dir::write(&self.path, &codec::encode(&all))?;
+        self.folder.write(FILE, &codec::encode(&all))?;
         pending.extend(objects);
         Ok(())
     }
 }
 
-fn read(path: &Path) -> Result<BTreeSet<ObjectRef>, DataDirError> {
-    match data_dir::read(path, FILE_BYTES_MAX) {
+fn read(folder: &Folder) -> Result<BTreeSet<ObjectRef>, DataDirError> {
+    match folder.read(FILE, FILE_BYTES_MAX) {
         Ok(bytes) => codec::decode(&bytes, FILE_BYTES_MAX)
-            .map_err(|_| DataDirError::Damaged { path: path.to_owned(), what: "list of erased objects" }),
+            .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "list of erased objects" }),
         Err(DataDirError::Missing { .. }) => Ok(BTreeSet::new()),
         Err(error) => Err(error),
     }

@@ -38,6 +38,11 @@ impl ContributionQueue {
         Self { stored, index: parking_lot::Mutex::default() }
     }
 
+    /// Forgets the entries, after another process has changed them.
+    pub fn unload(&self) {
+        *self.index.lock() = None;
+    }
+
     /// The entry that an organisation has for an event.
     pub(crate) fn find(
         &self,

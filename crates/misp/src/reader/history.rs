@@ -242,7 +242,9 @@ impl EventReader<'_> {
         fetched.push(object.version);
         let kept = fetched.iter().skip(fetched.len().saturating_sub(FETCHED_MAX));
         let bytes: Vec<u8> = kept.flat_map(|version| version.0.to_be_bytes()).collect();
-        if let Err(error) = self.events.pulled.set(&fetched_key(&self.account.id, &object.uuid), &bytes) {
+        if let Err(error) = self.events.pulled.set(&fetched_key(&self.account.id, &object.uuid), &bytes)
+            && !self.events.pulled.is_read_only()
+        {
             // A full disk must not stop reads.
             tracing::warn!(%error, "cannot record a pull: tags that are removed from this version will stay on the server");
         }

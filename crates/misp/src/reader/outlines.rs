@@ -55,7 +55,9 @@ impl EventReader<'_> {
     pub(super) fn record_outline(&self, handle: &ObjectHandle, grant: &Grant, outline: impl FnOnce() -> Outline) {
         // A feed leaves out deleted elements.
         let copy = (handle.object.version.0, grant.digest() ^ u64::from(self.objects.surface() == Surface::Feed));
-        if let Err(error) = self.add_copy(&handle.object.uuid, copy, outline) {
+        if let Err(error) = self.add_copy(&handle.object.uuid, copy, outline)
+            && !self.events.outlines.stored.is_read_only()
+        {
             // A full disk must not stop reads.
             tracing::warn!(%error, "cannot record what a MISP server got: it may keep elements of a destroyed event");
         }

@@ -103,8 +103,14 @@ impl Timeline {
 
     /// Takes in everything that has changed.
     pub(super) fn catch_up(&self) -> Result<(), StoreError> {
-        while self.advance()? {}
-        Ok(())
+        loop {
+            match self.advance() {
+                Ok(true) => {}
+                // A gateway process then asks the writer. Without one, it lists what the writer has placed so far.
+                Err(_) if self.rows.is_read_only() => return Ok(()),
+                done => return done.map(drop),
+            }
+        }
     }
 
     /// Takes in one page of changes; `true` if there are more.

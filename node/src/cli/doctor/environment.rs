@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
+use cresset_hub::config::BackendKind;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::text::{span, time};
@@ -18,6 +19,7 @@ use crate::cli::output::bytes;
 use crate::cli::{CommandError, block_on};
 use crate::config::Config;
 use crate::control::disk::STORE_WORKS;
+use crate::control::http::STANDBY;
 use crate::control::status::{PeersAnswer, StatusAnswer};
 
 const DISK_WARN_BYTES: u64 = 10 << 30;
@@ -46,8 +48,13 @@ pub(super) fn daemon(answer: &Result<StatusAnswer, CommandError>) -> Finding {
         Err(CommandError::Client(ClientError::Unreachable { .. })) => {
             Finding::warn("daemon", "not running", "`systemctl start cresset`, or `cresset run` by hand")
         }
+        Err(error) if is_standby(answer) => Finding::ok("daemon", error.to_string()),
         Err(error) => Finding::fail("daemon", error.to_string(), "see its log"),
     }
+}
+
+pub(super) fn is_standby(answer: &Result<StatusAnswer, CommandError>) -> bool {
+    matches!(answer, Err(CommandError::Client(ClientError::Refused(refusal))) if refusal.code == STANDBY)
 }
 
 /// What the running node says of its store; nothing to add while it works.
@@ -66,7 +73,9 @@ pub(super) fn data_keys(config: &Config, status: Option<&StatusAnswer>) -> Optio
     };
     let kek = config.hub.erase_dir().join("kek");
     // Errors are no finding: this user may not be allowed into the data directory.
-    let is_lost = config.hub.database_dir().join("CURRENT").exists() && matches!(kek.try_exists(), Ok(false));
+    let is_embedded =
+        config.hub.storage.backend == BackendKind::Embedded && config.hub.database_dir().join("CURRENT").exists();
+    let is_lost = is_embedded && matches!(kek.try_exists(), Ok(false));
     match status.map(of_status).and_then(unreadable::summary) {
         Some(summary) => Some(Finding::fail(CHECK, summary, unreadable::REMEDY)),
         None if is_lost => Some(Finding::fail(

@@ -123,6 +123,7 @@ pub(crate) fn status(answer: &StatusAnswer) -> String {
     table.row(["groups", if groups.is_empty() { "none" } else { &groups }]);
     table.row(["log", &format!("{}: {} leaves, {} signed", answer.origin, answer.size, answer.signed_size)]);
     table.row(["signing", &answer.gate]);
+    answer.database.iter().for_each(|database| table.row(["database", database]));
     table.row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
     table.row([
         "post-quantum keys",

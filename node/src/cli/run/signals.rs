@@ -11,6 +11,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::cli::CommandError;
 use crate::config::Config;
+use crate::storage;
 
 /// The process's signal handlers.
 pub(super) struct Signals {
@@ -51,7 +52,7 @@ impl Signals {
 fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, CommandError> {
     let config = Config::load(file)?;
     let fixed = |Config { hub, .. }: &Config| {
-        (hub.data_dir.clone(), hub.fence_dir(), hub.keys.clone(), hub.former_keys.clone())
+        (hub.data_dir.clone(), hub.fence_dir(), hub.storage.backend, hub.keys.clone(), hub.former_keys.clone())
     };
     if fixed(&config) != fixed(current) {
         return Err(CommandError::NeedsRestart);
@@ -62,10 +63,16 @@ fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, Command
     if let Some(directory) = &config.national.taxonomies {
         directory.read_dir().map_err(|source| CommandError::file(directory, source))?;
     }
-    cresset_console::server::check(&config.console, &config.national_dir(), domain, system_clock()())?;
+    // A self-signed certificate in PostgreSQL is not a file that somebody could have broken.
+    let is_embedded = storage::selected(&config.hub)?.is_none();
+    if is_embedded || config.console.certificate.is_some() || config.console.is_plain() {
+        cresset_console::server::check(&config.console, &config.national_dir(), domain, system_clock()())?;
+    }
     // The running node holds the real address.
     let mut probe = config.national.clone();
     probe.listen = probe.listen.map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-    Listener::open(&probe, &config.national_dir(), domain, system_clock()())?;
+    if is_embedded || probe.certificate.is_some() {
+        Listener::open(&probe, &config.national_dir(), domain, system_clock()())?;
+    }
     Ok(config)
 }

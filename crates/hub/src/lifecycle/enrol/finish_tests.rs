@@ -157,14 +157,14 @@ fn a_request_and_its_welcome_make_a_member() {
     assert_eq!((roster.version().0, roster.active_hubs().count()), (1, 1));
     assert_eq!(scene.data_dir.certificates().unwrap().chain.len(), 2);
     // The roster came from nowhere but the bundle, until a majority of its hubs has named it. That holds for good.
-    assert!(scene.data_dir.awaits_first_contact());
+    assert!(scene.data_dir.awaits_first_contact().unwrap());
     scene.data_dir.end_first_contact().unwrap();
     // Again, as after a lost answer: nothing changes.
     assert_eq!(
         finish(&scene.data_dir, &scene.keys, &welcome, LATER, Occasion::Enrolment).unwrap().digest(),
         roster.digest()
     );
-    assert!(!scene.data_dir.awaits_first_contact());
+    assert!(!scene.data_dir.awaits_first_contact().unwrap());
 }
 
 #[test]

@@ -1,0 +1,84 @@
+//! The writer's side: where it listens, and what it accepts from gateway processes.
+
+use std::net::{Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::middleware::map_request_with_state;
+use axum_server::tls::TlsInfo;
+use cresset_provenance::StoreError;
+use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
+
+use crate::listener::Listener;
+use crate::storage::{KeyValues, Storage};
+
+const SECRET: HeaderName = HeaderName::from_static("cresset-gateway-secret");
+const CLIENT_ADDRESS: HeaderName = HeaderName::from_static("cresset-client-address");
+const CLIENT_CERTIFICATE: HeaderName = HeaderName::from_static("cresset-client-certificate");
+
+/// How one listener of the writer is reached.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Announcement {
+    /// `https://HOST:PORT`
+    pub(super) url: String,
+    /// The listener's certificate in DER, which is pinned.
+    pub(super) certificate: Vec<u8>,
+    secret: String,
+}
+
+/// Tells gateway processes that the listener `name` is at `host`, and makes it take their requests. It blocks. A listener without TLS is
+/// not announced.
+pub fn announce(storage: &Storage, name: &str, host: &str, listener: Listener) -> Result<Listener, StoreError> {
+    if listener.certificate().is_empty() {
+        return announcements(storage).apply([(name.to_owned(), None)]).map(|()| listener);
+    }
+    let mut secret = [0; 32];
+    aws_lc_rs::rand::fill(&mut secret).map_err(|_| StoreError::Inconsistent { what: "random source" })?;
+    let host = if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]") } else { host.to_owned() };
+    let announcement = Announcement {
+        url: format!("https://{host}:{}", listener.address().port()),
+        certificate: listener.certificate().to_vec(),
+        secret: BASE64.encode(&secret),
+    };
+    announcements(storage).set(name, &serde_json::to_vec(&announcement).unwrap_or_default())?;
+    Ok(listener.wrapping(|routes| routes.layer(map_request_with_state(Arc::new(announcement), restore_client))))
+}
+
+pub(super) fn announcements(storage: &Storage) -> KeyValues {
+    storage.key_values("writer/").encrypted()
+}
+
+impl Announcement {
+    /// Adds what the writer cannot see of the client, in place of whatever the client claims.
+    pub(super) fn describe_client(&self, request: &Request, headers: &mut HeaderMap) {
+        let address = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|address| address.0.to_string());
+        let certificate = request.extensions().get::<Arc<TlsInfo>>().and_then(|tls| tls.peer_certificates.first());
+        let certificate = certificate.map(|der| BASE64.encode(der));
+        for (name, text) in
+            [(SECRET, Some(self.secret.clone())), (CLIENT_ADDRESS, address), (CLIENT_CERTIFICATE, certificate)]
+        {
+            match text.and_then(|text| HeaderValue::try_from(text).ok()) {
+                Some(value) => headers.insert(name, value),
+                None => headers.remove(name),
+            };
+        }
+    }
+}
+
+async fn restore_client(State(announcement): State<Arc<Announcement>>, mut request: Request) -> Request {
+    let [secret, address, certificate] =
+        [SECRET, CLIENT_ADDRESS, CLIENT_CERTIFICATE].map(|name| request.headers_mut().remove(name));
+    if secret.is_none_or(|secret| verify_slices_are_equal(secret.as_bytes(), announcement.secret.as_bytes()).is_err()) {
+        return request;
+    }
+    if let Some(address) = address.and_then(|text| text.to_str().ok()?.parse::<SocketAddr>().ok()) {
+        request.extensions_mut().insert(ConnectInfo(address));
+    }
+    let mut tls = TlsInfo::default();
+    tls.peer_certificates.extend(certificate.and_then(|text| BASE64.decode(text.as_bytes()).ok()));
+    request.extensions_mut().insert(Arc::new(tls));
+    request
+}

@@ -1,0 +1,132 @@
+//! Which requests a gateway process answers itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use cresset_policy::ClientKind;
+
+use super::writer::{Writer, no_writer};
+use crate::accounts::KeyScope;
+use crate::auth::{RouteScopes, close_connection};
+use crate::body::{Streaming, read_body};
+use crate::error::{ErrorFormats, HttpError};
+use crate::services::Gateway;
+
+/// A read is held in memory before it is authenticated, in case the writer has to answer it. Longer ones go to the writer at once.
+const READ_BODY_BYTES_MAX: usize = 256 << 10;
+/// How long a read that has succeeded here waits for the writer to record it.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_AFTER: HeaderValue = HeaderValue::from_static("10");
+const LIVE: &str = "/health/live";
+
+/// What a gateway process sees of the database.
+pub trait View: Send + Sync {
+    /// Whether it is recent enough to be served.
+    fn is_current(&self) -> bool;
+
+    /// How many writes were attempted through it and refused.
+    fn refused_writes(&self) -> u64;
+
+    /// Takes in what the writer has committed so far, or gives up after a moment. It blocks.
+    fn catch_up(&self);
+}
+
+struct Routing {
+    view: Arc<dyn View>,
+    writer: Writer,
+    scopes: RouteScopes,
+    errors: ErrorFormats,
+}
+
+/// Wraps the [`router`](crate::router) of a gateway process.
+pub fn forward_writes(
+    routes: Router,
+    scopes: RouteScopes,
+    gateways: &[Arc<dyn Gateway>],
+    view: Arc<dyn View>,
+    writer: Writer,
+) -> Router {
+    let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
+    routes.layer(from_fn_with_state(Arc::new(Routing { view, writer, scopes, errors }), route))
+}
+
+/// Passes every request to the writer.
+pub fn forward_all(writer: Writer) -> Router {
+    async fn forward(State(writer): State<Arc<Writer>>, request: Request) -> Response {
+        let path = request.uri().path().to_owned();
+        or_error(writer.send(request).await, &ErrorFormats(Arc::new([])), &path).await
+    }
+    Router::new().fallback(forward).with_state(Arc::new(writer))
+}
+
+async fn route(State(routing): State<Arc<Routing>>, request: Request, next: Next) -> Response {
+    let path = request.uri().path().to_owned();
+    let response = match request.extensions().get::<MatchedPath>().map(MatchedPath::as_str) {
+        None | Some(LIVE) => Ok(next.run(request).await),
+        Some(route) if routing.scopes.allows(request.method(), route, ClientKind::Person, KeyScope::Read) => {
+            routing.read(request, next).await
+        }
+        Some(_) => routing.write(request).await,
+    };
+    or_error(response, &routing.errors, &path).await
+}
+
+impl Routing {
+    async fn write(&self, request: Request) -> Result<Response, HttpError> {
+        let response = self.writer.send(request).await?;
+        if response.status().is_success() {
+            // The client's next read must see its write.
+            tokio::task::block_in_place(|| self.view.catch_up());
+        }
+        Ok(response)
+    }
+
+    async fn read(&self, request: Request, next: Next) -> Result<Response, HttpError> {
+        if request.body().size_hint().upper().is_none_or(|bytes| bytes > READ_BODY_BYTES_MAX as u64) {
+            return self.writer.send(request).await;
+        }
+        let (parts, body) = request.into_parts();
+        let body = Bytes::from(read_body(body, READ_BODY_BYTES_MAX).await?);
+        let request = || Request::from_parts(parts.clone(), Body::from(body.clone()));
+        if !self.view.is_current() {
+            let message =
+                "This server is behind the hub's database, and could serve what was withdrawn. Try again shortly.";
+            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message));
+        }
+        let refused = self.view.refused_writes();
+        let local = next.run(request()).await;
+        // A response that is still being made may have to write later.
+        let is_streaming = local.extensions().get::<Streaming>().is_some();
+        // The count includes concurrent requests; passing one on without need only costs time.
+        if !is_streaming && self.view.refused_writes() == refused {
+            return Ok(local);
+        }
+        if local.status().is_server_error() || is_streaming {
+            drop(local);
+            return self.writer.send(request()).await;
+        }
+        // The handler could do without its write, as it does on a full disk. A read of TLP:RED never can.
+        let recorded = tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(request())).await;
+        let recorded = recorded.unwrap_or_else(|_| Err(no_writer()));
+        Ok(recorded.ok().filter(|response| !response.status().is_server_error()).unwrap_or(local))
+    }
+}
+
+async fn or_error(response: Result<Response, HttpError>, errors: &ErrorFormats, path: &str) -> Response {
+    match response {
+        Ok(response) => response,
+        Err(error) => {
+            let mut response = close_connection(errors.render(&error, path)).await;
+            if response.status().is_server_error() {
+                response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER);
+            }
+            response
+        }
+    }
+}

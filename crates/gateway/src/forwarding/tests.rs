@@ -1,0 +1,143 @@
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::get;
+use axum::{Extension, Router};
+use axum_server::Handle;
+use axum_server::tls::TlsInfo;
+use cresset_hub::state::clock::system_clock;
+use tower::ServiceExt;
+use utoipa::openapi::path::Operation;
+use utoipa::openapi::{HttpMethod, OpenApi};
+
+use super::*;
+use crate::RouteScopes;
+use crate::config::GatewayConfig;
+use crate::fixture::TestGateway;
+use crate::listener::Listener;
+use crate::outbound::pinned_tls;
+
+const READS: [&str; 3] = ["/plain", "/recorded", "/red"];
+
+#[derive(Default)]
+struct TestView {
+    is_behind: AtomicBool,
+    refused: AtomicU64,
+    caught_up: AtomicU64,
+}
+
+impl View for TestView {
+    fn is_current(&self) -> bool {
+        !self.is_behind.load(Ordering::SeqCst)
+    }
+
+    fn refused_writes(&self) -> u64 {
+        self.refused.load(Ordering::SeqCst)
+    }
+
+    fn catch_up(&self) {
+        self.caught_up.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+/// A writer that names the client's certificate in each response, and a gateway process in front of it.
+struct Pair {
+    view: Arc<TestView>,
+    gateway: Router,
+    direct: reqwest::RequestBuilder,
+    handle: Handle<SocketAddr>,
+    serving: tokio::task::JoinHandle<std::io::Result<()>>,
+    _hub: TestGateway,
+}
+
+impl Pair {
+    async fn start() -> Self {
+        let hub = TestGateway::start().await;
+        let storage = hub.context.storage.clone();
+
+        let config = GatewayConfig { listen: Some(([127, 0, 0, 1], 0).into()), ..GatewayConfig::default() };
+        let listener = Listener::open(&config, hub.directory(), "at.example", system_clock()()).unwrap().unwrap();
+        let writer = Router::new().fallback(|tls: Option<Extension<Arc<TlsInfo>>>, body: String| async move {
+            format!("writer {:?} {body}", tls.map(|tls| tls.peer_certificates.clone()).unwrap_or_default())
+        });
+        let listener = announce(&storage, "national", "127.0.0.1", listener).unwrap();
+        let direct =
+            reqwest::Client::builder().use_preconfigured_tls(pinned_tls(listener.certificate()).unwrap()).no_proxy();
+        let direct = direct.build().unwrap().post(format!("https://{}/plain", listener.address()));
+        let handle = Handle::new();
+        let serving = tokio::spawn(listener.serve(writer, handle.clone()));
+
+        let view = Arc::new(TestView::default());
+        let writing = |status: StatusCode| {
+            let view = view.clone();
+            get(move || {
+                view.refused.fetch_add(1, Ordering::SeqCst);
+                std::future::ready((status, "gateway"))
+            })
+        };
+        let routes = Router::new()
+            .route("/plain", get(async || "gateway").post(async || "gateway"))
+            .route("/recorded", writing(StatusCode::OK))
+            .route("/red", writing(StatusCode::INTERNAL_SERVER_ERROR));
+        let mut description = OpenApi::default();
+        for path in READS {
+            description.paths.add_path_operation(path, vec![HttpMethod::Get], Operation::new());
+        }
+        let client = Writer::new(&storage, "national");
+        let gateway = forward_writes(routes, RouteScopes::of(&description), &[], view.clone(), client);
+        Self { view, gateway, direct, handle, serving, _hub: hub }
+    }
+}
+
+async fn call(routes: &Router, request: Request) -> (u16, String) {
+    let response = routes.clone().oneshot(request).await.unwrap();
+    let status = response.status().as_u16();
+    (status, String::from_utf8(to_bytes(response.into_body(), 4_096).await.unwrap().into()).unwrap())
+}
+
+fn request(method: &str, path: &str) -> Request {
+    Request::builder().method(method).uri(path).body(Body::from("body")).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whatever_writes_goes_to_the_writer_and_other_reads_outlive_it() {
+    let Pair { view, gateway, handle, serving, _hub, .. } = Pair::start().await;
+    let (here, there) = ((200, "gateway".to_owned()), (200, "writer [] body".to_owned()));
+    assert_eq!(call(&gateway, request("GET", "/plain")).await, here);
+    assert_eq!(call(&gateway, request("GET", "/recorded")).await, there);
+    assert_eq!(call(&gateway, request("GET", "/red")).await, there);
+    assert_eq!(call(&gateway, request("POST", "/plain")).await, there);
+    assert_eq!(view.caught_up.load(Ordering::SeqCst), 1);
+
+    handle.shutdown();
+    serving.await.unwrap().unwrap();
+    while handle.connection_count() > 0 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(call(&gateway, request("GET", "/plain")).await, here);
+    assert_eq!(call(&gateway, request("GET", "/recorded")).await, here);
+    assert!(matches!(call(&gateway, request("GET", "/red")).await.0, 502 | 503));
+    assert!(matches!(call(&gateway, request("POST", "/plain")).await.0, 502 | 503));
+
+    view.is_behind.store(true, Ordering::SeqCst);
+    assert_eq!(call(&gateway, request("GET", "/plain")).await.0, 503);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_gateway_process_can_state_a_client_certificate() {
+    let pair = Pair::start().await;
+    let (mut shown, mut tls) = (request("POST", "/plain"), TlsInfo::default());
+    tls.peer_certificates.push(vec![7]);
+    shown.extensions_mut().insert(Arc::new(tls));
+    assert_eq!(call(&pair.gateway, shown).await.1, "writer [[7]] body");
+    let (mut claimed, mut headers) = (request("POST", "/plain"), HeaderMap::new());
+    headers.insert("cresset-client-certificate", "Bw==".parse().unwrap());
+    headers.insert("cresset-gateway-secret", "guess".parse().unwrap());
+    claimed.headers_mut().extend(headers.clone());
+    assert_eq!(call(&pair.gateway, claimed).await.1, "writer [] body");
+    assert_eq!(pair.direct.headers(headers).send().await.unwrap().text().await.unwrap(), "writer [] ");
+}

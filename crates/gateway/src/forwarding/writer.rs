@@ -1,0 +1,109 @@
+//! A gateway process's client of the writer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::{StatusCode, header};
+use axum::response::Response;
+use parking_lot::Mutex;
+use reqwest::Client;
+use reqwest::redirect::Policy;
+
+use super::announcement::{Announcement, announcements};
+use crate::error::HttpError;
+use crate::listener::HEADERS_TIMEOUT;
+use crate::outbound::pinned_tls;
+use crate::storage::{KeyValues, Storage};
+
+/// Includes the TLS handshake, which a paused writer never finishes.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Above the writer's own limit for a response to begin.
+const READ_TIMEOUT: Duration = Duration::from_secs(130);
+/// Idle connections count against the writer's limit for one address.
+const IDLE_CONNECTIONS_MAX: usize = 8;
+/// Headers that concern one connection (RFC 9110 section 7.6.1).
+const HOP_BY_HOP: [&str; 6] = ["connection", "expect", "keep-alive", "te", "transfer-encoding", "upgrade"];
+
+/// One listener of whichever process is the writer now.
+pub struct Writer {
+    announcements: KeyValues,
+    name: &'static str,
+    current: Mutex<Option<Arc<Connection>>>,
+}
+
+struct Connection {
+    row: Vec<u8>,
+    announcement: Announcement,
+    client: Client,
+}
+
+impl Writer {
+    /// The listener that the writer announces as `name`.
+    pub fn new(storage: &Storage, name: &'static str) -> Self {
+        Self { announcements: announcements(storage), name, current: Mutex::default() }
+    }
+
+    /// Sends a request once, and streams the response.
+    pub(super) async fn send(&self, mut request: Request) -> Result<Response, HttpError> {
+        let connection = tokio::task::block_in_place(|| self.connection())?;
+        let mut headers = std::mem::take(request.headers_mut());
+        HOP_BY_HOP.iter().for_each(|name| drop(headers.remove(*name)));
+        connection.announcement.describe_client(&request, &mut headers);
+        // Any other form of the target could change the host.
+        let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
+        let url = format!("{}{}", connection.announcement.url, target.unwrap_or("/"));
+        let mut outgoing = connection.client.request(request.method().clone(), url).headers(headers);
+        if !request.body().is_end_stream() {
+            outgoing = outgoing.body(reqwest::Body::wrap_stream(request.into_body().into_data_stream()));
+        }
+        let response = outgoing.send().await.map_err(|error| {
+            let is_unsent = error.is_connect();
+            // Paths hold values that people searched for.
+            tracing::warn!(writer = connection.announcement.url, error = ?error.without_url(), "no response from the writer");
+            if is_unsent { no_writer() } else { unknown_outcome() }
+        })?;
+        let mut response = Response::from(response).map(Body::new);
+        response.headers_mut().remove(header::TRANSFER_ENCODING);
+        Ok(response)
+    }
+
+    fn connection(&self) -> Result<Arc<Connection>, HttpError> {
+        let row = self.announcements.get(self.name).map_err(|error| {
+            tracing::warn!(%error, "cannot look up the writer");
+            no_writer()
+        })?;
+        let row = row.ok_or_else(no_writer)?;
+        let mut current = self.current.lock();
+        if let Some(connection) = current.as_ref().filter(|connection| connection.row == row) {
+            return Ok(connection.clone());
+        }
+        let announcement: Announcement = serde_json::from_slice(&row).map_err(|error| HttpError::internal(&error))?;
+        let tls = pinned_tls(&announcement.certificate).map_err(|error| HttpError::internal(&error))?;
+        let client = Client::builder()
+            .use_preconfigured_tls(tls)
+            .http1_only()
+            .redirect(Policy::none())
+            .no_proxy()
+            .no_gzip()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT)
+            .pool_idle_timeout(HEADERS_TIMEOUT / 2)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .build()
+            .map_err(|error| HttpError::internal(&error))?;
+        Ok(current.insert(Arc::new(Connection { row, announcement, client })).clone())
+    }
+}
+
+pub(super) fn no_writer() -> HttpError {
+    let message =
+        "This request needs the hub's writer, which is unavailable. Nothing was changed; try again in a minute.";
+    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+}
+
+fn unknown_outcome() -> HttpError {
+    let message = "The hub's writer did not respond. The request may have been carried out; check, or send it again.";
+    HttpError::new(StatusCode::BAD_GATEWAY, message)
+}

@@ -1,0 +1,45 @@
+//! Opens the store on the node's back end.
+
+use std::sync::Arc;
+
+use cresset_policy::PolicyBundle;
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_provenance::store::Identity;
+use cresset_provenance::{Store, StoreError, StoreOptions};
+use cresset_token::KeyStore;
+
+use crate::config::HubConfig;
+use crate::state::backend::Backend;
+use crate::state::data_dir::wrapping_key;
+
+/// The store with its data keys. A writer creates what is missing.
+pub(super) fn open(
+    config: &HubConfig,
+    backend: &Backend,
+    keys: &dyn KeyStore,
+    consortium: ConsortiumId,
+    manifest: &Canonical<LogManifest>,
+) -> Result<Arc<Store>, StoreError> {
+    let (path, key_dir, wrapping) = (config.database_dir(), config.erase_dir(), wrapping_key()?);
+    let store = match backend {
+        Backend::Embedded => Store::create(&path, &StoreOptions::default())?,
+        Backend::Writer(lease) => Store::create_postgres(lease, &path)?,
+        Backend::Replica(replica) => {
+            let store = Store::open_replica(replica, &path)?;
+            store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
+            return Ok(Arc::new(store));
+        }
+    };
+    let log = LogManifest::log_id(manifest);
+    store.bind(&Identity { consortium, hub: manifest.value().hub, log })?;
+    store.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;
+    if config.former_keys.is_some() {
+        store.rewrap_data_keys(&key_dir, keys, &wrapping)?;
+    }
+    store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
+    let baseline = PolicyBundle::baseline();
+    store.put_policy(&baseline.digest(), &baseline.to_bytes())?;
+    Ok(Arc::new(store))
+}

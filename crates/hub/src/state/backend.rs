@@ -1,0 +1,63 @@
+//! Where a process finds the hub's state: on its own disk, or in PostgreSQL.
+
+use std::path::PathBuf;
+
+use cresset_provenance::postgres::{Files, Lease, Replica};
+
+use super::folder::Folder;
+use crate::config::HubConfig;
+
+/// The storage of one run of a node.
+#[derive(Clone, Default)]
+pub enum Backend {
+    /// RocksDB and files in the data directory.
+    #[default]
+    Embedded,
+    /// PostgreSQL, as the only writer.
+    Writer(Lease),
+    /// PostgreSQL, read-only.
+    Replica(Replica),
+}
+
+impl Backend {
+    /// Roster chain, certificates, consortium id and operators' orders.
+    pub fn roster(&self, config: &HubConfig) -> Folder {
+        self.folder("roster", config.data_dir.join("roster"))
+    }
+
+    /// Wrapped keys and the log manifest.
+    pub fn keys(&self, config: &HubConfig) -> Folder {
+        self.folder("keys", config.data_dir.join("keys"))
+    }
+
+    /// Accounts, certificate and local tags of the gateways.
+    pub fn national(&self, config: &HubConfig) -> Folder {
+        self.folder("national", config.data_dir.join("national"))
+    }
+
+    /// The files beside the fence.
+    pub fn fence(&self, config: &HubConfig) -> Folder {
+        self.folder("fence", config.fence_dir())
+    }
+
+    /// The files in PostgreSQL; `None` if they are on this disk.
+    pub fn files(&self) -> Option<Files> {
+        match self {
+            Self::Embedded => None,
+            Self::Writer(lease) => Some(lease.files()),
+            Self::Replica(replica) => Some(replica.files()),
+        }
+    }
+
+    /// The writer's lease, if this process has it.
+    pub const fn lease(&self) -> Option<&Lease> {
+        match self {
+            Self::Writer(lease) => Some(lease),
+            Self::Embedded | Self::Replica(_) => None,
+        }
+    }
+
+    pub(super) fn folder(&self, name: &'static str, path: PathBuf) -> Folder {
+        Folder::new(path, self.files().map(|files| (files, name)))
+    }
+}

@@ -1,0 +1,61 @@
+//! Faults of the hub's small files.
+
+use std::path::PathBuf;
+
+use cresset_crypto::HpkeError;
+use cresset_crypto::at_rest::AtRestError;
+use cresset_protocol::codec::CodecError;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::membership::chain::ChainError;
+use cresset_provenance::postgres::PostgresError;
+use cresset_token::KeyStoreError;
+use thiserror::Error;
+
+/// Why the hub's files cannot be used.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum DataDirError {
+    /// A file that enrolment writes is not there.
+    #[error("`{}` is missing\nhint: enrol this hub first (cresset enrol request, cresset enrol finish)", path.display())]
+    Missing {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A file is damaged.
+    #[error("`{}` does not hold {what}", path.display())]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+        /// What it should hold.
+        what: &'static str,
+    },
+    /// The hub belongs to another consortium.
+    #[error("this data directory belongs to consortium `{0}`")]
+    OtherConsortium(ConsortiumId),
+    /// The disk refused.
+    #[error("cannot use `{}`", path.display())]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: std::io::Error,
+    },
+    /// PostgreSQL refused.
+    #[error(transparent)]
+    Postgres(#[from] PostgresError),
+    /// A file is not in canonical form.
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    /// The roster chain does not verify.
+    #[error(transparent)]
+    Chain(#[from] ChainError),
+    /// The token refused.
+    #[error(transparent)]
+    KeyStore(#[from] KeyStoreError),
+    /// A wrapped key is not an encryption key.
+    #[error(transparent)]
+    Hpke(#[from] HpkeError),
+    /// Something cannot be encrypted for the disk.
+    #[error(transparent)]
+    AtRest(#[from] AtRestError),
+}

@@ -1,0 +1,143 @@
+//! Folders of small files, on this disk or in PostgreSQL. Every write is atomic and durable.
+
+use std::fmt;
+use std::fs::{self, File, OpenOptions};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use cresset_provenance::postgres::Files;
+
+use super::error::DataDirError;
+
+/// A folder of the data directory. State that another machine needs in order to take over must be kept through it.
+#[derive(Clone)]
+pub struct Folder {
+    path: PathBuf,
+    /// The database that holds the files instead of `path`, and the folder's name there.
+    shared: Option<(Files, &'static str)>,
+}
+
+impl Folder {
+    pub(super) const fn new(path: PathBuf, shared: Option<(Files, &'static str)>) -> Self {
+        Self { path, shared }
+    }
+
+    /// The directory on this disk, whether or not the files are in it.
+    pub fn directory(&self) -> &Path {
+        &self.path
+    }
+
+    /// Whether the files are in PostgreSQL.
+    pub const fn is_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    /// How messages name a file.
+    pub fn path(&self, name: &str) -> PathBuf {
+        match &self.shared {
+            Some((_, folder)) => format!("postgres:{folder}/{name}").into(),
+            None => self.path.join(name),
+        }
+    }
+
+    /// Reads a file, no further than its limit.
+    pub fn read(&self, name: &str, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
+        let path = self.path(name);
+        let Some((files, folder)) = &self.shared else { return read(&path, bytes_max) };
+        match files.get(&format!("{folder}/{name}"))? {
+            None => Err(DataDirError::Missing { path }),
+            Some(bytes) if bytes.len() > bytes_max => Err(DataDirError::Damaged { path, what: "of a sane size" }),
+            Some(bytes) => Ok(bytes),
+        }
+    }
+
+    /// Whether a file exists.
+    pub fn has(&self, name: &str) -> Result<bool, DataDirError> {
+        match &self.shared {
+            Some((files, folder)) => Ok(files.get(&format!("{folder}/{name}"))?.is_some()),
+            None => Ok(self.path(name).exists()),
+        }
+    }
+
+    /// Creates or replaces a file.
+    pub fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
+        match &self.shared {
+            Some((files, folder)) => Ok(files.put(&format!("{folder}/{name}"), bytes)?),
+            None => write(&self.path(name), bytes),
+        }
+    }
+
+    /// Deletes a file if it exists.
+    pub fn remove(&self, name: &str) -> Result<(), DataDirError> {
+        if let Some((files, folder)) = &self.shared {
+            return Ok(files.delete(&format!("{folder}/{name}"))?);
+        }
+        match fs::remove_file(self.path(name)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(at(&self.path(name))(error)),
+            _ => File::open(&self.path).and_then(|folder| folder.sync_all()).map_err(at(&self.path)),
+        }
+    }
+
+    /// The names of its files, without subdirectories.
+    pub fn names(&self) -> Result<Vec<String>, DataDirError> {
+        if let Some((files, folder)) = &self.shared {
+            let prefix = format!("{folder}/");
+            return Ok(files.list(&prefix)?.into_iter().map(|(mut name, _)| name.split_off(prefix.len())).collect());
+        }
+        let entries = fs::read_dir(&self.path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        let files = entries.map_err(at(&self.path))?.into_iter().filter(|entry| !entry.path().is_dir());
+        Ok(files.filter_map(|entry| entry.file_name().into_string().ok()).collect())
+    }
+}
+
+/// A directory on this disk.
+impl<P: AsRef<Path> + ?Sized> From<&P> for Folder {
+    fn from(path: &P) -> Self {
+        Self::new(path.as_ref().to_owned(), None)
+    }
+}
+
+impl fmt::Debug for Folder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.path("").fmt(f)
+    }
+}
+
+/// Reads a small file, no further than its limit.
+pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
+    let file = match File::open(path) {
+        Ok(file) => file,
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            return Err(DataDirError::Missing { path: path.to_owned() });
+        }
+        Err(error) => return Err(at(path)(error)),
+    };
+    let mut bytes = Vec::new();
+    std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes).map_err(at(path))?;
+    if bytes.len() > bytes_max {
+        return Err(DataDirError::Damaged { path: path.to_owned(), what: "of a sane size" });
+    }
+    Ok(bytes)
+}
+
+/// Creates a folder, readable by the hub's user only, if it is missing.
+pub fn create_private(directory: &Path) -> Result<(), DataDirError> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(at(directory))
+}
+
+/// Replaces a file atomically and durably: a crash leaves the old content or the new.
+pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
+    let beside = path.with_extension("new");
+    let mut options = OpenOptions::new();
+    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&beside).map_err(at(&beside))?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(&beside))?;
+    fs::rename(&beside, path).map_err(at(path))?;
+    let folder = path.parent().unwrap_or(Path::new("."));
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
+}
+
+fn at(path: &Path) -> impl Fn(std::io::Error) -> DataDirError + use<> {
+    let path = path.to_owned();
+    move |source| DataDirError::Io { path: path.clone(), source }
+}

@@ -1,0 +1,65 @@
+//! Carries the wrapped ML-DSA keys of a token without ML-DSA from one writer to the next. The key store reads them from files, so each
+//! writer keeps a snapshot of its files in PostgreSQL.
+
+use std::time::Duration;
+
+use cresset_network::transport::Clock;
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
+use parking_lot::Mutex;
+
+use super::backend::Backend;
+use super::error::DataDirError;
+use super::folder::Folder;
+use super::software_keys::{KeySnapshot, SoftwareKeys};
+use crate::config::HubConfig;
+
+const FILE: &str = "snapshot.cbor";
+const FILE_BYTES_MAX: usize = 4 << 20;
+/// A new key is of no use before it is certified or listed, which takes longer.
+const PERIOD: Duration = Duration::from_millis(500);
+
+/// The key files of this machine, and their snapshot in the database.
+pub struct SharedKeys {
+    local: SoftwareKeys,
+    folder: Folder,
+    stored: Mutex<Option<KeySnapshot>>,
+}
+
+impl SharedKeys {
+    /// Writes the previous writer's keys to this disk, unless it has newer ones. `None` if the process is not a writer on PostgreSQL.
+    pub fn restore(backend: &Backend, config: &HubConfig) -> Result<Option<Self>, DataDirError> {
+        if backend.lease().is_none() {
+            return Ok(None);
+        }
+        let (local, folder) = (SoftwareKeys::new(config), backend.folder("software-keys", config.data_dir.clone()));
+        let stored = match folder.read(FILE, FILE_BYTES_MAX) {
+            Err(DataDirError::Missing { .. }) => None,
+            bytes => Some(codec::decode(&bytes?, FILE_BYTES_MAX)?),
+        };
+        stored.as_ref().map(|snapshot| local.restore(snapshot)).transpose()?;
+        Ok(Some(Self { local, folder, stored: Mutex::new(stored) }))
+    }
+
+    /// Replaces the snapshot if the files have changed. An empty directory is a fault of this machine, and replaces nothing.
+    pub fn store(&self, now: UnixSeconds) -> Result<(), DataDirError> {
+        let mut stored = self.stored.lock();
+        let found = self.local.snapshot(stored.as_ref().map_or(now, |stored| stored.taken))?;
+        if let Some(mut found) = found.filter(|found| Some(found) != stored.as_ref()) {
+            found.taken = found.taken.max(now);
+            self.folder.write(FILE, &codec::encode(&found))?;
+            *stored = Some(found);
+        }
+        Ok(())
+    }
+
+    /// Follows renewals, until it is dropped.
+    pub(crate) async fn run(&self, clock: Clock) {
+        loop {
+            tokio::time::sleep(PERIOD).await;
+            if let Err(error) = tokio::task::block_in_place(|| self.store(clock())) {
+                tracing::warn!(%error, "cannot copy the wrapped ML-DSA keys to PostgreSQL; a standby may lack them");
+            }
+        }
+    }
+}

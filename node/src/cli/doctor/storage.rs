@@ -1,0 +1,20 @@
+//! The back end.
+
+use super::Finding;
+use crate::config::Config;
+use crate::storage::{self, StorageError};
+
+const CHECK: &str = "database";
+
+/// Nothing to add for an embedded hub that is where its configuration says.
+pub(super) fn check(config: &Config) -> Vec<Finding> {
+    let judge = |status: String| match config.hub.storage.single_server {
+        true => Finding::warn(CHECK, status, "with single_server, what is acknowledged is lost with that server"),
+        false => Finding::ok(CHECK, status),
+    };
+    storage::check(&config.hub).map_or_else(|error| vec![failure(&error)], |all| all.into_iter().map(judge).collect())
+}
+
+fn failure(error: &StorageError) -> Finding {
+    Finding::fail(CHECK, error.to_string().replace("\nhint: ", "; "), "see docs/guides/high-availability.md")
+}

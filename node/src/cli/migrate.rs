@@ -1,0 +1,108 @@
+//! `cresset migrate`: moves a stopped hub between RocksDB and PostgreSQL.
+
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+use clap::{Args, ValueEnum};
+use cresset_hub::state::backend::Backend;
+use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::shared_keys::SharedKeys;
+use cresset_provenance::postgres::migrate::{self, Embedded, MigrateError, Phase, Progress, Totals};
+use cresset_provenance::{Store, StoreOptions};
+use serde::Serialize;
+
+use super::Outcome;
+use super::exit_code::ExitCode;
+use super::output::{Output, bytes};
+use crate::config::Config;
+use crate::storage::{self, StorageError, files};
+
+#[derive(Debug, Args)]
+pub(crate) struct MigrateArguments {
+    /// Where the hub is to be. The database is the one in [storage.database].
+    #[arg(long, value_name = "BACKEND")]
+    to: Target,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+enum Target {
+    /// PostgreSQL.
+    Postgres,
+    /// RocksDB, in this machine's data directory.
+    Embedded,
+}
+
+#[derive(Debug, Serialize)]
+struct Migrated {
+    backend: Target,
+    rows: u64,
+    bytes: u64,
+    files: usize,
+}
+
+pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output) -> Outcome {
+    let hub = &config.hub;
+    let lease = storage::databases(hub)?.try_acquire().map_err(StorageError::from)?.ok_or(StorageError::WriterRuns)?;
+    let (database, disk) = (Backend::Writer(lease.clone()), Backend::Embedded);
+    files::require_same_hub(hub, &database)?;
+    let (path, data_keys, fences) = (hub.database_dir(), hub.erase_dir(), hub.fence_dir());
+    let embedded = Embedded { database: &path, data_keys: &data_keys, fences: &fences };
+    let (source, target, moved) = match arguments.to {
+        Target::Postgres => (&disk, &database, migrate::to_postgres(&embedded, &lease, &mut reporter())),
+        Target::Embedded => (&database, &disk, migrate::to_embedded(&lease, &embedded, &mut reporter())),
+    };
+    let (totals, files) = match moved {
+        Err(MigrateError::AlreadyMoved) => {
+            // The files follow only if the store went to this very target.
+            let store = match arguments.to {
+                Target::Postgres => Store::open_postgres(&lease, &path),
+                Target::Embedded => Store::open(&path, &StoreOptions::default()),
+            };
+            store.map_err(|_| MigrateError::AlreadyMoved)?;
+            (Totals::default(), files::resume(hub, source, target)?)
+        }
+        moved => (moved?, files::replace(hub, source, target)?),
+    };
+    let software_keys = SharedKeys::restore(&database, hub)?;
+    match arguments.to {
+        Target::Postgres => {
+            software_keys.map(|keys| keys.store(system_clock()())).transpose()?;
+            files::mark(hub)?;
+        }
+        Target::Embedded => files::unmark(hub)?,
+    }
+    lease.release();
+    output.print(&Migrated { backend: arguments.to, rows: totals.rows, bytes: totals.bytes, files }, text);
+    Ok(ExitCode::Ok)
+}
+
+/// Reports on stderr: each phase at once, then every second at a terminal and less often in a log.
+fn reporter() -> impl FnMut(Progress) {
+    let period = Duration::from_secs(if std::io::stderr().is_terminal() { 1 } else { 10 });
+    let mut last: Option<(Phase, Instant)> = None;
+    move |Progress { phase, part, done }| {
+        if last.is_none_or(|(before, at)| before != phase || at.elapsed() >= period) {
+            let verb = if phase == Phase::Copying { "copying" } else { "verifying" };
+            eprintln!("{verb}: {} rows, {} (at `{part}`)", done.rows, bytes(done.bytes));
+            last = Some((phase, Instant::now()));
+        }
+    }
+}
+
+fn text(done: &Migrated) -> String {
+    let (place, setting, source) = match done.backend {
+        Target::Postgres => ("PostgreSQL", "postgres", "db/ in the data directory"),
+        Target::Embedded => ("the data directory", "embedded", "the schema in PostgreSQL"),
+    };
+    let moved = match (done.rows, done.files) {
+        (0, 0) => format!("The hub is already in {place}."),
+        (rows, files) => {
+            format!("Moved and verified {rows} rows ({}) and {files} files into {place}.", bytes(done.bytes))
+        }
+    };
+    format!(
+        "{moved}\nThe source can no longer sign and has no data keys; delete {source} when the hub runs.\nNext: set [storage] backend = \
+         \"{setting}\" and start the hub.\n"
+    )
+}

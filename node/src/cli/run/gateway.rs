@@ -1,0 +1,137 @@
+//! `cresset run --gateway`: serves HTTPS from PostgreSQL beside the writer, without a log key.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use cresset_gateway::RouteScopes;
+use cresset_gateway::forwarding::{self, Writer};
+use cresset_gateway::listener::Listener;
+use cresset_gateway::oidc::TokenVerifier;
+use cresset_provenance::postgres::Postgres;
+use cresset_token::KeyStore;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tower::ServiceExt;
+
+use super::signals::Signals;
+use crate::cli::CommandError;
+use crate::config::Config;
+use crate::gateways::Gateways;
+use crate::monitoring::Role;
+use crate::replica::ReplicaView;
+use crate::service::notify::notify;
+use crate::storage::{self, CONSOLE, NATIONAL, StorageError};
+
+const RETRY_PERIOD: Duration = Duration::from_secs(1);
+const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
+
+/// Serves until a signal. Returns the configuration to start with again, or `None` to exit.
+pub(super) async fn serve(
+    config: &Config,
+    keys: Arc<dyn KeyStore>,
+    role: &watch::Sender<Role>,
+    signals: &mut Signals,
+) -> Result<Option<Config>, CommandError> {
+    let postgres = storage::selected(&config.hub)?.filter(|_| config.national.listen.is_some());
+    let source = Source { config: config.clone(), postgres: postgres.ok_or(StorageError::NoGateway)?, keys };
+    let (view, routes) = tokio::select! {
+        opened = source.open_first() => opened?,
+        next = signals.next(config, "localhost") => return Ok(next),
+    };
+    let hub = view.gateways.context.hub.clone();
+    let (domain, folder) = (hub.domain().unwrap_or_default(), view.backend().national(&config.hub));
+    let listener =
+        Listener::open(&config.national, folder.clone(), &domain, hub.now())?.ok_or(StorageError::NoGateway)?;
+    let console = cresset_console::server::bind(&config.console, folder, &domain, hub.now())?;
+    drop(hub);
+    let (routes, current) = watch::channel(routes);
+    let (handle, mut servers) = (axum_server::Handle::new(), JoinSet::new());
+    tracing::info!(address = %listener.address(), "the gateway process runs");
+    servers.spawn(listener.serve(Router::new().fallback(dispatch).with_state(current), handle.clone()));
+    // Sessions and operators' actions are the writer's. A console on plain HTTP is for its own machine only.
+    if let Some(console) = console.filter(|_| !config.console.is_plain()) {
+        let writer = Writer::new(&view.gateways.context.storage, CONSOLE);
+        servers.spawn(console.serve(forwarding::forward_all(writer), handle.clone()));
+    }
+    notify("READY=1");
+    let next = tokio::select! {
+        next = signals.next(config, &domain) => Ok(next),
+        never = source.follow(view, &routes, role) => match never {},
+        _ = servers.join_next() => Err(CommandError::Runtime(std::io::Error::other("a listener ended"))),
+    };
+    role.send_replace(Role::Changing);
+    handle.graceful_shutdown(Some(DRAIN_DEADLINE));
+    while servers.join_next().await.is_some() {}
+    next
+}
+
+async fn dispatch(State(current): State<watch::Receiver<Router>>, request: Request) -> Result<Response, Infallible> {
+    let routes = current.borrow().clone();
+    routes.oneshot(request).await
+}
+
+/// What views are built from.
+#[derive(Clone)]
+struct Source {
+    config: Config,
+    postgres: Postgres,
+    keys: Arc<dyn KeyStore>,
+}
+
+impl Source {
+    /// Waits for the database and for the writer's first start, but not for a better configuration.
+    async fn open_first(&self) -> Result<(Arc<ReplicaView>, Router), CommandError> {
+        loop {
+            match self.open().await {
+                Err(CommandError::Replica(error)) if error.is_transient() => {
+                    tracing::warn!(%error, "waiting for the hub's database")
+                }
+                opened => return opened,
+            }
+            tokio::time::sleep(RETRY_PERIOD).await;
+        }
+    }
+
+    /// Keeps the view current, and replaces it after a change of the roster. Meanwhile the old one serves until it is too old.
+    async fn follow(
+        &self,
+        mut view: Arc<ReplicaView>,
+        routes: &watch::Sender<Router>,
+        role: &watch::Sender<Role>,
+    ) -> Infallible {
+        loop {
+            role.send_replace(Role::Gateway(view.clone()));
+            view.follow().await;
+            view = loop {
+                match self.open().await {
+                    Ok((next, next_routes)) => {
+                        drop(routes.send_replace(next_routes));
+                        break next;
+                    }
+                    Err(error) => {
+                        tracing::error!(error = error.with_causes(), "cannot load the changed roster or keys")
+                    }
+                }
+                tokio::time::sleep(RETRY_PERIOD).await;
+            };
+        }
+    }
+
+    async fn open(&self) -> Result<(Arc<ReplicaView>, Router), CommandError> {
+        let Self { config, postgres, keys } = self.clone();
+        let open = move || {
+            let view = Arc::new(ReplicaView::open(&config, &postgres, keys)?);
+            let gateways = &view.gateways;
+            let routes = gateways.router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
+            let (scopes, writer) =
+                (RouteScopes::of(&Gateways::describe()), Writer::new(&gateways.context.storage, NATIONAL));
+            let routes = forwarding::forward_writes(routes, scopes, &gateways.all(), view.clone(), writer);
+            Ok((view, routes))
+        };
+        tokio::task::spawn_blocking(open).await.map_err(|error| CommandError::Runtime(error.into()))?
+    }
+}

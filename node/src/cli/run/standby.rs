@@ -1,0 +1,130 @@
+//! Waiting to become the writer of a hub on PostgreSQL, and noticing when that is over.
+
+use std::future::IntoFuture;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Json, Router};
+use cresset_hub::config::HubConfig;
+use cresset_hub::state::backend::Backend;
+use cresset_provenance::postgres::Postgres;
+use tokio::net::UnixListener;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::CommandError;
+use crate::control::http::{ErrorAnswer, STANDBY};
+use crate::monitoring::Role;
+use crate::service::notify::notify;
+use crate::storage::{self, StorageError, files};
+
+const RETRY_PERIOD: Duration = Duration::from_secs(1);
+const LEASE_POLL_PERIOD: Duration = Duration::from_millis(100);
+
+/// Why a process is about to wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// With a new configuration: an unsafe database or a wrong password is an error.
+    Start,
+    /// After it was the writer: a failover can make a database look unsafe for a moment.
+    LostLease,
+}
+
+/// Returns the back end once this process may write to it. The embedded one is returned at once.
+pub(super) async fn wait(
+    config: &HubConfig,
+    control: &UnixListener,
+    role: &watch::Sender<Role>,
+    occasion: Occasion,
+) -> Result<Backend, CommandError> {
+    let Some(postgres) = storage::selected(config)? else { return Ok(Backend::Embedded) };
+    let stop = CancellationToken::new();
+    let _stop = stop.clone().drop_guard();
+    let mut refusals = Some(refuse_requests(control, role.subscribe(), stop)?);
+    let (mut is_verified, mut logged) = (occasion == Occasion::LostLease, None);
+    loop {
+        let attempt = {
+            let (postgres, config) = (postgres.clone(), config.clone());
+            tokio::task::spawn_blocking(move || attempt(&postgres, &config, is_verified))
+        };
+        let fault = match attempt.await.map_err(|error| CommandError::Runtime(error.into()))? {
+            Ok(Some(backend)) => {
+                tracing::info!(epoch = backend.lease().map(|lease| lease.epoch()), "this process is the writer");
+                role.send_replace(Role::Changing);
+                return Ok(backend);
+            }
+            Ok(None) => None,
+            Err(error @ StorageError::Postgres(_)) if is_verified => Some(error.to_string()),
+            Err(error) if error.is_transient() => Some(error.to_string()),
+            Err(error) => return Err(error.into()),
+        };
+        is_verified |= fault.is_none();
+        if logged.as_ref() != Some(&fault) {
+            match &fault {
+                None => tracing::info!("standby: another process is the writer"),
+                Some(error) => tracing::warn!(error, "standby: the database cannot be used"),
+            }
+            logged = Some(fault.clone());
+        }
+        role.send_replace(Role::Standby { fault });
+        if let Some(refusals) = refusals.take() {
+            tokio::spawn(refusals);
+            notify("READY=1");
+        }
+        tokio::time::sleep(RETRY_PERIOD).await;
+    }
+}
+
+/// Waits until the lease is lost, and returns why. The embedded back end has none to lose.
+pub(super) async fn lease_lost(backend: &Backend) -> String {
+    let Some(lease) = backend.lease() else { return std::future::pending().await };
+    loop {
+        if let Some(reason) = lease.lost() {
+            return reason;
+        }
+        tokio::time::sleep(LEASE_POLL_PERIOD).await;
+    }
+}
+
+fn attempt(postgres: &Postgres, config: &HubConfig, is_verified: bool) -> Result<Option<Backend>, StorageError> {
+    match storage::try_acquire(postgres, config)? {
+        Some(backend) if !files::has_hub(config, &backend)? => Err(StorageError::NoHub),
+        // A standby that could not take over must say so now, not in the failover.
+        None if !is_verified => {
+            let database = storage::for_reading(config)?;
+            files::require_same_hub(config, &database)?;
+            database.files().map(|_| files::mark(config)).transpose()?;
+            Ok(None)
+        }
+        acquired => Ok(acquired),
+    }
+}
+
+/// Serves the control socket until `stop`, and leaves it open for the writer.
+fn refuse_requests(
+    control: &UnixListener,
+    role: watch::Receiver<Role>,
+    stop: CancellationToken,
+) -> Result<impl Future<Output = std::io::Result<()>> + Send + use<>, CommandError> {
+    let socket = control.as_fd().try_clone_to_owned().and_then(|socket| UnixListener::from_std(socket.into()));
+    let routes = Router::new().fallback(refusal).with_state(role);
+    let server = axum::serve(socket.map_err(CommandError::Runtime)?, routes);
+    Ok(server.with_graceful_shutdown(stop.cancelled_owned()).into_future())
+}
+
+async fn refusal(State(role): State<watch::Receiver<Role>>) -> (StatusCode, Json<ErrorAnswer>) {
+    let (reason, hint) = match &*role.borrow() {
+        Role::Standby { fault: Some(fault) } => {
+            let (reason, hint) = fault.split_once("\nhint: ").unwrap_or((fault, "see this process's log"));
+            (reason.to_owned(), hint.to_owned())
+        }
+        _ => (
+            "another process is the writer".to_owned(),
+            "run the command on the machine whose /readyz says ok".to_owned(),
+        ),
+    };
+    let error = format!("this process is a standby: {reason}");
+    (StatusCode::SERVICE_UNAVAILABLE, Json(ErrorAnswer { code: STANDBY.to_owned(), error, hint: Some(hint) }))
+}

@@ -1,0 +1,176 @@
+//! A gateway process's view of the hub. Objects are read from the database for each request; what the writer keeps in memory (accounts,
+//! policy, drafts, local tags) is loaded again here when it has changed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use cresset_gateway::accounts::{AccountError, Accounts};
+use cresset_gateway::forwarding::View;
+use cresset_hub::startup::StartError as HubStartError;
+use cresset_hub::state::backend::Backend;
+use cresset_hub::state::data_dir::DataDirError;
+use cresset_provenance::postgres::{Postgres, PostgresError, ReadFrom, Replica};
+use cresset_token::KeyStore;
+use parking_lot::Mutex;
+use thiserror::Error;
+use tokio::sync::Notify;
+
+use crate::config::Config;
+use crate::gateways::Gateways;
+use crate::startup::{Node, StartError};
+
+/// A view that may lack older commits is not served: it could show what was withdrawn, or admit a disabled account.
+const LAG_MAX: Duration = Duration::from_secs(5);
+const REFRESH_PERIOD: Duration = Duration::from_millis(250);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The read-only services and gateways under one state of roster and keys.
+pub(crate) struct ReplicaView {
+    pub(crate) gateways: Gateways,
+    node: Node,
+    replica: Replica,
+    /// The files that `node` was built from.
+    membership: Vec<(String, Vec<u8>)>,
+    is_outdated: AtomicBool,
+    pending: Arc<Pending>,
+    /// Held during a refresh. It holds the error that was last logged.
+    refreshing: Mutex<Option<String>>,
+    /// Every commit before this is in the view.
+    complete_at: Mutex<Option<Instant>>,
+}
+
+/// What the writer has changed since the last refresh.
+#[derive(Default)]
+struct Pending {
+    anything: AtomicBool,
+    files: AtomicBool,
+    drafts: AtomicBool,
+    changed: Notify,
+}
+
+impl ReplicaView {
+    /// Connects and loads. It blocks.
+    pub(crate) fn open(config: &Config, postgres: &Postgres, keys: Arc<dyn KeyStore>) -> Result<Self, OpenError> {
+        let replica = postgres.follow(ReadFrom::Standby)?;
+        let pending = Arc::new(Pending { anything: true.into(), ..Pending::default() });
+        let noted = pending.clone();
+        replica.on_change(move |changes| {
+            noted.files.fetch_or(changes.files, Ordering::SeqCst);
+            noted.drafts.fetch_or(changes.drafts, Ordering::SeqCst);
+            noted.anything.store(true, Ordering::SeqCst);
+            noted.changed.notify_one();
+        });
+        let (membership, backend) = (membership_files(&replica)?, Backend::Replica(replica.clone()));
+        let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
+        let node = Node::read_only(config, backend, keys)?;
+        let view = Self {
+            gateways: Gateways::for_serving(config, &node, accounts)?,
+            node,
+            replica,
+            membership,
+            is_outdated: false.into(),
+            pending,
+            refreshing: Mutex::default(),
+            complete_at: Mutex::default(),
+        };
+        view.refresh();
+        Ok(view)
+    }
+
+    pub(crate) const fn backend(&self) -> &Backend {
+        &self.node.services.backend
+    }
+
+    /// The age of the oldest commit that the view may lack; `None` if that is unknown.
+    pub(crate) fn lag(&self) -> Option<Duration> {
+        self.complete_at.lock().map(|at| at.elapsed())
+    }
+
+    /// Keeps the view current. Returns when roster or keys have changed, so that it has to be opened again.
+    pub(crate) async fn follow(self: &Arc<Self>) {
+        let mut tasks = tokio::task::JoinSet::new();
+        tasks.spawn(self.gateways.context.access.clone().evict_removed());
+        while !self.is_outdated.load(Ordering::SeqCst) {
+            let _ = tokio::time::timeout(REFRESH_PERIOD, self.pending.changed.notified()).await;
+            let view = self.clone();
+            let _ = tokio::task::spawn_blocking(move || view.refresh()).await;
+        }
+    }
+
+    fn refresh(&self) {
+        let mut logged = self.refreshing.lock();
+        let complete_at = Instant::now().checked_sub(self.replica.lag());
+        let error = self.reload().err().map(|error| error.to_string());
+        if let Some(error) = error.as_ref().filter(|_| error != *logged) {
+            tracing::warn!(error, "cannot follow the writer's changes");
+        }
+        if error.is_some() {
+            [&self.pending.anything, &self.pending.files].iter().for_each(|flag| flag.store(true, Ordering::SeqCst));
+        } else if !self.is_outdated.load(Ordering::SeqCst) {
+            *self.complete_at.lock() = complete_at;
+        }
+        *logged = error;
+    }
+
+    fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
+        if self.pending.drafts.swap(false, Ordering::SeqCst) {
+            self.node.contributions.queue.unload();
+            self.node.submissions.unload();
+        }
+        if self.pending.files.swap(false, Ordering::SeqCst) {
+            self.gateways.context.accounts.reload()?;
+            self.gateways.misp.reload_local_tags()?;
+            self.is_outdated.fetch_or(membership_files(&self.replica)? != self.membership, Ordering::SeqCst);
+        }
+        if self.pending.anything.swap(false, Ordering::SeqCst) {
+            self.node.services.policy.reload()?;
+        }
+        Ok(())
+    }
+}
+
+impl View for ReplicaView {
+    fn is_current(&self) -> bool {
+        self.lag().is_some_and(|lag| lag <= LAG_MAX)
+    }
+
+    fn refused_writes(&self) -> u64 {
+        self.replica.refused_writes()
+    }
+
+    fn catch_up(&self) {
+        self.replica.catch_up(CATCH_UP_TIMEOUT);
+        self.refresh();
+    }
+}
+
+fn membership_files(replica: &Replica) -> Result<Vec<(String, Vec<u8>)>, PostgresError> {
+    Ok([replica.files().list("roster/")?, replica.files().list("keys/")?].concat())
+}
+
+/// Why there is no view.
+#[derive(Debug, Error)]
+pub(crate) enum OpenError {
+    #[error(transparent)]
+    Postgres(#[from] PostgresError),
+    #[error(transparent)]
+    Start(#[from] StartError),
+    #[error(transparent)]
+    Accounts(#[from] AccountError),
+    #[error(transparent)]
+    Misp(#[from] cresset_misp::OpenError),
+}
+
+impl OpenError {
+    /// Whether it may pass by itself: the database is failing over, or no writer has run yet.
+    pub(crate) const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Postgres(PostgresError::Unavailable { .. } | PostgresError::Empty { .. })
+                | Self::Start(StartError::Hub(HubStartError::DataDir(
+                    DataDirError::Missing { .. } | DataDirError::Postgres(_)
+                )))
+        )
+    }
+}

@@ -1,0 +1,99 @@
+//! From `[storage]` to the back end that a process works on.
+
+mod error;
+pub(crate) mod files;
+
+use cresset_gateway::listener::Listener;
+use cresset_gateway::{GatewayContext, forwarding};
+use cresset_hub::config::{BackendKind, Database, HubConfig};
+use cresset_hub::state::backend::Backend;
+use cresset_provenance::StoreError;
+use cresset_provenance::postgres::{DatabaseSettings, DatabaseStatus, Postgres, PostgresError, ReadFrom, Settings};
+
+pub(crate) use self::error::StorageError;
+
+/// The names under which the writer announces its listeners.
+pub(crate) const NATIONAL: &str = "national";
+pub(crate) const CONSOLE: &str = "console";
+
+/// The configured databases, whichever back end is selected. Does not connect.
+pub(crate) fn databases(config: &HubConfig) -> Result<Postgres, StorageError> {
+    let settings = |database: &Database| {
+        let Database { hosts, name, schema, user, password_file, ca_file } = database.clone();
+        DatabaseSettings { hosts, name, schema, user, password_file, ca_file }
+    };
+    let storage = &config.storage;
+    Ok(Postgres::new(&Settings {
+        database: settings(storage.database.as_ref().ok_or(StorageError::NoDatabase)?),
+        key_database: storage.key_database.as_ref().map(settings),
+        single_server: storage.single_server,
+    })?)
+}
+
+/// The databases if the hub runs on them, `None` if it runs on this disk. Refuses a data directory that contradicts the setting.
+pub(crate) fn selected(config: &HubConfig) -> Result<Option<Postgres>, StorageError> {
+    match config.storage.backend {
+        BackendKind::Embedded if files::marker(config).exists() => Err(StorageError::Migrated(files::marker(config))),
+        BackendKind::Embedded => Ok(None),
+        BackendKind::Postgres if files::has_embedded_hub(config) => Err(StorageError::NotMigrated),
+        BackendKind::Postgres => databases(config).map(Some),
+    }
+}
+
+/// Becomes the writer, or returns `None` while another process is. A hub that was enrolled on this disk moves into an empty database.
+pub(crate) fn try_acquire(postgres: &Postgres, config: &HubConfig) -> Result<Option<Backend>, StorageError> {
+    let Some(backend) = postgres.try_acquire()?.map(Backend::Writer) else { return Ok(None) };
+    files::adopt(config, &backend)?;
+    Ok(Some(backend))
+}
+
+/// The back end for a command that works while the hub is stopped.
+pub(crate) fn for_writing(config: &HubConfig) -> Result<Backend, StorageError> {
+    match selected(config)? {
+        None => Ok(Backend::Embedded),
+        Some(postgres) => try_acquire(&postgres, config)?.ok_or(StorageError::WriterRuns),
+    }
+}
+
+/// Where the hub's files are now, for a command that only reads them.
+pub(crate) fn for_reading(config: &HubConfig) -> Result<Backend, StorageError> {
+    let Some(postgres) = selected(config)? else { return Ok(Backend::Embedded) };
+    let backend = match postgres.follow(ReadFrom::Primary) {
+        Err(PostgresError::Empty { .. }) => return Ok(Backend::Embedded),
+        replica => Backend::Replica(replica?),
+    };
+    Ok(if files::has_hub(config, &backend)? { backend } else { Backend::Embedded })
+}
+
+/// Checks that the databases keep what they acknowledge, and describes each. Empty for the embedded back end.
+pub(crate) fn check(config: &HubConfig) -> Result<Vec<String>, StorageError> {
+    let describe = |DatabaseStatus { name, primary, version, standbys, .. }: DatabaseStatus| {
+        format!("`{name}` on PostgreSQL {version}, primary {primary}, {standbys} standbys connected")
+    };
+    let statuses = selected(config)?.map(|postgres| postgres.check()).transpose()?;
+    Ok(statuses.into_iter().flatten().map(describe).collect())
+}
+
+/// Refuses a command that works on RocksDB's files.
+pub(crate) fn require_embedded(config: &HubConfig, what: &'static str) -> Result<(), StorageError> {
+    match config.storage.backend {
+        BackendKind::Embedded => Ok(()),
+        BackendKind::Postgres => Err(PostgresError::EmbeddedOnly { what }.into()),
+    }
+}
+
+/// On PostgreSQL, tells gateway processes where one of the writer's listeners is.
+pub(crate) fn announce(
+    config: &HubConfig,
+    context: &GatewayContext,
+    name: &str,
+    listener: Listener,
+) -> Result<Listener, StoreError> {
+    if config.storage.backend == BackendKind::Embedded {
+        return Ok(listener);
+    }
+    let address = listener.address().ip();
+    let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned());
+    let host = config.storage.advertise.clone().or_else(|| address.is_unspecified().then(host_name)?);
+    forwarding::announce(&context.storage, name, &host.unwrap_or_else(|| address.to_string()), listener)
+}

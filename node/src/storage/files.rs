@@ -1,0 +1,159 @@
+//! Moves a hub's small files between its data directory and PostgreSQL.
+//!
+//! They are moved, not copied. With the same files and another, empty store, a node would begin its log again; and a removed account or a
+//! destroyed key would live on in the copy.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use cresset_hub::config::HubConfig;
+use cresset_hub::state::backend::Backend;
+use cresset_hub::state::data_dir::{self, DataDir, DataDirError, MANIFEST};
+use cresset_hub::state::folder::Folder;
+use cresset_provenance::postgres::FILE_BYTES_MAX;
+
+use super::error::StorageError;
+
+const MARKER: &str = "moved-to-postgres";
+const MARKER_TEXT: &[u8] = b"This hub is in PostgreSQL. Running it on this disk as well would fork its log.\n";
+/// Clients take the self-signed certificate from the data directory, so it stays there.
+const CERTIFICATE: &str = "certificate.pem";
+
+/// The file which says that the hub of this data directory is in PostgreSQL.
+pub(super) fn marker(config: &HubConfig) -> PathBuf {
+    config.data_dir.join(MARKER)
+}
+
+/// Writes that file.
+pub(crate) fn mark(config: &HubConfig) -> Result<(), DataDirError> {
+    if marker(config).exists() {
+        return Ok(());
+    }
+    data_dir::create_private(&config.data_dir)?;
+    data_dir::write(&marker(config), MARKER_TEXT)
+}
+
+/// Removes it.
+pub(crate) fn unmark(config: &HubConfig) -> Result<(), DataDirError> {
+    Folder::from(&config.data_dir).remove(MARKER)
+}
+
+/// Whether a back end has the files of a hub.
+pub(crate) fn has_hub(config: &HubConfig, backend: &Backend) -> Result<bool, DataDirError> {
+    backend.keys(config).has(MANIFEST)
+}
+
+/// Whether a hub has run on this disk and has not been migrated.
+pub(super) fn has_embedded_hub(config: &HubConfig) -> bool {
+    config.database_dir().join("CURRENT").exists() && has_hub(config, &Backend::Embedded).unwrap_or(false)
+}
+
+/// Refuses a database that holds another hub than the data directory.
+pub(crate) fn require_same_hub(config: &HubConfig, database: &Backend) -> Result<(), StorageError> {
+    let hub = |backend| match DataDir::on(backend, config).manifest() {
+        Err(DataDirError::Missing { .. }) => Ok(None),
+        manifest => manifest.map(|manifest| Some(manifest.value().hub)),
+    };
+    match (hub(&Backend::Embedded)?, hub(database)?) {
+        (Some(here), Some(there)) if here != there => Err(StorageError::OtherHub),
+        _ => Ok(()),
+    }
+}
+
+/// Moves what `init` and `enrol` wrote on this disk into a database without a hub. A directory is used for that only once.
+pub(super) fn adopt(config: &HubConfig, database: &Backend) -> Result<(), StorageError> {
+    require_same_hub(config, database)?;
+    if has_hub(config, database)? || marker(config).exists() {
+        return Ok(mark(config)?);
+    }
+    let files = Listing::of(config, &Backend::Embedded)?;
+    files.write(config, database)?;
+    mark(config)?;
+    files.remove(config, &Backend::Embedded)
+}
+
+/// Moves the files after their store has been moved. `target` loses those that `source` does not have.
+pub(crate) fn replace(config: &HubConfig, source: &Backend, target: &Backend) -> Result<usize, StorageError> {
+    let files = Listing::of(config, source)?;
+    Listing::of(config, target)?.remove(config, target)?;
+    files.write(config, target)?;
+    files.remove(config, source)?;
+    Ok(files.0.len())
+}
+
+/// Finishes an interrupted [`replace`]. The target may have run since, so its files are never overwritten.
+pub(crate) fn resume(config: &HubConfig, source: &Backend, target: &Backend) -> Result<usize, StorageError> {
+    if !has_hub(config, source)? {
+        return Ok(0);
+    }
+    if !has_hub(config, target)? {
+        return replace(config, source, target);
+    }
+    let files = Listing::of(config, source)?;
+    files.verify(config, target)?;
+    files.remove(config, source)?;
+    Ok(files.0.len())
+}
+
+/// Contents by folder and name. The manifest sorts last, so it is the last to be written and the last to be removed.
+struct Listing(BTreeMap<(bool, usize, String), Vec<u8>>);
+
+impl Listing {
+    fn of(config: &HubConfig, backend: &Backend) -> Result<Self, DataDirError> {
+        let mut files = BTreeMap::new();
+        for (number, folder) in folders(config, backend).iter().enumerate() {
+            let exists = folder.is_shared() || folder.directory().is_dir();
+            for name in exists.then(|| folder.names()).transpose()?.into_iter().flatten().filter(|name| is_state(name))
+            {
+                files.insert((name == MANIFEST, number, name.clone()), folder.read(&name, FILE_BYTES_MAX)?);
+            }
+        }
+        Ok(Self(files))
+    }
+
+    fn write(&self, config: &HubConfig, backend: &Backend) -> Result<(), StorageError> {
+        self.each(config, backend, |folder, name, content| {
+            data_dir::create_private(folder.directory())?;
+            Ok(folder.write(name, content)?)
+        })?;
+        self.verify(config, backend)
+    }
+
+    fn verify(&self, config: &HubConfig, backend: &Backend) -> Result<(), StorageError> {
+        self.each(config, backend, |folder, name, content| match folder.read(name, FILE_BYTES_MAX) {
+            Ok(copy) if copy == content => Ok(()),
+            Ok(_) | Err(DataDirError::Missing { .. }) => Err(StorageError::Differs(folder.path(name))),
+            Err(error) => Err(error.into()),
+        })
+    }
+
+    fn remove(&self, config: &HubConfig, backend: &Backend) -> Result<(), StorageError> {
+        self.each(config, backend, |folder, name, _| match name == CERTIFICATE && !folder.is_shared() {
+            true => Ok(()),
+            false => Ok(folder.remove(name)?),
+        })
+    }
+
+    fn each(
+        &self,
+        config: &HubConfig,
+        backend: &Backend,
+        visit: impl Fn(&Folder, &str, &[u8]) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let folders = folders(config, backend);
+        let files =
+            self.0.iter().filter_map(|((_, number, name), content)| Some((folders.get(*number)?, name, content)));
+        files.into_iter().try_for_each(|(folder, name, content)| visit(folder, name, content))
+    }
+}
+
+/// The roster comes first: without it, what is left of an interrupted removal cannot start a node.
+fn folders(config: &HubConfig, backend: &Backend) -> [Folder; 4] {
+    [backend.roster(config), backend.national(config), backend.fence(config), backend.keys(config)]
+}
+
+/// Leaves out the fence itself, which moves with the store, and whatever an operator keeps in the same directories.
+fn is_state(name: &str) -> bool {
+    [".cbor", ".wrapped", "-begun"].iter().any(|suffix| name.ends_with(suffix))
+        || ["consortium", "unconfirmed", CERTIFICATE, "key.pem"].contains(&name)
+}
