@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs softtoken demo package install test-install test-monitoring test test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-micro bench-large oracle
+.PHONY: help setup build programs softtoken demo package install test-install test-monitoring test test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -87,6 +87,9 @@ bench: build softtoken ## real hubs beside peers and limits of the same run; LOA
 	@./.ci/setup mosquitto mosquitto-clients
 	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench $(LOAD)
 	@[ -n "$(LOAD)" ] || CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench-taxii
+
+bench-postgres: programs softtoken ## a hub on PostgreSQL beside an embedded one; LOAD="--events 100000" sets the size
+	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench-postgres $(LOAD)
 
 bench-micro: build ## single components, with criterion
 	cargo bench --profile release --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot

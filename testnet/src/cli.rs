@@ -28,6 +28,8 @@ use crate::torture::{self, Plan as TorturePlan, Torture};
 const OFFICERS: usize = 3;
 
 /// Real and simulated networks of hubs on this machine, for demonstrations and tests.
+///
+/// With CRESSET_TESTNET_POSTGRES=HOST:PORT, real hubs keep their state in that PostgreSQL server (user cresset, database postgres).
 #[derive(Debug, Parser)]
 #[command(name = "cresset-testnet", version, about, propagate_version = true)]
 struct Cli {

@@ -30,6 +30,8 @@ pub(crate) const COUNTRIES: [(&str, &str); 12] = [
 pub(crate) const HUBS_MAX: usize = COUNTRIES.len();
 /// Label of the network that all hubs are on, unless a scenario divides them.
 const NETWORK: &str = "loopback";
+/// Names the PostgreSQL servers that every hub is to use, as HOST:PORT separated by commas.
+const POSTGRES_VARIABLE: &str = "CRESSET_TESTNET_POSTGRES";
 /// PIN of every token of a test network: demonstrations only.
 const DEMONSTRATION_PIN: &str = "cresset-demo";
 
@@ -71,6 +73,9 @@ pub(crate) struct HubSite {
     pub(crate) metrics_port: u16,
     /// Port of the national side.
     pub(crate) national_port: u16,
+    /// PostgreSQL servers that hold it; none for the embedded store.
+    #[serde(default)]
+    pub(crate) postgres: Vec<String>,
     /// Process id, where it was left running.
     pub(crate) pid: Option<u32>,
 }
@@ -132,6 +137,11 @@ impl HubSite {
             elsewhere: None,
             metrics_port,
             national_port,
+            postgres: std::env::var(POSTGRES_VARIABLE)
+                .iter()
+                .flat_map(|hosts| hosts.split_terminator(','))
+                .map(str::to_owned)
+                .collect(),
             pid: None,
         })
     }
@@ -168,8 +178,9 @@ impl HubSite {
         let text = format!(
             "data_dir = \"{directory}/data\"\n\n[keys]\n{keys}\n[network]\nlisten = [\"127.0.0.1:{port}\"]\n\
              networks = [\"{network}\"]\n\n[api]\nsocket = \"{socket}\"\n\n[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n\n\
-             [log]\ngate_wait_s = 20\n\n[national]\nlisten = \"127.0.0.1:{national}\"\n",
+             [log]\ngate_wait_s = 20\n\n{storage}[national]\nlisten = \"127.0.0.1:{national}\"\n",
             keys = keystore_toml(&self.directory, softtoken, &self.domain),
+            storage = self.storage_toml(),
             port = self.port,
             network = self.network,
             socket = self.socket().display(),
@@ -177,6 +188,21 @@ impl HubSite {
             national = self.national_port,
         );
         std::fs::write(self.config(), text).with_context(|| format!("cannot write `{}`", self.config().display()))
+    }
+
+    /// Each hub gets a new schema, which stays in the database.
+    fn storage_toml(&self) -> String {
+        if self.postgres.is_empty() {
+            return String::new();
+        }
+        format!(
+            "[storage]\nbackend = \"postgres\"\nsingle_server = {}\n\n[storage.database]\nhosts = {:?}\nname = \"postgres\"\n\
+             schema = \"hub_{}_{}\"\n\n",
+            self.postgres.len() == 1,
+            self.postgres,
+            std::process::id(),
+            self.metrics_port,
+        )
     }
 }
 

@@ -10,6 +10,7 @@ mod latency;
 mod limits;
 mod mosquitto;
 mod national;
+mod postgres;
 mod reads;
 mod table;
 mod throughput;
@@ -66,6 +67,9 @@ pub(crate) struct Options {
     /// IntelMQ events that are sent in batches.
     #[arg(long, default_value_t = 200_000)]
     intelmq: usize,
+    /// Servers for the part `postgres`, as HOST:PORT separated by commas; user cresset, database postgres.
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', required_if_eq("only", "postgres"))]
+    postgres: Vec<String>,
 }
 
 /// A part that can run alone.
@@ -87,6 +91,8 @@ enum Part {
     Reads,
     /// Withdrawals one by one, until ten hubs have stopped serving.
     Withdrawal,
+    /// Searches and bulk publishing on PostgreSQL, beside the embedded store. Needs --postgres.
+    Postgres,
 }
 
 impl Options {
@@ -106,6 +112,7 @@ pub(crate) struct Figures {
     intelmq: Option<intelmq::IntelMq>,
     reads: Vec<reads::Reads>,
     withdrawal: Option<withdrawal::Withdrawal>,
+    postgres: Option<postgres::Comparison>,
     limits: limits::Limits,
 }
 
@@ -125,10 +132,13 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         intelmq: None,
         reads: vec![],
         withdrawal: None,
+        postgres: None,
         limits,
     };
     let mut measure = || {
-        if options.only.is_empty() || options.only.iter().any(|part| ![Part::Reads, Part::Withdrawal].contains(part)) {
+        if options.only.is_empty()
+            || options.only.iter().any(|part| ![Part::Reads, Part::Withdrawal, Part::Postgres].contains(part))
+        {
             let mut network = start(&story, &programs, &topology)?;
             writes(&story, &runtime, &mut network, directory, options, &mut figures)?;
             network.stop_all()?;
@@ -147,6 +157,9 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
             figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
             network.stop_all()?;
+        }
+        if options.wants(Part::Postgres) && !options.postgres.is_empty() {
+            figures.postgres = Some(postgres::measure(&story, &runtime, &programs, directory, options)?);
         }
         Ok(())
     };

@@ -6,6 +6,7 @@ use super::large::Large;
 use super::latency::Latency;
 use super::limits::Limits;
 use super::national::National;
+use super::postgres::Comparison;
 use super::reads::Reads;
 use super::throughput::Throughput;
 use super::transfer::Transfer;
@@ -25,6 +26,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows.extend(figures.latency.iter().flat_map(latency));
     rows.extend(figures.national.iter().flat_map(national));
     rows.extend(figures.withdrawal.iter().flat_map(withdrawals));
+    rows.extend(figures.postgres.iter().flat_map(postgres));
     rows
 }
 
@@ -63,6 +65,23 @@ fn reads(small: &Reads, large: &Reads) -> Vec<Row> {
         beside("  start to first search", large.start_s, " s", small.start_s, &at_small),
     ];
     std::iter::once(heading).chain(searches).chain(process).collect()
+}
+
+fn postgres(Comparison { embedded, postgres }: &Comparison) -> Vec<Row> {
+    let mut rows =
+        vec![beside("PostgreSQL: bulk publish", postgres.published_per_s, "/s", embedded.published_per_s, "embedded")];
+    if let (Some(postgres), Some(embedded)) = (&postgres.reads, &embedded.reads) {
+        rows.extend(postgres.searches.iter().zip(&embedded.searches).map(|(one, other)| {
+            beside(
+                &format!("  {}, of {} events", one.name, postgres.events),
+                one.median_ms,
+                " ms",
+                other.median_ms,
+                "embedded",
+            )
+        }));
+    }
+    rows
 }
 
 fn transfer(measured: &Transfer) -> Vec<Row> {

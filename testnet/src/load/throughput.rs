@@ -63,7 +63,8 @@ pub(crate) fn measure(
     })
 }
 
-fn publish(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Duration> {
+/// Publishes `count` objects, and returns the time that the hub took.
+pub(super) fn publish(runtime: &Runtime, network: &Network<'_>, publisher: usize, count: usize) -> Result<Duration> {
     runtime.block_on(async {
         let mut client = Control::connect(network.hub(publisher).site).await?;
         let mut spent = Duration::ZERO;

@@ -1,0 +1,159 @@
+"""What an operator does with a hub on PostgreSQL, from the first check to the way back."""
+
+import argparse
+import contextlib
+import json
+import shutil
+from pathlib import Path
+
+from hubs import BEACON, RED_VALUE, Hub, event, found_consortium, storage
+from processes import check, eventually
+
+POSTGRES = ('backend = "postgres"', "single_server = true")
+VIEW = f"/events/view/{BEACON}"
+DEADLINE_S = 180
+
+
+def refuses(hub: Hub, command: str, code: int, words: str) -> None:
+    output = hub.cli(*command.split(), code=code)
+    check(words in output, f"`{command}` does not say `{words}`:\n{output}")
+
+
+def publish(hub: Hub) -> str:
+    name, document = event()
+    check(hub.control("/v1/publish", document), "the event was not accepted")
+    return name
+
+
+def migrate(hub: Hub, hosts: list[str]) -> None:
+    hub.configure(storage(hosts, *POSTGRES))
+    refuses(hub, "run", 1, "cresset migrate --to postgres")
+    hub.configure(storage(hosts))
+    refuses(hub, "migrate --to postgres", 1, "no synchronous standby")
+    hub.configure(storage(hosts, "single_server = true"))
+    print(hub.cli("migrate", "--to", "postgres"), end="")
+    check("already" in hub.cli("migrate", "--to", "postgres"), "a repeated migration changed something")
+    refuses(hub, "run", 1, "has moved to PostgreSQL")
+    hub.configure(storage(hosts, "single_server = true", schema="other"))
+    refuses(hub, "migrate --to postgres", 1, "already been migrated")
+    hub.configure(storage(hosts, *POSTGRES, schema="other"))
+    refuses(hub, "run", 1, "holds no hub")
+    hub.configure(storage(hosts, 'backend = "postgres"'))
+    for command in ("run", "config check", "doctor"):
+        refuses(hub, command, 1, "no synchronous standby")
+    hub.configure(storage(hosts, *POSTGRES))
+    hub.cli("config", "check")
+    hub.cli("log", "fsck")
+    refuses(hub, "backup /nonexistent", 1, "pg_basebackup")
+
+
+def same_responses(writer: Hub, gateway: Hub) -> None:
+    paths = [VIEW, "/events/index", "/attributes/restSearch", "/feed/manifest.json", "/feeds/blocklist/text"]
+    paths += ["/taxii2/cti/collections/", "/csaf/advisories", "/accounts", "/sharing_groups/index"]
+    for account in ("misp", "analyst", "hospital"):
+        collections = json.loads(writer.https(account, "/taxii2/cti/collections/")[1])["collections"]
+        for path in paths + [f"/taxii2/cti/collections/{one['id']}/manifest/" for one in collections]:
+            here, there = gateway.https(account, path), writer.https(account, path)
+            check(here == there and 200 <= here[0] < 500, f"{account} {path}:\n{here}\n{there}")
+
+
+def through_gateway(writer: Hub, gateway: Hub) -> None:
+    def logged_reads() -> int:
+        return writer.https("auditor", "/access-log")[1].count(BEACON)
+
+    added = json.loads(writer.cli("--json", "account", "add", "checker", "--kind", "auditor", "--organisation", "CERT"))
+    (writer.site / "auditor.key").write_text(added["key"])
+    eventually("the new account", DEADLINE_S, lambda: gateway.https("auditor", "/access-log")[0] == 200)
+    before = logged_reads()
+    check(RED_VALUE in gateway.https("analyst", VIEW)[1], "a cleared person does not get TLP:RED")
+    check(logged_reads() == before + 1, "the read of TLP:RED is not in the access log exactly once")
+    writer.cli("account", "disable", added["accounts"][0]["id"])
+    eventually("the account to be refused", DEADLINE_S, lambda: gateway.https("auditor", "/access-log")[0] in (401, 403))
+
+    for published in (False, True):
+        name, document = event(published)
+        check(gateway.https("misp", "/events/add", document)[0] == 200, "a write was not passed on")
+        check(gateway.https("misp", f"/events/view/{name}")[0] == 200, "a client does not read its own write")
+    check(gateway.https("hospital", f"/events/view/{name}")[0] == 200, "a constituent does not get the event")
+    writer.cli("withdraw", name, "--class", "error", "--reason", "test")
+    eventually("the withdrawal", DEADLINE_S, lambda: gateway.https("hospital", f"/events/view/{name}")[0] == 404)
+
+    policy = writer.directory / "strict.cedar"
+    rule = 'forbid (principal, action in [Action::"serve", Action::"export"], resource);'
+    policy.write_text(f'@id("nobody")\n@words("nothing is served")\n{rule}\n')
+    writer.cli("policy", "adopt", policy, "--reason", "test")
+    eventually("the stricter policy", DEADLINE_S, lambda: gateway.https("hospital", VIEW)[0] == 404)
+    writer.cli("policy", "rollback", "--reason", "test")
+    writer.cli("release", "stop", "--reason", "test")
+    writer.cli("release", "start", "--reason", "test")
+    eventually("the former policy", DEADLINE_S, lambda: gateway.https("hospital", VIEW)[0] == 200)
+
+
+def without_writer(gateway: Hub) -> None:
+    status, text = gateway.https("hospital", VIEW)
+    check(status == 200 and RED_VALUE not in text, f"reads do not go on: {status} {text}")
+    status, text = gateway.https("analyst", VIEW)
+    check(status >= 500 and RED_VALUE not in text, "TLP:RED is served although it cannot be logged")
+    check(gateway.https("misp", "/events/add", event()[1])[0] >= 500, "a write is acknowledged without a writer")
+
+
+def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
+    site, peer_site = found_consortium(work / "consortium")
+    first, second, peer = Hub(site), Hub(site, work / "second"), Hub(peer_site)
+    gateway = Hub(site, work / "gateway", "--gateway")
+    if (site / "private-keys").exists():
+        shutil.copytree(site / "private-keys", work / "wrapping-key", ignore=shutil.ignore_patterns("log-*"))
+        gateway.text = gateway.text.replace(str(site / "private-keys"), str(work / "wrapping-key"))
+    for hub in (first, second, gateway, peer):
+        cleanup.callback(hub.kill)
+    migrate(first, hosts)
+    print("ok: an unsafe database and a migrated source are refused")
+
+    for hub in (second, gateway):
+        hub.configure(storage(hosts, *POSTGRES))
+    for hub in (peer, first):
+        hub.start()
+    eventually("the writer", DEADLINE_S, first.is_ready)
+    for hub in (second, gateway):
+        hub.start()
+    eventually("the standby and the gateway process", DEADLINE_S, lambda: second.is_standby() and gateway.is_ready())
+    refuses(second, "status", 6, "standby")
+    refuses(second, "migrate --to embedded", 6, "another process")
+    check('cresset_role{role="standby"} 1' in second.monitor("/metrics"), "the metrics do not show the standby")
+    check("writer in epoch" in first.cli("status"), "the status does not show the writer")
+    same_responses(first, gateway)
+    through_gateway(first, gateway)
+    print("ok: a gateway process responds like the writer, and follows accounts, withdrawals and policy")
+
+    names = [publish(first)]
+    first.kill()
+    eventually("the takeover", DEADLINE_S, second.is_ready)
+    names.append(publish(second))
+    check(gateway.https("misp", "/events/add", event()[1])[0] == 200, "the gateway process misses the new writer")
+    second.stop()
+    without_writer(gateway)
+    gateway.stop()
+    print("ok: a machine with an empty disk takes over, and reads go on without a writer")
+
+    print(second.cli("migrate", "--to", "embedded"), end="")
+    refuses(first, "run", 1, "holds no hub")
+    second.configure("")
+    second.cli("log", "fsck")
+    second.start()
+    eventually("the embedded hub", DEADLINE_S, second.is_ready)
+    names.append(publish(second))
+    check(RED_VALUE in second.https("analyst", VIEW)[1], "accounts or objects did not come back")
+    for hub in (second, peer):
+        for name in names:
+            check(hub.control(f"/v1/objects/{name}?wait_s=25"), f"{name} is not at {hub.directory.name}")
+    check(peer.control("/v1/evidence")["evidence"] == [], "the log has forked")
+    print("ok: the hub continues its log on RocksDB")
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--work", type=Path, required=True)
+    parser.add_argument("--host", required=True)
+    arguments = parser.parse_args()
+    with contextlib.ExitStack() as stack:
+        main(arguments.work, [arguments.host], stack)

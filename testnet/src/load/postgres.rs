@@ -1,0 +1,53 @@
+//! A hub on PostgreSQL beside an embedded one: the same searches, then the same bulk publish.
+
+use std::path::Path;
+
+use anyhow::Result;
+use serde::Serialize;
+use tokio::runtime::Runtime;
+
+use super::reads::{self, Reads};
+use super::{AWAY, OFFICERS, Options, PUBLISHER, start, throughput};
+use crate::process::Programs;
+use crate::story::Story;
+use crate::topology::Topology;
+
+/// The figures of both back ends.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Comparison {
+    pub(crate) embedded: Backend,
+    pub(crate) postgres: Backend,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Backend {
+    /// At the larger size.
+    pub(crate) reads: Option<Reads>,
+    /// Into the store of that size, while the only peer is stopped.
+    pub(crate) published_per_s: f64,
+}
+
+pub(super) fn measure(
+    story: &Story,
+    runtime: &Runtime,
+    programs: &Programs,
+    directory: &Path,
+    options: &Options,
+) -> Result<Comparison> {
+    let measure = |name: &str, hosts: &[String]| -> Result<Backend> {
+        let mut topology = Topology::create(&directory.join(name), 2, OFFICERS)?;
+        topology.hubs[PUBLISHER].postgres = hosts.to_vec();
+        let mut network = start(story, programs, &topology)?;
+        let load = ([options.baseline, options.events], usize::from(options.attributes));
+        let reads = reads::measure(story, runtime, &mut network, (PUBLISHER, AWAY), load)?.pop();
+        // After a start the log opens once a peer has confirmed its head.
+        network.restart(AWAY)?;
+        network.wait_until_connected()?;
+        network.stop(AWAY)?;
+        let title = format!("Publish {} objects in bulk ({name})", options.bulk);
+        let spent = story.step(&title, || throughput::publish(runtime, &network, PUBLISHER, options.bulk))?;
+        network.stop_all()?;
+        Ok(Backend { reads, published_per_s: options.bulk as f64 / spent.as_secs_f64() })
+    };
+    Ok(Comparison { embedded: measure("embedded", &[])?, postgres: measure("postgres", &options.postgres)? })
+}
