@@ -1,0 +1,53 @@
+# One of three PostgreSQL servers for a hub; see docs/guides/high-availability.md. Change the names, addresses and passwords.
+scope: cresset
+name: db-1
+
+etcd3:
+  hosts: [db-1.example:2379, db-2.example:2379, db-3.example:2379]
+  protocol: https
+  cacert: /etc/patroni/ca.pem
+  cert: /etc/patroni/db-1.pem
+  key: /etc/patroni/db-1.key
+
+restapi:
+  listen: 0.0.0.0:8008
+  connect_address: db-1.example:8008
+  cafile: /etc/patroni/ca.pem
+  certfile: /etc/patroni/db-1.pem
+  keyfile: /etc/patroni/db-1.key
+  verify_client: required
+
+bootstrap:
+  dcs:
+    ttl: 20
+    loop_wait: 2
+    retry_timeout: 5
+    # Both are needed. Without the second, Patroni turns synchronous replication off when no standby is left, and the hub stops.
+    synchronous_mode: true
+    synchronous_mode_strict: true
+    postgresql:
+      use_pg_rewind: true
+      parameters:
+        max_connections: 300
+        # Recycled WAL files would keep destroyed data keys.
+        wal_recycle: "off"
+  initdb: [data-checksums, {encoding: UTF8}]
+
+# Then, once: CREATE ROLE cresset LOGIN PASSWORD '...'; CREATE DATABASE cresset OWNER cresset;
+postgresql:
+  listen: 0.0.0.0:5432
+  connect_address: db-1.example:5432
+  data_dir: /var/lib/postgresql/15/cresset
+  bin_dir: /usr/lib/postgresql/15/bin
+  authentication:
+    superuser: {username: postgres, password: CHANGE-ME}
+    replication: {username: replicator, password: CHANGE-ME, sslmode: verify-full, sslrootcert: /etc/patroni/ca.pem}
+  parameters:
+    ssl: "on"
+    ssl_cert_file: /etc/patroni/db-1.pem
+    ssl_key_file: /etc/patroni/db-1.key
+  pg_hba:
+    - local all postgres peer
+    - hostssl all postgres samenet scram-sha-256
+    - hostssl replication replicator samenet scram-sha-256
+    - hostssl cresset cresset samenet scram-sha-256
