@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use cresset_gateway::outbound::{AllowList, Egress, OutboundError, Remote};
+use cresset_gateway::outbound::{Egress, OutboundError, Remote};
 use cresset_hub::log::LocalLog;
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::checkpoint::Checkpoint;
@@ -50,8 +50,7 @@ const fn hourly() -> u64 {
 impl TimestampConfig {
     /// Validates the settings. Nothing is sent yet.
     pub(crate) fn authority(&self) -> Result<Authority, OutboundError> {
-        let allow_list = AllowList(self.networks.clone());
-        let egress = Egress { ca: self.ca.clone(), allow_list, proxy: self.proxy.clone() };
+        let egress = Egress::new(self.ca.as_deref(), &self.networks, self.proxy.as_deref());
         Ok(Authority { remote: Remote::for_signed_responses(&self.url, &egress)?, every: self.every.max(1) })
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use aws_lc_rs::digest::{SHA256, SHA512, digest};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderValue, Method};
-use cresset_gateway::outbound::{AllowList, Egress, Remote};
+use cresset_gateway::outbound::{Egress, Remote};
 use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use parking_lot::Mutex;
@@ -162,10 +162,12 @@ impl<'a> Source<'a> {
         if servers.len() >= SERVERS_MAX {
             return Err(Invalid(format!("the provider refers to more than {SERVERS_MAX} servers")));
         }
-        let mut egress = Egress { proxy: self.config.proxy.clone(), ..Egress::default() };
-        if origin == self.url.origin() {
-            (egress.ca, egress.allow_list) = (self.config.ca.clone(), AllowList(self.config.networks.clone()));
-        }
+        let proxy = self.config.proxy.as_deref();
+        let egress = if origin == self.url.origin() {
+            Egress::new(self.config.ca.as_deref(), &self.config.networks, proxy)
+        } else {
+            Egress::new(None, &[], proxy)
+        };
         let server = Remote::new(&origin.ascii_serialization(), &egress)?;
         Ok(servers.entry(origin).or_insert(server).clone())
     }

@@ -17,7 +17,7 @@ use thiserror::Error;
 
 use self::key_cache::{KeyCache, Source};
 use crate::config::OidcConfig;
-use crate::outbound::{AllowList, Egress, OutboundError, Remote};
+use crate::outbound::{Egress, OutboundError, Remote};
 
 /// Longest token.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
@@ -41,11 +41,7 @@ impl TokenVerifier {
                 let (location, query) =
                     url.split_once('?').map_or((url.as_str(), None), |(location, query)| (location, Some(query)));
                 let (server, path) = split(location).ok_or_else(|| OidcError::Address(url.clone()))?;
-                let egress = Egress {
-                    ca: settings.ca.clone(),
-                    allow_list: AllowList(settings.networks.clone()),
-                    proxy: settings.proxy.clone(),
-                };
+                let egress = Egress::new(settings.ca.as_deref(), &settings.networks, settings.proxy.as_deref());
                 Source::Server {
                     remote: Remote::new(server, &egress)?,
                     path: path.to_owned(),

@@ -1,10 +1,12 @@
-//! HTTP requests to servers outside the consortium. All of them go through this module.
+//! Requests and connections to servers outside the consortium. All of them go through this module.
 //!
 //! URLs are written by people and names are resolved by machines that others control, so a [`Remote`] guards against request forgery: it is
 //! bound to one server, uses HTTPS (but see [`Remote::for_signed_responses`]), checks the [`AllowList`] when it connects, and follows no redirect. A key that is meant for one
 //! host cannot reach another.
 
 mod allow_list;
+mod secret;
+mod stream;
 mod tls;
 
 use std::error::Error as StdError;
@@ -23,6 +25,9 @@ use crate::body::BoundedBuffer;
 
 pub use allow_list::{AllowList, networks};
 pub(crate) use tls::pinned as pinned_tls;
+pub use ipnet::IpNet;
+pub use secret::{SecretError, read_secret};
+pub use stream::{TlsEndpoint, TlsStream};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest pause within a response body. Before its headers a server may take all of [`RESPONSE_TIMEOUT`], for example to save a large
@@ -43,6 +48,19 @@ pub struct Egress {
     pub allow_list: AllowList,
     /// HTTP proxy to use.
     pub proxy: Option<String>,
+}
+
+impl Egress {
+    /// From the keys `ca`, `networks` (read with [`networks`]) and `proxy` of a configuration section. Each section declares them itself:
+    /// serde's `flatten` would let unknown keys pass.
+    pub fn new(ca: Option<&Path>, networks: &[IpNet], proxy: Option<&str>) -> Self {
+        Self { ca: ca.map(Path::to_owned), allow_list: AllowList(networks.to_vec()), proxy: proxy.map(str::to_owned) }
+    }
+
+    /// The TLS settings, for a client library that makes its own connections to addresses from [`AllowList::resolve`].
+    pub fn tls_config(&self) -> Result<rustls::ClientConfig, OutboundError> {
+        tls::config(self.ca.as_deref())
+    }
 }
 
 /// A client for one server.
@@ -189,6 +207,15 @@ pub enum OutboundError {
     /// The proxy's URL is invalid.
     #[error("`{0}` is no address of a proxy like http://proxy.example:3128")]
     Proxy(String),
+    /// The host is invalid.
+    #[error("invalid host `{0}`: expected a name or an IP address")]
+    Host(String),
+    /// A proxy is configured for a protocol other than HTTP.
+    #[error("`proxy` works for HTTPS only")]
+    ProxyUnsupported,
+    /// The client certificate or its key is unusable.
+    #[error("`{}` and `{}` must hold a client certificate and its key in PEM", .0.display(), .1.display())]
+    Identity(PathBuf, PathBuf),
     /// The address is not on the allow-list.
     #[error(
         "`{0}` is not on the public internet\nhint: if that is right, name its network in `networks` of this connection"

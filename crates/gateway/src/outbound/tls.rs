@@ -4,17 +4,33 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WantsClientCert, WebPkiServerVerifier};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use super::{OutboundError, system_authorities};
 
-/// TLS 1.2 or 1.3: national servers may be old.
 pub(super) fn config(ca: Option<&Path>) -> Result<ClientConfig, OutboundError> {
+    Ok(builder(ca)?.with_no_client_auth())
+}
+
+/// With a client certificate.
+pub(super) fn config_with_identity(
+    ca: Option<&Path>,
+    certificate: &Path,
+    key: &Path,
+) -> Result<ClientConfig, OutboundError> {
+    let unusable = || OutboundError::Identity(certificate.to_owned(), key.to_owned());
+    let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect).map_err(|_| unusable())?;
+    let key = PrivateKeyDer::from_pem_file(key).map_err(|_| unusable())?;
+    builder(ca)?.with_client_auth_cert(chain, key).map_err(|_| unusable())
+}
+
+/// TLS 1.2 or 1.3: national servers may be old.
+fn builder(ca: Option<&Path>) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, OutboundError> {
     let path = match ca {
         Some(ca) => ca,
         None => system_authorities().ok_or(OutboundError::NoAuthorities)?,
@@ -30,7 +46,7 @@ pub(super) fn config(ca: Option<&Path>) -> Result<ClientConfig, OutboundError> {
     let pinned = ca.map(|_| certificates.into_iter().map(|certificate| certificate.to_vec()).collect());
     let verifier = Verifier { pinned: pinned.unwrap_or_default(), by_authority: by_authority.map_err(|_| unusable())? };
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(config.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+    Ok(config.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
 /// Trusts one certificate.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use cresset_gateway::outbound::{AllowList, Egress};
+use cresset_gateway::outbound::Egress;
 use cresset_protocol::ids::ObjectUuid;
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer};
@@ -119,7 +119,8 @@ impl From<&ServerConfig> for ConnectorConfig {
     fn from(server: &ServerConfig) -> Self {
         let ServerConfig { name, id, url, key_file, ca, networks, proxy, pull, push, withdraw, every, organisations } =
             server.clone();
-        let (egress, id) = (Egress { ca, allow_list: AllowList(networks), proxy }, id.unwrap_or_else(|| name.clone()));
+        let (egress, id) =
+            (Egress::new(ca.as_deref(), &networks, proxy.as_deref()), id.unwrap_or_else(|| name.clone()));
         Self {
             kind: Kind::Server,
             name,
@@ -139,7 +140,8 @@ impl From<&ServerConfig> for ConnectorConfig {
 impl From<&FeedConfig> for ConnectorConfig {
     fn from(feed: &FeedConfig) -> Self {
         let FeedConfig { name, id, url, key_file, ca, networks, proxy, every } = feed.clone();
-        let (egress, id) = (Egress { ca, allow_list: AllowList(networks), proxy }, id.unwrap_or_else(|| name.clone()));
+        let (egress, id) =
+            (Egress::new(ca.as_deref(), &networks, proxy.as_deref()), id.unwrap_or_else(|| name.clone()));
         Self {
             kind: Kind::Feed,
             name,
