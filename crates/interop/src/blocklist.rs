@@ -64,9 +64,8 @@ impl Syntax {
     pub fn entries(self, schema: &dyn Schema, view: &VerifiedView, warnings: &WarningLists) -> Vec<Entry> {
         let mut entries = Vec::new();
         for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
-            let is_harmless = indicator.observables.iter().any(is_harmless)
-                || !warnings.find(&indicator.type_name, &indicator.value).is_empty();
-            let (tlp, valid_until) = (narrowest_tlp(&indicator.marking, &[]), indicator.valid_until);
+            let is_harmless = is_false_positive(&indicator, warnings);
+            let (tlp, valid_until) = (listed_tlp(&indicator), indicator.valid_until);
             let entry = |(kind, lines): (_, String)| Entry {
                 kind,
                 tlp,
@@ -94,6 +93,16 @@ impl Syntax {
             }
         }
     }
+}
+
+/// Whether machines must not act on an indicator: it is a local address, a very wide network, or on a warning list.
+pub fn is_false_positive(indicator: &Indicator, warnings: &WarningLists) -> bool {
+    indicator.observables.iter().any(is_harmless) || !warnings.find(&indicator.type_name, &indicator.value).is_empty()
+}
+
+/// The TLP of an indicator in a list: stricter than its own if it has other limits on recipients, which no list can state.
+pub fn listed_tlp(indicator: &Indicator) -> Tlp {
+    narrowest_tlp(&indicator.marking, &[])
 }
 
 fn without_port(value: &Observable) -> Observable {
