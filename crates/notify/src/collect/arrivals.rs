@@ -1,0 +1,89 @@
+//! Alerts, early warnings and messages in the change feed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_alerts::AlertEntry;
+use cresset_hub::access::ObjectHandle;
+use cresset_hub::error::ServiceError;
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE};
+
+use super::feed::{FeedPage, forget};
+use crate::channel::Channel;
+use crate::config::{ChannelConfig, Topic};
+use crate::outbox::{Item, Row, row};
+
+const POSITION: &str = "position/arrivals";
+/// Alerts that policy hid when they came, each with that time. A rule may wait for confirmations, which the feed does not report.
+const HIDDEN: &str = "hidden";
+const HIDDEN_MAX: usize = 200;
+const HIDDEN_AGE_MAX_S: u64 = 3_600;
+
+/// Handles one page of the feed; returns whether there are more.
+pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
+    let config = &channel.config;
+    let wants_alerts = config.wants(Topic::Alerts) || config.is_outside();
+    if !wants_alerts && !config.wants(Topic::Requests) {
+        return forget(channel, POSITION);
+    }
+    let page = FeedPage::read(channel, POSITION)?;
+    let of_type = |media_type| page.stored.iter().filter(move |handle| handle.media_type() == Some(media_type));
+    let (mut items, mut state) = (Vec::new(), Vec::new());
+    if wants_alerts {
+        (items, state) = alerts(channel, of_type(ALERT_MEDIA_TYPE))?;
+    }
+    if config.wants(Topic::Requests) {
+        items.extend(messages(channel, &of_type(MESSAGE_MEDIA_TYPE).collect::<Vec<_>>())?);
+    }
+    page.commit(items, state)
+}
+
+fn alerts<'a>(
+    channel: &Channel,
+    stored: impl Iterator<Item = &'a ObjectHandle>,
+) -> Result<(Vec<Item>, Vec<Row>), ServiceError> {
+    let now = channel.sources.hub.now().0;
+    let before: BTreeMap<String, u64> = channel.outbox.state(HIDDEN)?.unwrap_or_default();
+    let waiting = before.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
+    let (mut items, mut state, mut hidden, mut handled) = (Vec::new(), Vec::new(), BTreeMap::new(), BTreeSet::new());
+    for (id, since) in waiting.chain(stored.map(|handle| (handle.object.uuid.hyphenated(), now))) {
+        if !handled.insert(id.clone()) {
+            continue;
+        }
+        let Some(entry) = channel.sources.alert(&id)? else {
+            if hidden.len() < HIDDEN_MAX {
+                hidden.insert(id, since);
+            }
+            continue;
+        };
+        let reported = format!("reported/{id}");
+        // Whoever heard of an alert also hears how it goes on, even at a lower severity.
+        let is_due = match channel.outbox.state::<u64>(&reported)? {
+            Some(version) => version != entry.version,
+            None => is_selected(&channel.config, &entry),
+        };
+        if is_due {
+            state.push(row(reported, &entry.version));
+            items.push(Item::Alert { id, version: entry.version });
+        }
+    }
+    if hidden != before {
+        state.push(row(HIDDEN, &hidden));
+    }
+    Ok((items, state))
+}
+
+fn is_selected(config: &ChannelConfig, entry: &AlertEntry) -> bool {
+    match config.is_outside() {
+        true => entry.own && entry.early_warning,
+        // Severity and sectors of TLP:RED are unknown here.
+        false => entry.alert.as_ref().is_none_or(|alert| config.selects(alert)),
+    }
+}
+
+fn messages(channel: &Channel, stored: &[&ObjectHandle]) -> Result<Vec<Item>, ServiceError> {
+    let Some(since) = stored.iter().map(|handle| handle.stored.0).min() else { return Ok(Vec::new()) };
+    let ids: BTreeSet<String> = stored.iter().map(|handle| handle.object.uuid.hyphenated()).collect();
+    let mut entries = channel.sources.messages_since(since)?;
+    entries.retain(|entry| !entry.own && ids.contains(&entry.id));
+    Ok(entries.into_iter().rev().map(|entry| Item::Message { id: entry.id, stored: entry.stored }).collect())
+}

@@ -1,0 +1,52 @@
+//! A collector's durable position in the change feed.
+
+use cresset_hub::access::ObjectHandle;
+use cresset_hub::error::ServiceError;
+
+use crate::channel::Channel;
+use crate::outbox::{Item, Row, row};
+
+/// Changes that are read at a time.
+const PAGE: usize = 2_048;
+
+/// The next part of the feed.
+pub(super) struct FeedPage<'a> {
+    channel: &'a Channel,
+    name: &'static str,
+    /// The position after it, if that is not the stored one.
+    next: Option<String>,
+    more: bool,
+    /// The versions that were stored, hidden ones included.
+    pub(super) stored: Vec<ObjectHandle>,
+}
+
+impl<'a> FeedPage<'a> {
+    /// After the position of this name. A new one begins where the channel was opened, so that history is not reported.
+    pub(super) fn read(channel: &'a Channel, name: &'static str) -> Result<Self, ServiceError> {
+        let access = &channel.sources.access;
+        let position = channel.outbox.state::<String>(name)?.map_or(Ok(None), |text| access.decode_cursor(&text))?;
+        let page = access.feed(position.unwrap_or(channel.opened_at), PAGE)?;
+        let next = (position != Some(page.next)).then(|| access.encode_cursor(page.next)).transpose()?;
+        let stored = page.items.into_iter().filter_map(|(_, handle)| handle).collect();
+        Ok(Self { channel, name, next, more: page.more, stored })
+    }
+
+    /// Moves past the page in one write with what was found in it. Returns whether the feed has more.
+    pub(super) fn commit(self, items: Vec<Item>, mut state: Vec<Row>) -> Result<bool, ServiceError> {
+        if !items.is_empty() || !state.is_empty() {
+            state.extend(self.next.map(|next| row(self.name, &next)));
+            self.channel.outbox.push(items, state)?;
+        } else if let Some(next) = self.next {
+            self.channel.outbox.set_state(self.name, &next)?;
+        }
+        Ok(self.more)
+    }
+}
+
+/// Drops a position that is not in use: a later subscription must not report what came in between.
+pub(super) fn forget(channel: &Channel, name: &str) -> Result<bool, ServiceError> {
+    if channel.outbox.state::<String>(name)?.is_some() {
+        channel.outbox.push(Vec::new(), vec![(name.to_owned(), None)])?;
+    }
+    Ok(false)
+}

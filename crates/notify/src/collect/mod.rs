@@ -1,0 +1,77 @@
+//! Finds what a channel has to report. Each function is a task of its own, so that none delays an alert.
+
+mod arrivals;
+mod feed;
+mod states;
+mod watched;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_hub::error::ServiceError;
+use tokio::task::block_in_place;
+use tokio::time::{sleep, timeout};
+
+use crate::channel::Channel;
+use crate::config::Topic;
+
+/// Between looks at the change feed. Alerts do not wait for it: it keeps the part of the feed before them short.
+const FEED_PERIOD: Duration = Duration::from_secs(1);
+const STATE_PERIOD: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 10 });
+const ERROR_PAUSE: Duration = Duration::from_secs(10);
+
+/// Alerts, early warnings and requests, as soon as they are stored.
+pub(crate) async fn arrivals(channel: Arc<Channel>) {
+    let mut changes = channel.sources.alerts.subscribe();
+    loop {
+        changes.mark_unchanged();
+        if !step(&channel, arrivals::collect).await {
+            // The sender of the changes lives as long as the channel.
+            let _ = timeout(FEED_PERIOD, changes.changed()).await;
+        }
+    }
+}
+
+/// Objects with watched values.
+pub(crate) async fn watched_values(channel: Arc<Channel>) {
+    loop {
+        if !step(&channel, watched::collect).await {
+            sleep(FEED_PERIOD).await;
+        }
+    }
+}
+
+/// Acknowledgements that are overdue.
+pub(crate) async fn overdue(channel: Arc<Channel>) {
+    let mut changes = channel.sources.alerts.subscribe();
+    while channel.config.wants(Topic::Overdue) {
+        changes.mark_unchanged();
+        step(&channel, |channel| states::overdue(channel).map(|()| false)).await;
+        // Each look goes through all alerts, so a burst of changes gets one.
+        sleep(FEED_PERIOD).await;
+        let _ = timeout(STATE_PERIOD, changes.changed()).await;
+    }
+}
+
+/// Conditions of the hub.
+pub(crate) async fn conditions(channel: Arc<Channel>, topic: Topic) {
+    while channel.config.wants(topic) {
+        step(&channel, |channel| states::conditions(channel, topic).map(|()| false)).await;
+        sleep(STATE_PERIOD).await;
+    }
+}
+
+/// Whether there is more to do at once. A failed step changes nothing, so the next one repeats it.
+async fn step(channel: &Channel, collect: impl Fn(&Channel) -> Result<bool, ServiceError>) -> bool {
+    match block_in_place(|| collect(channel)) {
+        Ok(more) => {
+            tokio::task::yield_now().await;
+            more
+        }
+        Err(error) => {
+            tracing::warn!(channel = channel.config.name, %error, "cannot collect notifications; trying again");
+            sleep(ERROR_PAUSE).await;
+            true
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! States that last: each is reported once, across restarts too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::error::ServiceError;
+use serde::{Deserialize, Serialize};
+
+use crate::channel::Channel;
+use crate::config::Topic;
+use crate::outbox::{Item, row};
+
+/// The deadlines that have passed, each with its alert.
+const OVERDUE: &str = "state/overdue";
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Progress {
+    since: u64,
+    is_reported: bool,
+}
+
+pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
+    let mut escalations = channel.sources.alerts.escalations(&channel.sources.listing_reader())?;
+    escalations.retain(|one| one.entry.alert.as_ref().is_none_or(|alert| channel.config.selects(alert)));
+    let current: BTreeSet<_> = escalations.into_iter().map(|one| (one.entry.acknowledge_by, one.entry.id)).collect();
+    let before: Option<BTreeSet<(Option<u64>, String)>> = channel.outbox.state(OVERDUE)?;
+    if before.as_ref() == Some(&current) {
+        return Ok(());
+    }
+    // A new channel does not report what was overdue before it.
+    let new = current.iter().filter(|one| match &before {
+        Some(before) => !before.contains(*one),
+        None => one.0 >= Some(channel.opened_s),
+    });
+    channel.outbox.push(new.map(|(_, id)| Item::Overdue { id: id.clone() }).collect(), vec![row(OVERDUE, &current)])
+}
+
+/// All that become due together are one notice: a hub that loses its network sends one mail, and not one for each peer.
+pub(super) fn conditions(channel: &Channel, topic: Topic) -> Result<(), ServiceError> {
+    let (name, now) = (format!("state/{topic}"), channel.sources.hub.now().0);
+    let before: BTreeMap<String, Progress> = channel.outbox.state(&name)?.unwrap_or_default();
+    let (mut after, mut keys) = (BTreeMap::new(), Vec::new());
+    for condition in channel.sources.conditions.current(topic)? {
+        let mut progress = before.get(&condition.key).copied().unwrap_or(Progress { since: now, is_reported: false });
+        if !progress.is_reported && now.saturating_sub(progress.since) >= condition.after_s {
+            progress.is_reported = true;
+            keys.push(condition.key.clone());
+        }
+        after.insert(condition.key, progress);
+    }
+    if after == before {
+        return Ok(());
+    }
+    let item = (!keys.is_empty()).then_some(Item::Conditions { topic, keys });
+    channel.outbox.push(item.into_iter().collect(), vec![row(name, &after)])
+}

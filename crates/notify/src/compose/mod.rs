@@ -1,0 +1,79 @@
+//! Turns an item into a notice, from what the channel may read at this moment.
+
+mod alert;
+mod watched;
+
+use cresset_alerts::{MessageEntry, MessageKind};
+use cresset_hub::error::ServiceError;
+use cresset_hub::text::clean;
+use cresset_protocol::object::marking::Tlp;
+use serde_json::json;
+
+use crate::config::{ChannelConfig, Topic};
+use crate::notice::Notice;
+use crate::outbox::Item;
+use crate::sources::Sources;
+
+/// `None` if there is nothing to report any more: it is withdrawn, hidden, superseded or over.
+pub(crate) fn compose(config: &ChannelConfig, sources: &Sources, item: &Item) -> Result<Option<Notice>, ServiceError> {
+    let hub = sources.hub.name();
+    Ok(match item {
+        // A later version has an item of its own.
+        Item::Alert { id, version } => sources
+            .alert(id)?
+            .filter(|entry| entry.version == *version)
+            .map(|entry| alert::arrived(config, &hub, &entry)),
+        Item::Overdue { id } => {
+            let escalations = sources.alerts.escalations(&sources.listing_reader())?;
+            escalations.iter().find(|one| one.entry.id == *id).map(|one| alert::overdue(config, &hub, one))
+        }
+        Item::Message { id, stored } => sources.message(id, *stored)?.map(|entry| message(config, &hub, &entry)),
+        Item::Watched { objects } => watched::matches(config, sources, objects)?,
+        Item::Conditions { topic, keys } => {
+            let current = sources.conditions.current(*topic)?;
+            let texts: Vec<String> =
+                current.iter().filter(|one| keys.contains(&one.key)).map(|one| clean(&one.text)).collect();
+            (!texts.is_empty()).then(|| conditions(config, &hub, *topic, &texts))
+        }
+    })
+}
+
+fn message(config: &ChannelConfig, hub: &str, entry: &MessageEntry) -> Notice {
+    let what = match entry.kind {
+        MessageKind::Answer => "Answer",
+        MessageKind::FalsePositive => "False-positive report",
+        _ => "Request for information",
+    };
+    let mut notice = Notice::new(hub, Topic::Requests, entry.tlp, what);
+    notice.id = Some(entry.id.clone());
+    notice.is_exercise = entry.message.as_ref().is_some_and(|message| message.exercise);
+    match entry.message.as_ref().filter(|_| entry.tlp <= config.ceiling) {
+        Some(message) => {
+            notice.heading = format!("{what} from {}", alert::country(&entry.from));
+            notice.fact("About", entry.about.as_deref().unwrap_or_default());
+            notice.fact("Unit", message.unit.as_deref().unwrap_or_default());
+            notice.quote(&message.text);
+            notice.content = json!({ "from": entry.from, "message": message });
+        }
+        None => notice.withhold(),
+    }
+    notice.say(format!("Read it in the console, or with: cresset alert messages {}", entry.id));
+    notice
+}
+
+fn conditions(config: &ChannelConfig, hub: &str, topic: Topic, texts: &[String]) -> Notice {
+    let heading = match topic {
+        Topic::Reviews => "Reviews are overdue",
+        Topic::Expiry => "Keys or certificates expire",
+        _ => "Hubs are away",
+    };
+    let mut notice = Notice::new(hub, topic, Tlp::Green, heading);
+    if notice.tlp <= config.ceiling {
+        notice.list(texts);
+        notice.content = json!({ "conditions": texts });
+    } else {
+        notice.withhold();
+        notice.say("See the console, or: cresset status");
+    }
+    notice
+}

@@ -1,0 +1,55 @@
+//! Notices about objects with watched values.
+
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use serde_json::json;
+
+use crate::config::{ChannelConfig, Topic};
+use crate::notice::{Notice, inert};
+use crate::sources::Sources;
+
+/// One notice for several objects. The strictest visible unit of each decides whether it is within the ceiling.
+pub(super) fn matches(
+    config: &ChannelConfig,
+    sources: &Sources,
+    ids: &[String],
+) -> Result<Option<Notice>, ServiceError> {
+    let reader = sources.reader();
+    let (mut lines, mut content, mut labels, mut are_exercises) = (Vec::new(), Vec::new(), Vec::new(), true);
+    for id in ids {
+        let Some(object) = ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| reader.get(&id))? else { continue };
+        let values = Vec::from_iter(sources.watched_in(&object));
+        if values.is_empty() {
+            continue;
+        }
+        let tlp = object.grant().strictest_tlp();
+        let is_exercise = object.view().units().markings().any(|marking| marking.exercise);
+        are_exercises &= is_exercise;
+        labels.push(tlp);
+        let object_line = format!("{id} ({tlp}{})", if is_exercise { ", EXERCISE" } else { "" });
+        if tlp > config.ceiling {
+            lines.push(format!("{object_line}: this channel does not carry its content"));
+            continue;
+        }
+        let title = reader.describe(object.handle(), object.grant())?.title.unwrap_or_default();
+        lines.push(format!("{object_line}: {}\n    matches {}", inert(title), inert(&values.join(", "))));
+        content
+            .push(json!({ "id": id, "tlp": tlp.label(), "exercise": is_exercise, "title": title, "watched": values }));
+    }
+    let shown = labels.iter().copied().filter(|tlp| *tlp <= config.ceiling).max();
+    let Some(tlp) = shown.or(labels.iter().copied().max()) else { return Ok(None) };
+    let heading = match lines.len() {
+        1 => "A watched value was reported".to_owned(),
+        count => format!("Watched values were reported in {count} objects"),
+    };
+    // What a hub watches is not public, even if the object is.
+    let mut notice = Notice::new(&sources.hub.name(), Topic::Watch, tlp.max(Tlp::Green.min(config.ceiling)), heading);
+    (notice.is_exercise, notice.is_withheld) = (are_exercises, shown.is_none());
+    notice.list(&lines);
+    notice.say("Read it in the console, or with: cresset show UUID");
+    if shown.is_some() {
+        notice.content = json!({ "objects": content });
+    }
+    Ok(Some(notice))
+}

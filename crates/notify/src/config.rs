@@ -1,0 +1,279 @@
+//! The `[[notify]]` sections of the configuration.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+
+use cresset_alerts::{Alert, SECTORS, Severity};
+use cresset_gateway::outbound::{Egress, IpNet};
+use cresset_protocol::object::marking::Tlp;
+use lettre::message::Mailbox;
+use serde::{Deserialize, Deserializer, Serialize};
+use thiserror::Error;
+use url::{Host, Url};
+
+const CHANNELS_MAX: usize = 100;
+const NAME_BYTES_MAX: usize = 64;
+const RECIPIENTS_MAX: usize = 100;
+const WATCHED_VALUES_MAX: usize = 5_000;
+
+/// One channel: a webhook if it has `url`, mail if it has `smtp`.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ChannelConfig {
+    /// Its name in commands, and under which its state is stored.
+    pub name: String,
+    /// What it reports.
+    #[serde(default = "default_topics")]
+    pub(crate) subscribe: BTreeSet<Topic>,
+    /// The strictest content that it carries.
+    #[serde(default = "default_ceiling", deserialize_with = "tlp")]
+    pub(crate) ceiling: Tlp,
+    /// The lowest severity of alerts.
+    pub(crate) severity: Option<Severity>,
+    /// Alerts that name sectors must name one of these, unless it is empty.
+    #[serde(default)]
+    pub(crate) sectors: Vec<String>,
+    /// Values to look for in arriving objects.
+    #[serde(default)]
+    pub(crate) watch: Vec<String>,
+    /// The webhook. Its path is often a secret, and is never shown.
+    pub(crate) url: Option<String>,
+    /// Host and port of the mail server.
+    pub(crate) smtp: Option<String>,
+    pub(crate) tls: Option<Security>,
+    pub(crate) from: Option<String>,
+    #[serde(default)]
+    pub(crate) to: Vec<String>,
+    /// The user at the mail server.
+    pub(crate) user: Option<String>,
+    /// File with the user's password, or with the webhook's signing key.
+    pub key_file: Option<PathBuf>,
+    /// The server's authority in PEM; the system's authorities if absent.
+    pub ca: Option<PathBuf>,
+    /// Non-public networks that the server may be in.
+    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
+    networks: Vec<IpNet>,
+    /// HTTP proxy for a webhook.
+    proxy: Option<String>,
+}
+
+/// What a channel can subscribe to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Topic {
+    /// Alerts, their updates and all-clears.
+    Alerts,
+    /// Alerts that were not acknowledged in time.
+    Overdue,
+    /// This hub's early warnings, for an address outside its organisation.
+    EarlyWarning,
+    /// Other hubs' requests for information, answers and false-positive reports.
+    Requests,
+    /// Objects with a watched value.
+    Watch,
+    /// Reviews that are overdue.
+    Reviews,
+    /// Keys, certificates and the roster, before they expire.
+    Expiry,
+    /// Hubs that are away.
+    Peers,
+}
+
+/// How the connection to a mail server is protected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Security {
+    Starttls,
+    Tls,
+    None,
+}
+
+/// Where a channel's messages go.
+pub(crate) enum Destination {
+    Webhook(Url),
+    Mail(MailRoute),
+}
+
+/// Server, sender and recipients.
+#[derive(Clone)]
+pub(crate) struct MailRoute {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) security: Security,
+    pub(crate) from: Mailbox,
+    pub(crate) to: Vec<Mailbox>,
+}
+
+/// An unusable setting.
+#[derive(Debug, Error)]
+#[error("[[notify]] `{channel}`: `{key}`: {reason}")]
+pub struct ConfigError {
+    channel: String,
+    key: &'static str,
+    reason: String,
+}
+
+/// Checks all settings that need no file.
+pub fn validate(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
+    let mut names = BTreeSet::new();
+    for config in configs {
+        config.require(names.insert(&config.name), "name", "two channels have it")?;
+        config.require(names.len() <= CHANNELS_MAX, "name", format!("a hub has at most {CHANNELS_MAX} channels"))?;
+        config.validate_subscriptions()?;
+        config.destination()?;
+    }
+    Ok(())
+}
+
+impl ChannelConfig {
+    /// Whether it leads outside the hub's organisation.
+    pub(crate) fn is_outside(&self) -> bool {
+        self.wants(Topic::EarlyWarning)
+    }
+
+    pub(crate) fn wants(&self, topic: Topic) -> bool {
+        self.subscribe.contains(&topic)
+    }
+
+    /// Whether an alert passes `severity` and `sectors`. One that names no sector concerns all.
+    pub(crate) fn selects(&self, alert: &Alert) -> bool {
+        let shares_sector = alert.sectors.iter().any(|sector| self.sectors.contains(sector));
+        self.severity.is_none_or(|lowest| alert.severity >= lowest)
+            && (shares_sector || self.sectors.is_empty() || alert.sectors.is_empty())
+    }
+
+    pub(crate) fn egress(&self) -> Egress {
+        Egress::new(self.ca.as_deref(), &self.networks, self.proxy.as_deref())
+    }
+
+    pub(crate) fn destination(&self) -> Result<Destination, ConfigError> {
+        match (&self.url, &self.smtp) {
+            (Some(url), None) => self.webhook(url).map(Destination::Webhook),
+            (None, Some(server)) => self.mail(server).map(Destination::Mail),
+            _ => Err(self.error("url", "set either `url` for a webhook or `smtp` for mail")),
+        }
+    }
+
+    pub(crate) fn error(&self, key: &'static str, reason: impl ToString) -> ConfigError {
+        ConfigError { channel: self.name.clone(), key, reason: reason.to_string() }
+    }
+
+    fn require(&self, holds: bool, key: &'static str, reason: impl ToString) -> Result<(), ConfigError> {
+        if holds { Ok(()) } else { Err(self.error(key, reason)) }
+    }
+
+    fn validate_subscriptions(&self) -> Result<(), ConfigError> {
+        let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        let is_name = is_plain && (1..=NAME_BYTES_MAX).contains(&self.name.len());
+        self.require(is_name, "name", format!("use 1 to {NAME_BYTES_MAX} letters, digits, `-`, `_` or `.`"))?;
+        self.require(self.ceiling != Tlp::Red, "ceiling", "TLP:RED is never sent; the highest is `amber+strict`")?;
+        self.require(!self.subscribe.is_empty(), "subscribe", "name at least one topic")?;
+        if self.is_outside() {
+            let outside = "`early-warning` goes outside your organisation";
+            self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
+            self.require(self.ceiling <= Tlp::Amber, "ceiling", format!("{outside}; the highest is `amber`"))?;
+            let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
+            self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `early-warning`")?;
+        }
+        if let Some(sector) = self.sectors.iter().find(|sector| !SECTORS.contains(&sector.as_str())) {
+            return Err(self.error("sectors", format!("unknown sector `{sector}`; use {}", SECTORS.join(", "))));
+        }
+        let is_paired = self.wants(Topic::Watch) != self.watch.is_empty();
+        self.require(is_paired, "watch", "list values here and `watch` in `subscribe`, or neither")?;
+        self.require(self.watch.iter().all(|value| !value.trim().is_empty()), "watch", "a value is empty")?;
+        self.require(self.watch.len() <= WATCHED_VALUES_MAX, "watch", format!("at most {WATCHED_VALUES_MAX} values"))
+    }
+
+    fn webhook(&self, url: &str) -> Result<Url, ConfigError> {
+        let mail_keys = [
+            ("tls", self.tls.is_some()),
+            ("from", self.from.is_some()),
+            ("to", !self.to.is_empty()),
+            ("user", self.user.is_some()),
+        ];
+        mail_keys.into_iter().try_for_each(|(key, is_set)| self.require(!is_set, key, "applies to mail only"))?;
+        let url = Url::parse(url).map_err(|error| self.error("url", format!("invalid URL: {error}")))?;
+        let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
+        let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
+        self.require(is_protected, "url", "use https; plain http is for loopback only")?;
+        self.require(url.username().is_empty() && url.password().is_none(), "url", "must not hold a user or password")?;
+        self.require(self.key_file.is_some(), "key_file", "missing; `openssl rand -hex 32` makes a signing key")?;
+        Ok(url)
+    }
+
+    fn mail(&self, server: &str) -> Result<MailRoute, ConfigError> {
+        let invalid = || self.error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
+        let (host, port) = server.rsplit_once(':').ok_or_else(invalid)?;
+        let port = port.parse::<u16>().ok().filter(|_| Host::parse(host).is_ok()).ok_or_else(invalid)?;
+        let security = self.tls.unwrap_or(if port == 465 { Security::Tls } else { Security::Starttls });
+        self.require(security != Security::None || is_loopback(host), "tls", "`none` is for loopback only")?;
+        self.require(self.proxy.is_none(), "proxy", "applies to webhooks only")?;
+        self.require(
+            self.user.is_some() == self.key_file.is_some(),
+            "user",
+            "set both `user` and `key_file`, or neither",
+        )?;
+        self.require(
+            (1..=RECIPIENTS_MAX).contains(&self.to.len()),
+            "to",
+            format!("list 1 to {RECIPIENTS_MAX} addresses"),
+        )?;
+        let mailbox = |key, text: &String| {
+            text.parse::<Mailbox>().map_err(|_| self.error(key, format!("invalid address `{}`", text.escape_debug())))
+        };
+        Ok(MailRoute {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port,
+            security,
+            from: mailbox("from", self.from.as_ref().ok_or_else(|| self.error("from", "missing"))?)?,
+            to: self.to.iter().map(|address| mailbox("to", address)).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl fmt::Debug for ChannelConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ChannelConfig").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl fmt::Display for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Webhook(url) => write!(f, "webhook at {}", url.origin().ascii_serialization()),
+            Self::Mail(MailRoute { host, port, to, .. }) => {
+                let to: Vec<&str> = to.iter().map(|mailbox| mailbox.email.as_ref()).collect();
+                write!(f, "mail to {} through {host}:{port}", to.join(", "))
+            }
+        }
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    match Host::parse(host) {
+        Ok(Host::Domain(name)) => name == "localhost",
+        Ok(Host::Ipv4(address)) => address.is_loopback(),
+        Ok(Host::Ipv6(address)) => address.is_loopback(),
+        Err(_) => false,
+    }
+}
+
+fn tlp<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
+    let options = cresset_hub::publish::submit::options(Some(&String::deserialize(deserializer)?), None);
+    options.map(|options| options.label.unwrap_or(Tlp::Clear)).map_err(serde::de::Error::custom)
+}
+
+fn default_topics() -> BTreeSet<Topic> {
+    [Topic::Alerts, Topic::Overdue, Topic::Requests].into()
+}
+
+const fn default_ceiling() -> Tlp {
+    Tlp::Green
+}

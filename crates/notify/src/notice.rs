@@ -1,0 +1,151 @@
+//! A notification, whatever carries it. Other people's text enters it only through [`inert`].
+
+use cresset_hub::text::clean;
+use cresset_protocol::object::marking::Tlp;
+use serde_json::Value;
+
+/// Lines of a list, such as matching objects or duty contacts.
+const LIST_LINES_MAX: usize = 100;
+
+#[derive(Debug)]
+pub(crate) struct Notice {
+    /// For programs: a topic, or `test`.
+    pub(crate) topic: String,
+    /// The name of this hub.
+    pub(crate) hub: String,
+    /// The alert or message.
+    pub(crate) id: Option<String>,
+    /// The label of what it is about.
+    pub(crate) tlp: Tlp,
+    pub(crate) is_exercise: bool,
+    /// Whether the content is left out, because it is above the channel's ceiling.
+    pub(crate) is_withheld: bool,
+    /// What happened, in our own words only.
+    pub(crate) heading: String,
+    /// The content for programs, unchanged; null if there is none.
+    pub(crate) content: Value,
+    title: String,
+    lines: Vec<String>,
+}
+
+impl Notice {
+    pub(crate) fn new(hub: &str, topic: impl ToString, tlp: Tlp, heading: impl Into<String>) -> Self {
+        Self {
+            topic: topic.to_string(),
+            hub: hub.to_owned(),
+            id: None,
+            tlp,
+            is_exercise: false,
+            is_withheld: false,
+            heading: heading.into(),
+            content: Value::Null,
+            title: String::new(),
+            lines: Vec::new(),
+        }
+    }
+
+    pub(crate) fn test(hub: &str, channel: &str) -> Self {
+        let mut notice = Self::new(hub, "test", Tlp::Clear, "Test notification");
+        notice.say(format!("The channel {channel} works. No action is needed."));
+        notice
+    }
+
+    /// Says that the content is left out.
+    pub(crate) fn withhold(&mut self) {
+        self.is_withheld = true;
+        self.say(format!("The content is {}, which this channel does not carry.", self.tlp));
+    }
+
+    /// Sets the title, which is somebody else's text.
+    pub(crate) fn set_title(&mut self, title: &str) {
+        self.title = inert(title);
+    }
+
+    /// Adds a paragraph in our own words.
+    pub(crate) fn say(&mut self, text: impl Into<String>) {
+        self.lines.extend([String::new(), text.into(), String::new()]);
+    }
+
+    /// Adds a line with somebody else's text, unless that is empty.
+    pub(crate) fn fact(&mut self, name: &str, value: &str) {
+        if !value.is_empty() {
+            self.lines.push(format!("{:<16}{}", format!("{name}:"), inert(value)));
+        }
+    }
+
+    /// Adds somebody else's lines, marked so that they cannot pass for ours.
+    pub(crate) fn quote(&mut self, text: &str) {
+        self.lines.push(String::new());
+        self.lines.extend(text.lines().map(|line| format!("> {}", inert(&line.replace('\t', "    ")))));
+        self.lines.push(String::new());
+    }
+
+    /// Adds a list. The caller has made other people's text in it [`inert`].
+    pub(crate) fn list(&mut self, items: &[String]) {
+        self.lines.extend(items.iter().take(LIST_LINES_MAX).map(|item| format!("- {item}")));
+        if items.len() > LIST_LINES_MAX {
+            self.lines.push(format!("- and {} more", items.len() - LIST_LINES_MAX));
+        }
+    }
+
+    /// Label and heading. FIRST asks for the label in the subject of a mail.
+    pub(crate) fn headline(&self) -> String {
+        let exercise = if self.is_exercise { "[EXERCISE] " } else { "" };
+        format!("{exercise}[{}] {}", self.tlp, self.heading)
+    }
+
+    pub(crate) fn subject(&self) -> String {
+        if self.title.is_empty() { self.headline() } else { format!("{}: {}", self.headline(), self.title) }
+    }
+
+    /// Plain text, without the headline.
+    pub(crate) fn body(&self) -> String {
+        let exercise = if self.is_exercise { "EXERCISE: this is not a real incident." } else { "" };
+        let mut lines = vec![exercise, "", self.title.as_str(), ""];
+        lines.extend(self.lines.iter().map(String::as_str));
+        lines.dedup_by(|one, other| one.is_empty() && other.is_empty());
+        lines.join("\n").trim().to_owned()
+    }
+}
+
+/// One line that no mail or chat program turns into a link, a mention or a header: controls are made visible, and values defanged.
+pub(crate) fn inert(text: &str) -> String {
+    let words: String = clean(text).split_inclusive(' ').map(defang_dots).collect();
+    // `=?` would begin an encoded word in a subject (RFC 2047), and `\\` a UNC path.
+    words.replace("://", "[://]").replace('@', "[@]").replace("=?", "= ?").replace("\\\\", "\\[\\]")
+}
+
+/// Brackets the dots of names and IPv4 addresses, and leaves those of sentences, decimals and abbreviations.
+fn defang_dots(word: &str) -> String {
+    let parts: Vec<&str> = word.split('.').collect();
+    let starts_with_digit = |part: &&&str| part.starts_with(|first: char| first.is_ascii_digit());
+    let is_address = parts.iter().skip(1).filter(starts_with_digit).count() >= 3;
+    let is_name = parts.iter().skip(1).any(|part| part.chars().take(2).filter(|c| c.is_alphabetic()).count() == 2);
+    let mut out = String::with_capacity(word.len());
+    for (number, part) in parts.iter().enumerate() {
+        if number > 0 {
+            out.push_str(if (is_address || is_name) && part.starts_with(char::is_alphanumeric) { "[.]" } else { "." });
+        }
+        out.push_str(part);
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_defanged_and_prose_is_not() {
+        for (text, expected) in [
+            ("See https://evil.example/a.", "See https[://]evil[.]example/a."),
+            ("From 198.51.100.7, by x@evil.example", "From 198[.]51[.]100[.]7, by x[@]evil[.]example"),
+            ("www.бук.рф", "www[.]бук[.]рф"),
+            ("Version 7.4.1, e.g. at 59.44 N. Done.", "Version 7.4.1, e.g. at 59.44 N. Done."),
+            ("a\r\nBcc: b", "a\\u{d}\\u{a}Bcc: b"),
+            ("=?utf-8?q?x?=", "= ?utf-8?q?x?="),
+        ] {
+            assert_eq!(inert(text), expected);
+        }
+    }
+}

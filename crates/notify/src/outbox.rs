@@ -1,0 +1,148 @@
+//! What waits for one channel, and how far its collectors have come. None of it is content.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use cresset_gateway::storage::KeyValues;
+use cresset_hub::error::ServiceError;
+use cresset_provenance::StoreError;
+use data_encoding::HEXLOWER;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use crate::config::Topic;
+
+/// Entries in the order of sending.
+const QUEUE: &str = "queue/";
+/// Entries that the server rejected. They are kept apart so that they hold up no other.
+const DEFERRED: &str = "deferred/";
+
+/// What to report. Identifiers are hyphenated UUIDs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Item {
+    Alert { id: String, version: u64 },
+    Overdue { id: String },
+    Message { id: String, stored: u64 },
+    Watched { objects: Vec<String> },
+    Conditions { topic: Topic, keys: Vec<String> },
+}
+
+/// An item with the progress of its delivery.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// Its place in the order of sending.
+    position: String,
+    /// The same in every attempt, so that a receiver can drop repeats.
+    pub(crate) delivery: String,
+    pub(crate) item: Item,
+    /// Recipients that have it.
+    pub(crate) accepted: Vec<String>,
+}
+
+/// A row of a collector's state, or its removal.
+pub(crate) type Row = (String, Option<Vec<u8>>);
+
+pub(crate) struct Outbox {
+    rows: KeyValues,
+    /// Signed, because the sender may remove an entry before its collector has counted it.
+    backlog: AtomicI64,
+    /// Signalled when there is a reason to try sending.
+    pub(crate) wake: Notify,
+}
+
+impl Outbox {
+    pub(crate) fn open(rows: KeyValues) -> Result<Self, StoreError> {
+        let backlog = rows.names(QUEUE)?.len() + rows.names(DEFERRED)?.len();
+        Ok(Self { rows, backlog: AtomicI64::new(backlog as i64), wake: Notify::new() })
+    }
+
+    pub(crate) fn backlog(&self) -> u64 {
+        u64::try_from(self.backlog.load(Ordering::Relaxed)).unwrap_or(0)
+    }
+
+    /// A row of state; `None` also if it is unreadable, which makes its collector start anew.
+    pub(crate) fn state<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
+        Ok(self.rows.get(name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    /// Writes a row that a crash may lose.
+    pub(crate) fn set_state(&self, name: &str, value: &impl Serialize) -> Result<(), ServiceError> {
+        Ok(self.rows.set(name, &encode(value))?)
+    }
+
+    /// Adds items together with the state that led to them: durably, and all or none.
+    pub(crate) fn push(&self, items: Vec<Item>, mut state: Vec<Row>) -> Result<(), ServiceError> {
+        let (count, now) = (items.len(), jiff::Timestamp::now().as_nanosecond());
+        for (number, item) in items.into_iter().enumerate() {
+            let delivery = delivery_id()?;
+            // An alert never waits behind the matches of a bulk import.
+            let priority = u8::from(!matches!(item, Item::Alert { .. } | Item::Overdue { .. }));
+            let position = format!("{priority}-{now:020}-{number:06}-{delivery}");
+            state.push(row(format!("{QUEUE}{position}"), &Entry { position, delivery, item, accepted: Vec::new() }));
+        }
+        self.rows.apply(state)?;
+        if count > 0 {
+            self.backlog.fetch_add(count as i64, Ordering::Relaxed);
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// The entry to send next.
+    pub(crate) fn first(&self) -> Result<Option<Entry>, ServiceError> {
+        while let Some((position, bytes)) = self.rows.range(QUEUE, "", 1)?.pop() {
+            if let Ok(entry) = serde_json::from_slice(&bytes) {
+                return Ok(Some(entry));
+            }
+            tracing::error!("a waiting notification is unreadable and is dropped");
+            self.remove_at(&position)?;
+        }
+        Ok(None)
+    }
+
+    /// Records which recipients have an entry.
+    pub(crate) fn update(&self, entry: &Entry) -> Result<(), ServiceError> {
+        self.set_state(&format!("{QUEUE}{}", entry.position), entry)
+    }
+
+    pub(crate) fn remove(&self, entry: &Entry) -> Result<(), ServiceError> {
+        self.remove_at(&entry.position)
+    }
+
+    /// Sets an entry aside until [`Self::requeue`].
+    pub(crate) fn defer(&self, entry: &Entry) -> Result<(), ServiceError> {
+        let position = &entry.position;
+        Ok(self.rows.apply([(format!("{QUEUE}{position}"), None), row(format!("{DEFERRED}{position}"), entry)])?)
+    }
+
+    pub(crate) fn requeue(&self) -> Result<(), ServiceError> {
+        let deferred = self.rows.range(DEFERRED, "", usize::MAX)?;
+        if !deferred.is_empty() {
+            let moved = |(at, entry)| [(format!("{DEFERRED}{at}"), None), (format!("{QUEUE}{at}"), Some(entry))];
+            self.rows.apply(deferred.into_iter().flat_map(moved))?;
+        }
+        Ok(())
+    }
+
+    fn remove_at(&self, position: &str) -> Result<(), ServiceError> {
+        self.rows.apply([(format!("{QUEUE}{position}"), None)])?;
+        self.backlog.fetch_sub(1, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+pub(crate) fn row(name: impl Into<String>, value: &impl Serialize) -> Row {
+    (name.into(), Some(encode(value)))
+}
+
+pub(crate) fn delivery_id() -> Result<String, ServiceError> {
+    let mut id = [0; 16];
+    aws_lc_rs::rand::fill(&mut id).map_err(|_| ServiceError::internal("the system has no randomness"))?;
+    Ok(HEXLOWER.encode(&id))
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    // Only strings, numbers and maps with string keys are stored, which cannot fail.
+    serde_json::to_vec(value).unwrap_or_default()
+}

@@ -1,0 +1,98 @@
+//! What one channel reads from, and as whom.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cresset_alerts::{AlertEntry, Alerts, Filter, MessageEntry};
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::access::{Access, AccountId, AuthorisedView, Principal, Reader};
+use cresset_hub::error::ServiceError;
+use cresset_interop::observable::{Sought, mentioned_in, of_unit_in};
+use cresset_policy::{Client, ClientKind, Surface};
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::conditions::Conditions;
+use crate::config::ChannelConfig;
+
+/// Every method blocks.
+pub(crate) struct Sources {
+    pub(crate) hub: HubInfo,
+    pub(crate) access: Arc<Access>,
+    pub(crate) alerts: Arc<Alerts>,
+    pub(crate) conditions: Arc<dyn Conditions>,
+    /// Each value as it is configured, and as it is searched.
+    pub(crate) watched: Vec<(String, Sought)>,
+    principal: Principal,
+    /// Keeps the readers' scans going.
+    alive: Arc<()>,
+}
+
+impl Sources {
+    pub(crate) fn new(
+        context: &GatewayContext,
+        alerts: Arc<Alerts>,
+        conditions: Arc<dyn Conditions>,
+        config: &ChannelConfig,
+    ) -> Self {
+        let client = match config.is_outside() {
+            true => Client { need_to_know: true, public_body: true, ..Client::new(ClientKind::Constituent) },
+            false => Client::new(ClientKind::Person),
+        };
+        let account = AccountId::of_connector(&format!("notify/{}", config.name));
+        Self {
+            hub: context.hub.clone(),
+            access: context.access.clone(),
+            alerts,
+            conditions,
+            watched: config.watch.iter().map(|value| (value.clone(), Sought::read(value))).collect(),
+            principal: Principal { account, organisation: ObjectUuid([0; 16]), client },
+            alive: Arc::default(),
+        }
+    }
+
+    /// Reads objects; it sees nothing of TLP:RED.
+    pub(crate) fn reader(&self) -> Reader<'_> {
+        self.access.reader(self.principal.clone(), Surface::Misp, Arc::downgrade(&self.alive))
+    }
+
+    /// For the lists of [`Alerts`] only, which leave out TLP:RED content. The duty officer must hear that such an alert has come.
+    pub(crate) fn listing_reader(&self) -> Reader<'_> {
+        let mut principal = self.principal.clone();
+        principal.client.cleared = principal.client.kind.is_own();
+        self.access.reader(principal, Surface::Misp, Arc::downgrade(&self.alive))
+    }
+
+    /// The current version of an alert; `None` if it is withdrawn or hidden.
+    pub(crate) fn alert(&self, id: &str) -> Result<Option<AlertEntry>, ServiceError> {
+        ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| self.alerts.entry(&self.listing_reader(), &id))
+    }
+
+    /// Requests, answers and reports that were stored at or after a time.
+    pub(crate) fn messages_since(&self, time: u64) -> Result<Vec<MessageEntry>, ServiceError> {
+        self.alerts.messages(&self.listing_reader(), &Filter { open: false, since: Some(time), limit: usize::MAX })
+    }
+
+    /// One of them; `None` if it is withdrawn or hidden.
+    pub(crate) fn message(&self, id: &str, stored: u64) -> Result<Option<MessageEntry>, ServiceError> {
+        let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
+        let find = |entries: Vec<MessageEntry>| entries.into_iter().find(|entry| entry.id == id);
+        match find(self.alerts.thread(&self.reader(), &uuid)?) {
+            Some(entry) => Ok(Some(entry)),
+            // Only the list has TLP:RED without opening it, but the list has a limit.
+            None => self.messages_since(stored).map(find),
+        }
+    }
+
+    /// The watched values that the visible part of an object has.
+    pub(crate) fn watched_in(&self, object: &AuthorisedView) -> BTreeSet<&str> {
+        let schema = self.access.formats().schema(&object.view().share().media_type);
+        let mut found = BTreeSet::new();
+        for unit in object.view().units().iter() {
+            for held in of_unit_in(schema, &unit).into_iter().chain(mentioned_in(schema, &unit)) {
+                let matching = self.watched.iter().filter(|(_, sought)| sought.accepts(&held));
+                found.extend(matching.map(|(value, _)| value.as_str()));
+            }
+        }
+        found
+    }
+}

@@ -1,0 +1,92 @@
+//! Against aiosmtpd.
+
+use cresset_test_support::smtp::{NEEDS, SmtpServer};
+
+use super::*;
+
+fn server(directory: &tempfile::TempDir, security: &'static str) -> Option<SmtpServer> {
+    let server = SmtpServer::start(&directory.path().join(security), security);
+    if server.is_none() {
+        cresset_test_support::skip("smtp", NEEDS);
+    }
+    server
+}
+
+fn channel(name: &str, settings: &str, to: &str) -> String {
+    format!("[[notify]]\nname = {name:?}\n{settings}to = [{to}]\n")
+}
+
+async fn messages(server: &SmtpServer, count: usize) -> Vec<Value> {
+    eventually(|| Some(server.messages()).filter(|messages| messages.len() >= count)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mail_arrives_as_plain_text_and_waits_through_an_outage() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(mut server) = server(&directory, "starttls") else { return };
+    let hub = TestGateway::start().await;
+    let running = Running::start(&hub.context, &channel("duty", &server.settings(), "'duty@cert.example'"));
+    let description = "See https://evil.example/a\n.\nQUIT\nBcc: other@cert.example".into();
+    running.send(AlertForm { description, ..alert("Tõrge =?utf-8?q?=0D=0ABcc:_x?=", "green") }).await;
+    let mail = messages(&server, 1).await.remove(0);
+    assert_eq!(mail["headers"]["subject"], "[TLP:GREEN] Alert from AT, severity high: Tõrge = ?utf-8?q?=0D=0ABcc:_x?=");
+    assert_eq!((&mail["to"][0], &mail["authenticated"]), (&"duty@cert.example".into(), &true.into()));
+    assert!(
+        mail["headers"]["content-type"].as_str().unwrap().starts_with("text/plain") && mail["headers"]["bcc"].is_null()
+    );
+    let quoted = "> See https[://]evil[.]example/a\n> .\n> QUIT\n> Bcc: other[@]cert[.]example\n";
+    assert!(mail["body"].as_str().unwrap().contains(quoted), "{mail}");
+    running.until(|target| target.backlog == 0).await;
+
+    server.stop();
+    running.send(alert("during the outage", "green")).await;
+    let target = running.until(|target| target.error.is_some()).await;
+    assert!(target.backlog == 1 && target.error.unwrap().starts_with("connecting to 127.0.0.1:"));
+    server.resume();
+    running.until(|target| target.backlog == 0 && target.error.is_none()).await;
+    let all = server.messages();
+    assert!(all.len() == 2 && all[1]["body"].as_str().unwrap().contains("during the outage"), "{all:?}");
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_mailbox_keeps_mail_from_nobody_else() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(server) = server(&directory, "tls") else { return };
+    let hub = TestGateway::start().await;
+    let start = |to| Running::start(&hub.context, &channel("duty", &server.settings(), to));
+    let running = start("'unknown@cert.example', 'duty@cert.example'");
+    running.send(alert("first", "green")).await;
+    let error = running.until(|target| target.error.is_some()).await.error.unwrap();
+    assert_eq!(error, "the mail server rejects mail to unknown@cert.example: 550 5.1.1 no such mailbox");
+    running.stop().await;
+
+    let running = start("'corrected@cert.example', 'duty@cert.example'");
+    running.until(|target| target.backlog == 0).await;
+    let recipients: Vec<Value> = server.messages().iter().map(|mail| mail["to"][0].clone()).collect();
+    assert_eq!(recipients, ["duty@cert.example", "corrected@cert.example"]);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_sent_without_tls_trust_and_the_password() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some((plain, secure)) = server(&directory, "none").zip(server(&directory, "starttls")) else { return };
+    let hub = TestGateway::start().await;
+    let channels = [
+        ("plain", plain.settings(), None),
+        ("downgraded", plain.settings().replace("tls = \"none\"", ""), Some("STARTTLS is not supported")),
+        ("untrusted", secure.settings().replace("starttls/ca.pem", "none/ca.pem"), Some("invalid peer certificate")),
+        ("stranger", secure.settings().replace("user = \"hub\"", "user = \"other\""), Some("signing in at")),
+        ("unlisted", secure.settings().replace("networks =", "#"), Some("`networks`")),
+    ];
+    let settings: String = channels.iter().map(|(name, keys, _)| channel(name, keys, "'duty@cert.example'")).collect();
+    let running = Running::start(&hub.context, &settings);
+    for (name, _, expected) in channels {
+        let error = running.notifier.test(name).await.unwrap().target.error;
+        assert_eq!(error.is_some(), expected.is_some(), "{name}: {error:?}");
+        assert!(error.as_deref().unwrap_or_default().contains(expected.unwrap_or_default()), "{name}: {error:?}");
+    }
+    assert_eq!((plain.messages().len(), secure.messages().len()), (1, 0));
+    running.stop().await;
+}

@@ -1,0 +1,166 @@
+//! A notifier on a real hub, with a webhook receiver.
+
+mod alerts;
+mod config;
+mod mail;
+mod subscriptions;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::post;
+use cresset_alerts::{AlertForm, Alerts, Author};
+use cresset_gateway::fixture::TestGateway;
+use cresset_gateway::outbound::fixture::TestServer;
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::{ChannelConfig, Condition, Conditions, Notifier, Topic};
+
+const DEADLINE: Duration = Duration::from_secs(90);
+/// A status at which the receiver never responds.
+const HANG: u16 = 0;
+
+/// Alerts and channels, running.
+struct Running {
+    alerts: Arc<Alerts>,
+    notifier: Arc<Notifier>,
+    conditions: Arc<Scripted>,
+    stop: CancellationToken,
+    tasks: JoinSet<()>,
+}
+
+#[derive(Default)]
+struct Scripted(Mutex<Vec<Condition>>);
+
+impl Conditions for Scripted {
+    fn current(&self, _: Topic) -> Result<Vec<Condition>, ServiceError> {
+        Ok(self.0.lock().clone())
+    }
+}
+
+impl Running {
+    fn start(context: &GatewayContext, settings: &str) -> Self {
+        Self::with_conditions(context, settings, Arc::default())
+    }
+
+    fn with_conditions(context: &GatewayContext, settings: &str, conditions: Arc<Scripted>) -> Self {
+        let (alerts, configs) = (Arc::new(Alerts::new(context)), parse(settings).unwrap());
+        let notifier = Arc::new(Notifier::new(context, alerts.clone(), conditions.clone(), &configs).unwrap());
+        let (stop, mut tasks) = (CancellationToken::new(), JoinSet::new());
+        tasks.spawn(alerts.clone().run(stop.clone()));
+        tasks.spawn(notifier.clone().run(stop.clone()));
+        Self { alerts, notifier, conditions, stop, tasks }
+    }
+
+    async fn stop(self) {
+        self.stop.cancel();
+        self.tasks.join_all().await;
+    }
+
+    async fn send(&self, form: AlertForm) -> ObjectUuid {
+        ObjectUuid::parse_hyphenated(&self.alerts.send(&Author::operator(), form).await.unwrap().id).unwrap()
+    }
+
+    /// Waits for a state of the first channel.
+    async fn until(&self, holds: impl Fn(&TargetStatus) -> bool) -> TargetStatus {
+        eventually(|| Some(self.notifier.targets().remove(0)).filter(&holds)).await
+    }
+}
+
+/// A webhook over HTTPS.
+struct Receiver {
+    server: TestServer,
+    status: Arc<AtomicU16>,
+    /// Each call with the status that it got.
+    calls: Arc<Mutex<Vec<(u16, HeaderMap, Value)>>>,
+    directory: tempfile::TempDir,
+}
+
+impl Receiver {
+    fn start() -> Self {
+        let (status, calls) = (Arc::new(AtomicU16::new(200)), Arc::new(Mutex::new(Vec::new())));
+        let (responds, records) = (status.clone(), calls.clone());
+        let handler = move |headers: HeaderMap, body: String| async move {
+            let status = responds.load(Ordering::SeqCst);
+            records.lock().push((status, headers, serde_json::from_str(&body).unwrap()));
+            if status == HANG {
+                std::future::pending::<()>().await;
+            }
+            StatusCode::from_u16(status).unwrap()
+        };
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("key"), "a signing key for tests").unwrap();
+        Self {
+            server: TestServer::start(Router::new().route("/hooks/secret", post(handler))),
+            status,
+            calls,
+            directory,
+        }
+    }
+
+    fn channel(&self, name: &str, settings: &str) -> String {
+        let (url, ca, key) = (self.server.url(), self.server.egress().ca.unwrap(), self.directory.path().join("key"));
+        format!(
+            "[[notify]]\nname = {name:?}\nurl = \"{url}/hooks/secret\"\nca = {ca:?}\nkey_file = {key:?}\n\
+             networks = [\"127.0.0.1\"]\n{settings}\n"
+        )
+    }
+
+    fn respond(&self, status: u16) {
+        self.status.store(status, Ordering::SeqCst);
+    }
+
+    /// The bodies that it accepted, once there are that many.
+    async fn accepted(&self, count: usize) -> Vec<Value> {
+        eventually(|| {
+            let calls = self.calls.lock();
+            let bodies: Vec<Value> = calls.iter().filter(|call| call.0 == 200).map(|call| call.2.clone()).collect();
+            (bodies.len() >= count).then_some(bodies)
+        })
+        .await
+    }
+}
+
+fn parse(settings: &str) -> Result<Vec<ChannelConfig>, String> {
+    #[derive(Deserialize)]
+    struct File {
+        notify: Vec<ChannelConfig>,
+    }
+    let file: File = toml::from_str(settings).map_err(|error| error.to_string())?;
+    crate::validate(&file.notify).map_err(|error| error.to_string())?;
+    Ok(file.notify)
+}
+
+fn alert(title: &str, label: &str) -> AlertForm {
+    let (title, label, to) = (title.to_owned(), label.to_owned(), vec!["EE".to_owned()]);
+    AlertForm { title, label, to, severity: "high".into(), ..AlertForm::default() }
+}
+
+fn text(body: &Value) -> &str {
+    body["text"].as_str().unwrap()
+}
+
+fn titles(bodies: &[Value]) -> Vec<&str> {
+    bodies.iter().map(|body| body["cresset"]["content"]["alert"]["title"].as_str().unwrap_or("withheld")).collect()
+}
+
+async fn eventually<T>(mut look: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(value) = look() {
+            return value;
+        }
+        assert!(began.elapsed() < DEADLINE, "waited in vain");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}

@@ -1,0 +1,131 @@
+//! Plain-text mail by SMTP.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_gateway::outbound::{AllowList, OutboundError, read_secret, system_authorities};
+use cresset_hub::text::clean;
+use lettre::address::Envelope;
+use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use lettre::transport::smtp::Error as SmtpError;
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::{Certificate, CertificateStore, SmtpConnection, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::{Address, Message};
+
+use super::failure::Failure;
+use crate::config::{ChannelConfig, ConfigError, MailRoute, Security};
+use crate::notice::Notice;
+
+/// For connecting, and for each reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest quote of a server's reply.
+const QUOTE_CHARS_MAX: usize = 200;
+
+#[derive(Clone)]
+pub(crate) struct Mailer(Arc<Settings>);
+
+struct Settings {
+    route: MailRoute,
+    allow_list: AllowList,
+    /// `None` with [`Security::None`].
+    tls: Option<TlsParameters>,
+    credentials: Option<Credentials>,
+}
+
+impl Mailer {
+    pub(super) fn open(config: &ChannelConfig, route: MailRoute) -> Result<Self, ConfigError> {
+        let password = config.key_file.as_deref().map(read_secret).transpose();
+        let password = password.map_err(|error| config.error("key_file", error))?;
+        let credentials =
+            config.user.clone().zip(password).map(|(user, word)| Credentials::new(user, word.to_string()));
+        let tls = (route.security != Security::None).then(|| tls(config, &route.host)).transpose();
+        let tls = tls.map_err(|error| config.error("ca", error))?;
+        Ok(Self(Arc::new(Settings { route, allow_list: config.egress().allow_list, tls, credentials })))
+    }
+
+    pub(super) fn recipients(&self) -> Vec<String> {
+        self.0.route.to.iter().map(|mailbox| mailbox.email.to_string()).collect()
+    }
+
+    /// One session for each recipient, so that an unknown mailbox keeps the mail from nobody else.
+    pub(super) async fn send(&self, recipient: &str, delivery: &str, notice: &Notice) -> Result<(), Failure> {
+        let Settings { route, allow_list, .. } = &*self.0;
+        let mut addresses = allow_list.resolve(&route.host, route.port).await?;
+        addresses.retain(|address| route.security != Security::None || address.ip().is_loopback());
+        let message = self.message(recipient, delivery, notice);
+        let message = message.ok_or_else(|| Failure::Rejected(format!("cannot compose a mail to {recipient}")))?;
+        let (mailer, recipient) = (self.clone(), recipient.to_owned());
+        let session = tokio::task::spawn_blocking(move || {
+            let mut connection = mailer.connect(&addresses)?;
+            match connection.send(message.envelope(), &message.formatted()) {
+                Ok(_) => {
+                    // The server has taken responsibility, whatever it says to QUIT.
+                    connection.abort();
+                    Ok(())
+                }
+                Err(error) if error.status().is_some() => {
+                    Err(Failure::Rejected(format!("the mail server rejects mail to {recipient}: {}", quote(&error))))
+                }
+                Err(error) => Err(Failure::Unavailable(format!("the mail server broke off: {}", quote(&error)))),
+            }
+        });
+        let outcome = tokio::time::timeout(SESSION_TIMEOUT, session).await.map_err(|_| OutboundError::Timeout)?;
+        outcome.map_err(|error| Failure::Unavailable(error.to_string()))?
+    }
+
+    fn message(&self, recipient: &str, delivery: &str, notice: &Notice) -> Option<Message> {
+        let MailRoute { from, to, .. } = &self.0.route;
+        let envelope = Envelope::new(Some(from.email.clone()), vec![recipient.parse::<Address>().ok()?]).ok()?;
+        // RFC 3834: out-of-office replies are not wanted.
+        let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
+        let builder = Message::builder()
+            .from(from.clone())
+            .envelope(envelope)
+            .subject(notice.subject())
+            .message_id(Some(format!("<{delivery}@{}>", from.email.domain())))
+            .header(ContentType::TEXT_PLAIN)
+            .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("MIME-Version"), "1.0".to_owned()))
+            .raw_header(automatic);
+        let body = format!("{}\n\n{}\n\n-- \nCresset at {}\n", notice.headline(), notice.body(), notice.hub);
+        to.iter().fold(builder, |builder, mailbox| builder.to(mailbox.clone())).body(body).ok()
+    }
+
+    /// Blocks. Fails if the server does not offer STARTTLS: there is no fallback to plain text.
+    fn connect(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, Failure> {
+        let Settings { route, tls, credentials, .. } = &*self.0;
+        let failed = |step: &str, error: SmtpError| {
+            Failure::Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
+        };
+        let hello = ClientId::Domain(route.from.email.domain().to_owned());
+        let implicit = tls.as_ref().filter(|_| route.security == Security::Tls);
+        let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit, None)
+            .map_err(|error| failed("connecting to", error))?;
+        if let Some(tls) = tls.as_ref().filter(|_| route.security == Security::Starttls) {
+            connection.starttls(tls, &hello).map_err(|error| failed("STARTTLS with", error))?;
+        }
+        if let Some(credentials) = credentials {
+            connection.auth(DEFAULT_MECHANISMS, credentials).map_err(|error| failed("signing in at", error))?;
+        }
+        Ok(connection)
+    }
+}
+
+fn tls(config: &ChannelConfig, host: &str) -> Result<TlsParameters, OutboundError> {
+    // lettre accepts a file without any certificate.
+    config.egress().tls_config()?;
+    let path = config.ca.as_deref().or_else(|| system_authorities()).ok_or(OutboundError::NoAuthorities)?;
+    let unusable = || OutboundError::Authority(path.to_owned());
+    let authorities = Certificate::from_pem(&std::fs::read(path).map_err(|_| unusable())?).map_err(|_| unusable())?;
+    let builder = TlsParameters::builder(host.to_owned()).certificate_store(CertificateStore::None);
+    builder.add_root_certificate(authorities).build_rustls().map_err(|_| unusable())
+}
+
+/// The cause, without lettre's name for its class.
+fn quote(error: &SmtpError) -> String {
+    let cause = std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
+    let code = error.status().map(|code| format!("{code} ")).unwrap_or_default();
+    code + &clean(&cause.chars().take(QUOTE_CHARS_MAX).collect::<String>())
+}

@@ -1,0 +1,143 @@
+//! Webhooks: a body that Mattermost shows, signed as the Standard Webhooks specification describes.
+
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use axum::http::{Method, StatusCode};
+use cresset_gateway::outbound::{OutboundError, Remote, read_secret};
+use data_encoding::BASE64;
+use serde_json::{Value, json};
+use url::Url;
+
+use super::failure::Failure;
+use crate::config::{ChannelConfig, ConfigError};
+use crate::notice::Notice;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+const KEY_BYTES_MIN: usize = 16;
+/// Mattermost splits a longer text into several posts, at 4,000 characters in old installations. That would end the code block.
+const TEXT_CHARS_MAX: usize = 3_500;
+
+pub(crate) struct Webhook {
+    remote: Remote,
+    path: String,
+    query: Option<String>,
+    key: hmac::Key,
+}
+
+impl Webhook {
+    pub(super) fn open(config: &ChannelConfig, url: &Url) -> Result<Self, ConfigError> {
+        // Errors quote the server's address, so the secret path is kept out of it.
+        let remote = Remote::with_plain_loopback(&url.origin().ascii_serialization(), &config.egress());
+        let remote = remote.map_err(|error| match error {
+            OutboundError::Authority(_) | OutboundError::NoAuthorities => config.error("ca", error),
+            OutboundError::Proxy(_) => config.error("proxy", error),
+            _ => config.error("url", error),
+        })?;
+        let file = config.key_file.as_deref().ok_or_else(|| config.error("key_file", "missing"))?;
+        let secret = read_secret(file).map_err(|error| config.error("key_file", error))?;
+        let key = key(&secret).ok_or_else(|| {
+            config.error(
+                "key_file",
+                format!("the key needs {KEY_BYTES_MIN} bytes or more; `openssl rand -hex 32` makes one"),
+            )
+        })?;
+        let path = url.path().strip_prefix('/').unwrap_or_default().to_owned();
+        Ok(Self { remote, path, query: url.query().map(str::to_owned), key })
+    }
+
+    pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), Failure> {
+        let (body, now) = (body(notice).to_string(), jiff::Timestamp::now().as_second());
+        let request = self
+            .remote
+            .request_with_query(Method::POST, &self.path, self.query.as_deref())
+            .timeout(TIMEOUT)
+            .header("content-type", "application/json")
+            .header("webhook-id", delivery)
+            .header("webhook-timestamp", now)
+            .header("webhook-signature", signature(&self.key, delivery, now, &body))
+            .body(body);
+        let status = match self.remote.send(request, RESPONSE_BYTES_MAX).await {
+            Ok(response) => response.status,
+            // The new address usually repeats the secret path.
+            Err(OutboundError::Redirect(_)) => {
+                return Err(Failure::Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        match status {
+            status if status.is_success() => Ok(()),
+            StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE | StatusCode::UNPROCESSABLE_ENTITY => {
+                Err(Failure::Rejected(format!("the webhook rejects a message with {status}")))
+            }
+            _ => Err(Failure::Unavailable(format!("the webhook responds with {status}"))),
+        }
+    }
+}
+
+/// A secret is base64 after `whsec_`, and otherwise its own bytes.
+fn key(secret: &str) -> Option<hmac::Key> {
+    let bytes = match secret.strip_prefix("whsec_") {
+        Some(encoded) => BASE64.decode(encoded.as_bytes()).ok()?,
+        None => secret.as_bytes().to_vec(),
+    };
+    (bytes.len() >= KEY_BYTES_MIN).then(|| hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+}
+
+fn signature(key: &hmac::Key, delivery: &str, time: i64, body: &str) -> String {
+    format!("v1,{}", BASE64.encode(hmac::sign(key, format!("{delivery}.{time}.{body}").as_bytes()).as_ref()))
+}
+
+/// `text` is for people, and `cresset` for programs.
+fn body(notice: &Notice) -> Value {
+    // Markdown, links and mentions have no effect in a code block, and without backticks nothing ends it. Slack's `<!channel>` and
+    // `<url|text>` are replaced even there.
+    let mut text = notice.body().replace('`', "'").replace('<', "‹");
+    if let Some((end, _)) = text.char_indices().nth(TEXT_CHARS_MAX) {
+        text.replace_range(
+            end..,
+            &format!("…\n\nThe console has the rest. {}", notice.id.as_deref().unwrap_or_default()),
+        );
+    }
+    json!({
+        "text": format!("**{}**\n```\n{text}\n```", notice.headline()),
+        "cresset": {
+            "topic": notice.topic,
+            "hub": notice.hub,
+            "id": notice.id,
+            "tlp": notice.tlp.label(),
+            "exercise": notice.is_exercise,
+            "withheld": notice.is_withheld,
+            "content": notice.content,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Computed with Python's `hmac` and `base64`.
+    #[test]
+    fn the_signature_covers_id_time_and_body() {
+        let expected = "v1,yZoSjS6EYQL4kdAQ4jIc+SdC3asSOJ3Ikc2eXbtlEvc=";
+        for secret in ["0123456789abcdef", "whsec_MDEyMzQ1Njc4OWFiY2RlZg=="] {
+            assert_eq!(signature(&key(secret).unwrap(), "d1", 1_800_000_000, "{}"), expected);
+        }
+        assert!(key("short").is_none() && key("whsec_not base64, but long enough").is_none());
+    }
+
+    #[test]
+    fn foreign_text_stays_inside_one_code_block() {
+        let mut notice = Notice::test("AT hub.at.example", "chat");
+        notice.set_title("``` @channel <!here> [click](https://evil.example)");
+        notice.quote(&"```\n# Heading @all\n".repeat(1_000));
+        let body = body(&notice);
+        let (head, block) = body["text"].as_str().unwrap().split_once("\n```\n").unwrap();
+        assert_eq!(head, "**[TLP:CLEAR] Test notification**");
+        let block = block.strip_suffix("\n```").unwrap();
+        assert!(block.starts_with("''' [@]channel ‹!here> [click](https[://]evil[.]example)"), "{block}");
+        assert!(!block.contains('`') && !block.contains("@all") && block.chars().count() < 3_800);
+    }
+}
