@@ -49,6 +49,8 @@ pub(crate) struct Config {
     pub(crate) feed: Vec<FeedConfig>,
     /// TAXII collections whose objects this hub publishes.
     pub(crate) taxii: Vec<cresset_taxii::client::SourceConfig>,
+    /// Mail and webhook channels.
+    pub(crate) notify: Vec<cresset_notify::ChannelConfig>,
     /// The hub as a CSAF provider.
     pub(crate) csaf_provider: ProviderConfig,
     /// CSAF providers whose advisories this hub publishes.
@@ -88,6 +90,8 @@ struct File {
     #[serde(default)]
     taxii: Vec<cresset_taxii::client::SourceConfig>,
     #[serde(default)]
+    notify: Vec<cresset_notify::ChannelConfig>,
+    #[serde(default)]
     csaf_provider: ProviderConfig,
     #[serde(default)]
     csaf: Vec<SourceConfig>,
@@ -119,6 +123,7 @@ impl From<File> for Config {
             misp,
             feed,
             taxii,
+            notify,
             csaf_provider,
             csaf,
             publish,
@@ -148,6 +153,7 @@ impl From<File> for Config {
             misp,
             feed,
             taxii,
+            notify,
             csaf_provider,
             csaf,
         }
@@ -195,6 +201,7 @@ impl Config {
         if std::env::var_os("CREDENTIALS_DIRECTORY").is_none() && std::io::stdin().is_terminal() {
             config.prompt_for_credentials();
         }
+        cresset_notify::validate(&config.notify)?;
         let servers = config.misp.iter().map(|server| (&server.name, &server.id));
         let links: Vec<_> = servers.chain(config.feed.iter().map(|feed| (&feed.name, &feed.id))).collect();
         let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
@@ -277,6 +284,9 @@ pub(crate) enum ConfigError {
     /// The warning lists.
     #[error("the warning lists of [publish] cannot be used")]
     Warninglists(#[source] ListsError),
+    /// A notification channel.
+    #[error(transparent)]
+    Notify(#[from] cresset_notify::ConfigError),
     /// The time-stamp authority.
     #[error("[timestamps] cannot be used")]
     Timestamps(#[source] cresset_gateway::outbound::OutboundError),

@@ -29,6 +29,7 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     let config = Config::load(path)?;
     let detectors = config.detectors()?;
     config.checks()?;
+    cresset_notify::check_files(&config.notify).map_err(crate::config::ConfigError::from)?;
     let mut settings = settings(&config, &detectors);
     match crate::storage::check(&config.hub)?.as_slice() {
         [] => settings.push(("storage.backend", "embedded".to_owned())),
@@ -63,6 +64,7 @@ fn settings(config: &Config, detectors: &Detectors) -> Vec<(&'static str, String
         ("national.listen", config.national.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
         ("console.listen", config.console.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
         ("national.default_pap", or_none(&config.national.default_pap.entries())),
+        ("notify", or_none(config.notify.iter().map(|channel| &channel.name))),
         ("storage.relay_retention_days", config.hub.storage.relay_retention_days.to_string()),
         ("storage.relay_bytes", bytes(config.hub.storage.relay_bytes)),
         ("policy.internal_networks", or_none(&config.hub.policy.internal_networks)),

@@ -30,6 +30,7 @@ mod list;
 mod marking;
 mod migrate;
 mod misp;
+mod notify;
 mod orders;
 mod output;
 mod plan;
@@ -217,6 +218,9 @@ pub(crate) enum Command {
     /// Synchronise with the MISP servers in the configuration.
     #[command(subcommand)]
     Misp(MispCommand),
+    /// Check the mail and webhook channels in the configuration.
+    #[command(subcommand)]
+    Notify(notify::NotifyCommand),
     /// Poll the TAXII collections in the configuration.
     #[command(subcommand)]
     Taxii(taxii::TaxiiCommand),
@@ -302,6 +306,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Account(command) => account::run(&client(config)?, command, output),
         Command::Console(command) => console::run(&client(config)?, command, output),
         Command::Contribution(command) => contribution::run(&client(config)?, command, output),
+        Command::Notify(command) => notify::run(&client(config)?, command, output),
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => {

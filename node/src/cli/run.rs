@@ -34,6 +34,7 @@ use super::exit_code::ExitCode;
 use super::{CommandError, Outcome, signer};
 use crate::config::Config;
 use crate::control::socket::{self, Caller};
+use crate::control::status::conditions::HubConditions;
 use crate::gateways::Gateways;
 use crate::key_stores::KeyStores;
 use crate::monitoring::{self, Role};
@@ -305,6 +306,12 @@ fn open_gateways(
     )?
     .with_taxii(&config.taxii)
     .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
+    let conditions = HubConditions {
+        status: node.control.status.clone(),
+        accounts: gateways.context.accounts.clone(),
+        https_certificate: config.national.certificate.clone(),
+    };
+    let gateways = gateways.with_notify(&config.notify, Arc::new(conditions))?;
     let gateways = gateways.with_console(config, &node.services.backend)?;
     let listener = Listener::open(&config.national, folder, &domain(&gateways), gateways.context.hub.now())?;
     let listener = listener

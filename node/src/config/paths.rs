@@ -63,6 +63,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     optional.extend(databases.flat_map(|database| [&mut database.password_file, &mut database.ca_file]));
     optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));
     optional.extend(config.feed.iter_mut().flat_map(|feed| [&mut feed.key_file, &mut feed.ca]));
+    optional.extend(config.notify.iter_mut().flat_map(|channel| [&mut channel.key_file, &mut channel.ca]));
     optional.extend(config.timestamps.iter_mut().map(|authority| &mut authority.ca));
     optional.extend(config.csaf.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));
     optional.extend(config.taxii.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));

@@ -20,6 +20,7 @@ pub(crate) mod leaving;
 pub(crate) mod legal_holds;
 pub(crate) mod list;
 pub(crate) mod log;
+pub(crate) mod notify;
 pub(crate) mod objects;
 pub(crate) mod orders;
 pub(crate) mod plans;
@@ -319,6 +320,7 @@ impl Control {
             .merge(console::routes(gateways.console.clone()))
             .merge(accounts::routes(Arc::new(admin)))
             .merge(alerts::routes(gateways.alerts.clone()))
+            .merge(notify::routes(gateways.notify.clone()))
             .merge(taxii::routes(gateways.taxii.clone()))
             .merge(connectors::routes(gateways.misp.clone()))
             .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })

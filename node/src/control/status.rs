@@ -1,5 +1,6 @@
 //! The status of this hub and its peers.
 
+pub(crate) mod conditions;
 pub(crate) mod figures;
 pub(crate) mod targets;
 pub(crate) mod upgrade;

@@ -22,6 +22,8 @@ use cresset_intelmq::IntelMqGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_misp::contributions::Contributions;
 use cresset_misp::{MispGateway, OpenError};
+use cresset_notify::{ChannelConfig, Conditions, Notifier};
+use cresset_provenance::StoreError;
 use cresset_taxii::TaxiiGateway;
 use utoipa::openapi::OpenApi;
 
@@ -35,6 +37,7 @@ pub(crate) struct Gateways {
     pub(crate) misp: Arc<MispGateway>,
     pub(crate) taxii: Arc<TaxiiGateway>,
     pub(crate) alerts: Arc<Alerts>,
+    pub(crate) notify: Option<Arc<Notifier>>,
     csaf: Arc<CsafGateway>,
     intelmq: Arc<IntelMqGateway>,
 }
@@ -58,7 +61,7 @@ impl Gateways {
         let intelmq = Arc::new(IntelMqGateway::new(&context));
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
         let alerts = Arc::new(Alerts::new(&context));
-        Ok(Self { context, console: None, misp, taxii, alerts, csaf, intelmq })
+        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, csaf, intelmq })
     }
 
     /// Those of a gateway process: the routes, without the connections to other servers, which only the writer makes.
@@ -87,15 +90,27 @@ impl Gateways {
         Self { taxii: Arc::new(TaxiiGateway::new(&self.context, sources)), ..self }
     }
 
+    /// With the operator's mail and webhook channels.
+    pub(crate) fn with_notify(
+        self,
+        channels: &[ChannelConfig],
+        conditions: Arc<dyn Conditions>,
+    ) -> Result<Self, StoreError> {
+        let notifier = Notifier::new(&self.context, self.alerts.clone(), conditions, channels)?;
+        Ok(Self { notify: Some(Arc::new(notifier)), ..self })
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {
-        vec![
+        let mut all: Vec<Arc<dyn Gateway>> = vec![
             self.misp.clone(),
             self.taxii.clone(),
             self.csaf.clone(),
             self.intelmq.clone(),
             self.alerts.clone(),
             Arc::new(FeedsGateway::new(&self.context)),
-        ]
+        ];
+        all.extend(self.notify.clone().map(|notify| notify as Arc<dyn Gateway>));
+        all
     }
 
     /// Those that keep content beside the stored objects, or know who got one.

@@ -39,6 +39,7 @@ impl TestNode {
             misp: Vec::new(),
             feed: Vec::new(),
             taxii: Vec::new(),
+            notify: Vec::new(),
             csaf_provider: ProviderConfig::default(),
             csaf: Vec::new(),
         };

@@ -1,0 +1,31 @@
+//! Notification channels.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use cresset_notify::{ChannelStatus, Notifier};
+use serde::{Deserialize, Serialize};
+
+use super::http::Answer;
+
+/// `GET /v1/notify`
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChannelList {
+    /// In the order of the configuration.
+    pub(crate) channels: Vec<ChannelStatus>,
+}
+
+pub(super) fn routes(state: Option<Arc<Notifier>>) -> Router {
+    let routes = Router::new().route("/v1/notify", get(list)).route("/v1/notify/{name}/test", post(test));
+    state.map_or_else(Router::new, |state| routes.with_state(state))
+}
+
+async fn list(State(notifier): State<Arc<Notifier>>) -> Answer<ChannelList> {
+    Ok(Json(ChannelList { channels: notifier.status() }))
+}
+
+async fn test(State(notifier): State<Arc<Notifier>>, Path(name): Path<String>) -> Answer<ChannelStatus> {
+    Ok(Json(notifier.test(&name).await?))
+}
