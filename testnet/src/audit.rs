@@ -123,6 +123,11 @@ impl Replay {
         self.report.to_string().contains(text)
     }
 
+    /// A part of the report; null if it is absent.
+    pub(crate) fn section(&self, name: &str) -> &Value {
+        &self.report[name]
+    }
+
     /// What weighed on the verdict, a line each.
     pub(crate) fn findings(&self) -> String {
         let findings = self.report.get("findings").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();

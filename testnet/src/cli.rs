@@ -15,8 +15,8 @@ use crate::process::{self, Lifetime, Programs};
 use crate::release::{self, ReleaseCommand};
 use crate::samples;
 use crate::scenario::{
-    desk, disk_loss, files, first_light, fork, formats, large, members, national, policy, policy_examples, renewal,
-    restore, ring, standing, token_faults, upgrade, withdrawal,
+    desk, disk_loss, early_warning, files, first_light, fork, formats, large, members, national, policy,
+    policy_examples, renewal, restore, ring, standing, token_faults, upgrade, withdrawal,
 };
 use crate::simulate::{self, Simulate};
 use crate::story::Story;
@@ -174,6 +174,8 @@ enum Scenario {
     Upgrade,
     /// Personal data is withdrawn; it stays gone at a hub that was away and at hubs restored from older backups.
     Withdrawal,
+    /// An alert rings by mail and webhook, is acknowledged, and goes on to the CSIRTs network; the audit shows the times.
+    EarlyWarning,
 }
 
 pub(crate) fn main() -> ExitCode {
@@ -217,6 +219,9 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Withdrawal, dir, keep, .. } => {
             in_directory(dir, "withdrawal", keep, withdrawal::run)
+        }
+        Command::Scenario { scenario: Scenario::EarlyWarning, dir, keep, .. } => {
+            in_directory(dir, "early-warning", keep, early_warning::run)
         }
         Command::Scenario { scenario: Scenario::Desk, dir, keep, .. } => in_directory(dir, "desk", keep, desk::run),
         Command::Scenario { scenario: Scenario::Files, dir, keep, .. } => in_directory(dir, "files", keep, files::run),

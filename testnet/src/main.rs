@@ -31,6 +31,7 @@ mod story;
 mod token;
 mod topology;
 mod torture;
+mod webhook;
 mod withdrawal;
 
 /// A simulation allocates on every event: a fifth of its time with the allocator of the C library.

@@ -172,6 +172,12 @@ impl HubSite {
         self.directory.join("hub.log")
     }
 
+    /// Adds a `[[notify]]` section to its configuration.
+    pub(crate) fn add_channel(&self, name: &str, settings: &str) -> Result<()> {
+        let mut file = OpenOptions::new().append(true).open(self.config())?;
+        Ok(writeln!(file, "\n[[notify]]\nname = {name:?}\n{settings}")?)
+    }
+
     /// Writes the configuration of a hub whose keys are in its folder, on a softtoken or in files.
     pub(crate) fn write_config(&self, softtoken: &Option<PathBuf>) -> Result<()> {
         let directory = self.directory.display();

@@ -2,6 +2,7 @@
 //!
 //! Every figure stands beside a peer or limit measured in the same run, because machines differ and are shared.
 
+mod alerts;
 mod events;
 mod hostile;
 mod intelmq;
@@ -52,10 +53,10 @@ pub(crate) struct Options {
     /// Attributes of each of those events.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     attributes: u16,
-    /// Urgent objects, published one by one; the part `withdrawal` withdraws as many.
+    /// Urgent objects, published one by one; the part `withdrawal` withdraws as many, and `alerts` sends as many.
     #[arg(long, default_value_t = 200)]
     urgent: usize,
-    /// Objects of the parts `transfer` and `bulk`.
+    /// Objects of the parts `transfer`, `bulk` and `alerts`.
     #[arg(long, default_value_t = 20_000)]
     bulk: usize,
     /// Events that a MISP client pulls.
@@ -91,6 +92,8 @@ enum Part {
     Reads,
     /// Withdrawals one by one, until ten hubs have stopped serving.
     Withdrawal,
+    /// Alerts one by one, until the webhooks and consoles of nine other hubs have them; also during an import.
+    Alerts,
     /// Searches and bulk publishing on PostgreSQL, beside the embedded store. Needs --postgres.
     Postgres,
 }
@@ -112,6 +115,7 @@ pub(crate) struct Figures {
     intelmq: Option<intelmq::IntelMq>,
     reads: Vec<reads::Reads>,
     withdrawal: Option<withdrawal::Withdrawal>,
+    alerts: Option<alerts::Alerts>,
     postgres: Option<postgres::Comparison>,
     limits: limits::Limits,
 }
@@ -132,12 +136,16 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         intelmq: None,
         reads: vec![],
         withdrawal: None,
+        alerts: None,
         postgres: None,
         limits,
     };
     let mut measure = || {
         if options.only.is_empty()
-            || options.only.iter().any(|part| ![Part::Reads, Part::Withdrawal, Part::Postgres].contains(part))
+            || options
+                .only
+                .iter()
+                .any(|part| ![Part::Reads, Part::Withdrawal, Part::Postgres, Part::Alerts].contains(part))
         {
             let mut network = start(&story, &programs, &topology)?;
             writes(&story, &runtime, &mut network, directory, options, &mut figures)?;
@@ -156,6 +164,16 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             let mut network = start(&story, &programs, &topology)?;
             let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
             figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
+            network.stop_all()?;
+        }
+        if options.wants(Part::Alerts) {
+            let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
+            founding::found(&story, &programs, &topology, None)?;
+            let webhooks = alerts::configure(&runtime, &topology, directory)?;
+            let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+            network.wait_until_connected()?;
+            let measure = || alerts::measure(&runtime, &network, webhooks, options.urgent, options.bulk);
+            figures.alerts = Some(story.step("Send alerts one by one, then during an import", measure)?);
             network.stop_all()?;
         }
         if options.wants(Part::Postgres) && !options.postgres.is_empty() {

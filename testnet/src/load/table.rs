@@ -1,6 +1,7 @@
 //! The table of a run: each figure beside its peer or limit.
 
 use super::Figures;
+use super::alerts::{self, Alerts, Phase};
 use super::intelmq::IntelMq;
 use super::large::Large;
 use super::latency::Latency;
@@ -26,6 +27,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows.extend(figures.latency.iter().flat_map(latency));
     rows.extend(figures.national.iter().flat_map(national));
     rows.extend(figures.withdrawal.iter().flat_map(withdrawals));
+    rows.extend(figures.alerts.iter().flat_map(alert_phases));
     rows.extend(figures.postgres.iter().flat_map(postgres));
     rows
 }
@@ -51,6 +53,21 @@ fn withdrawals(measured: &Withdrawal) -> [Row; 2] {
         beside(&what, measured.hidden_p50_ms, " ms", measured.stored_p50_ms, "to publish to all"),
         beside("  99th percentile", measured.hidden_p99_ms, " ms", measured.stored_p99_ms, "to publish to all"),
     ]
+}
+
+fn alert_phases(measured: &Alerts) -> Vec<Row> {
+    let phase = |when: String, phase: &Phase| {
+        let heading = format!("{} alerts to {} hubs, {when}:", phase.samples, alerts::HUBS - 1);
+        let mut rows = vec![vec![heading, String::new(), String::new(), String::new()]];
+        for (what, figures) in [("webhook", phase.webhook_ms), ("console", phase.console_ms)] {
+            for ((name, figure), limit) in ["median", "p99"].iter().zip(figures).zip(phase.stored_ms) {
+                rows.push(beside(&format!("  last {what}, {name}"), figure, " ms", limit, "to store an urgent event"));
+            }
+        }
+        rows
+    };
+    [phase("idle".to_owned(), &measured.idle), phase(format!("{} events in bulk", measured.imported), &measured.bulk)]
+        .concat()
 }
 
 fn reads(small: &Reads, large: &Reads) -> Vec<Row> {

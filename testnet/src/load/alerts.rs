@@ -1,0 +1,208 @@
+//! Alerts one by one: from the start of `cresset alert send` until the webhook and the open console of every other hub have it.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
+use reqwest::header::{COOKIE, ORIGIN, SET_COOKIE};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Response};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use super::{events, percentile};
+use crate::control::Control;
+use crate::eventually::eventually;
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::topology::Topology;
+use crate::webhook::Webhook;
+use crate::{console, figures, fixture};
+
+pub(super) const HUBS: usize = 10;
+/// Each alert is followed by nine receipts, which a hub sends at four a second.
+const INTERVAL: Duration = Duration::from_millis(300);
+/// The first alerts grant the audience's key, which is made once a day.
+const WARM_UP: usize = 2;
+const DEADLINE: Duration = Duration::from_secs(120);
+const IMPORT_DEADLINE: Duration = Duration::from_secs(1_800);
+
+/// With and without other work.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Alerts {
+    pub(super) idle: Phase,
+    /// While the sender imports events and the others receive them.
+    pub(super) bulk: Phase,
+    pub(super) imported: usize,
+}
+
+/// Milliseconds until the last of the other hubs: median and 99th percentile.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Phase {
+    pub(super) samples: usize,
+    pub(super) webhook_ms: [f64; 2],
+    pub(super) console_ms: [f64; 2],
+    /// The limit: an urgent event, published between two alerts, is stored.
+    pub(super) stored_ms: [f64; 2],
+}
+
+/// Gives every hub but the first a webhook and a console, before the hubs start.
+pub(super) fn configure(runtime: &Runtime, topology: &Topology, directory: &Path) -> Result<Vec<Webhook>> {
+    let configure = |site| {
+        let webhook = runtime.block_on(Webhook::start(directory))?;
+        console::configure(site)?;
+        site.add_channel("chat", &webhook.settings()).map(|()| webhook)
+    };
+    topology.hubs.iter().skip(1).map(configure).collect()
+}
+
+/// The first hub sends `count` alerts, and up to as many again for as long as an import of `imported` events lasts.
+pub(super) fn measure(
+    runtime: &Runtime,
+    network: &Network<'_>,
+    webhooks: Vec<Webhook>,
+    count: usize,
+    imported: usize,
+) -> Result<Alerts> {
+    let (sender, others): (_, Vec<_>) = (network.hub(0), network.hubs().skip(1).collect());
+    let consoles = others.iter().map(|hub| Console::sign_in(runtime, *hub)).collect::<Result<_>>()?;
+    let mut bench = Bench { runtime, sender, others: others.clone(), webhooks, consoles, sent: 0 };
+    bench.phase(|n| n < WARM_UP)?;
+    let idle = bench.phase(|n| n < count)?;
+    let import = || {
+        let received = |hub: &Hub<'_>| Ok(figures::objects_received(hub.site)?.unwrap_or(0));
+        let before = others.iter().map(received).collect::<Result<Vec<u64>>>()?;
+        runtime.block_on(events::publish(sender.site, 0..imported, |n| {
+            events::event(n, events::KILOBYTE_ATTRIBUTES, None)
+        }))?;
+        others.iter().zip(before).try_for_each(|(hub, before)| {
+            eventually("the import to arrive", IMPORT_DEADLINE, || {
+                Ok((received(hub)? >= before + imported as u64).then_some(()))
+            })
+        })
+    };
+    let bulk = std::thread::scope(|scope| {
+        let import = scope.spawn(import);
+        let bulk = bench.phase(|n| n == 0 || (n < count && !import.is_finished()));
+        import.join().ok().context("the import panicked")?.and(bulk)
+    })?;
+    Ok(Alerts { idle, bulk, imported })
+}
+
+struct Bench<'a> {
+    runtime: &'a Runtime,
+    sender: Hub<'a>,
+    others: Vec<Hub<'a>>,
+    webhooks: Vec<Webhook>,
+    consoles: Vec<Console>,
+    sent: usize,
+}
+
+impl Bench<'_> {
+    fn phase(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<Phase> {
+        let (mut webhook, mut console, mut stored) = (Vec::new(), Vec::new(), Vec::new());
+        while goes_on(stored.len()) {
+            let next = Instant::now() + INTERVAL;
+            self.sent += 1;
+            let (called, shown) = self.alert()?;
+            webhook.push(called);
+            console.push(shown);
+            stored.push(self.runtime.block_on(self.urgent_event())?);
+            std::thread::sleep(next.saturating_duration_since(Instant::now()));
+        }
+        let summary = |samples: &mut [Duration]| anyhow::Ok([percentile(samples, 50)?, percentile(samples, 99)?]);
+        Ok(Phase {
+            samples: stored.len(),
+            webhook_ms: summary(&mut webhook)?,
+            console_ms: summary(&mut console)?,
+            stored_ms: summary(&mut stored)?,
+        })
+    }
+
+    /// Until the last webhook, and until the last console.
+    fn alert(&mut self) -> Result<(Duration, Duration)> {
+        let pages = self.runtime.block_on(try_join_all(self.consoles.iter().map(Console::open)))?;
+        let pages: Vec<_> = pages.into_iter().map(|page| self.runtime.spawn(page.until_news())).collect();
+        let (title, began) = (format!("Benchmark {}", self.sent), Instant::now());
+        let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
+        let sent: Value = serde_json::from_slice(&self.sender.run(&send, &[0])?.stdout)?;
+        let id = sent["id"].as_str().context("the alert has no id")?;
+        let (mut called, mut shown) = (began, began);
+        for (webhook, page) in self.webhooks.iter_mut().zip(pages) {
+            called = called.max(self.runtime.block_on(webhook.next_about(id))?.0);
+            shown = shown.max(self.runtime.block_on(page)??);
+        }
+        Ok((called - began, shown - began))
+    }
+
+    async fn urgent_event(&self) -> Result<Duration> {
+        let mut others = try_join_all(self.others.iter().map(|hub| Control::connect(hub.site))).await?;
+        let mut sender = Control::connect(self.sender.site).await?;
+        let (uuid, event) = fixture::small(&format!("beside alert {}", self.sent));
+        let (target, began) = (format!("/v1/objects/{uuid}?wait_s={}", DEADLINE.as_secs()), Instant::now());
+        let publish = sender.post::<Value>("/v1/publish?lane=urgent", serde_json::to_vec(&event)?);
+        tokio::try_join!(publish, try_join_all(others.iter_mut().map(|hub| hub.get::<Value>(&target))))?;
+        Ok(began.elapsed())
+    }
+}
+
+/// A duty officer's session.
+struct Console {
+    http: Client,
+    url: String,
+    cookie: String,
+}
+
+/// The event stream of an open page.
+struct Page {
+    events: Response,
+    unread: Vec<u8>,
+    /// How many new alerts it announces.
+    new: u64,
+}
+
+impl Console {
+    fn sign_in(runtime: &Runtime, hub: Hub<'_>) -> Result<Self> {
+        console::add_accounts(hub)?;
+        let link: Value =
+            serde_json::from_slice(&hub.run(&["--json", "console", "link", console::DUTY_OFFICER], &[0])?.stdout)?;
+        let (url, code) =
+            link["url"].as_str().and_then(|link| link.split_once("/signin/link?code=")).context("invalid link")?;
+        let http = Client::builder().no_proxy().redirect(Policy::none()).timeout(DEADLINE).build()?;
+        let request = http.post(format!("{url}/signin/link")).header(ORIGIN, url).form(&[("code", code)]);
+        let response = runtime.block_on(async { request.send().await })?.error_for_status()?;
+        let cookies =
+            response.headers().get_all(SET_COOKIE).iter().filter_map(|value| value.to_str().ok()?.split(';').next());
+        Ok(Self { http, url: url.to_owned(), cookie: cookies.collect::<Vec<_>>().join("; ") })
+    }
+
+    /// A new page for each alert, because a page stops counting at some point.
+    async fn open(&self) -> Result<Page> {
+        let events = self.http.get(format!("{}/events", self.url)).header(COOKIE, &self.cookie).send().await?;
+        ensure!(events.status().is_success(), "the console responds with {}", events.status());
+        let mut page = Page { events, unread: Vec::new(), new: 0 };
+        page.new = page.next_count().await?;
+        Ok(page)
+    }
+}
+
+impl Page {
+    async fn until_news(mut self) -> Result<Instant> {
+        while self.next_count().await? <= self.new {}
+        Ok(Instant::now())
+    }
+
+    async fn next_count(&mut self) -> Result<u64> {
+        loop {
+            while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.unread.drain(..=end).collect();
+                if let Some(data) = line.strip_prefix(b"data:") {
+                    return serde_json::from_slice::<Value>(data)?["new"].as_u64().context("an event has no count");
+                }
+            }
+            self.unread.extend(self.events.chunk().await?.context("the console ended its events")?);
+        }
+    }
+}

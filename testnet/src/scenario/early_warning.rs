@@ -1,0 +1,213 @@
+//! A duty officer's night: an alert from Estonia rings in Austria, is acknowledged there, and goes on to the CSIRTs network.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cresset_test_support::smtp::{self, SmtpServer};
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use crate::eventually::eventually;
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::process::{Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::webhook::Webhook;
+use crate::{audit, founding, skip};
+
+const AUSTRIA: usize = 0;
+/// Nobody there acknowledges.
+const LUXEMBOURG: usize = 1;
+const ESTONIA: usize = 2;
+const HUBS: usize = 3;
+const OFFICERS: usize = 3;
+const DEADLINE: Duration = Duration::from_secs(90);
+/// Exit codes of a replay below this one are clean: WITNESSED, SIGNED-ONLY and STALE.
+const INCOMPLETE: i32 = 12;
+const TITLE: &str = "Wiper in substations, spread from update.vendor.example";
+const DUTY: &str = "duty@cert.example";
+const CSIRTS: &str = "warnings@csirts.example";
+const PHONE: &str = "+352 555 0100";
+
+/// Tells the story in a new directory.
+pub(crate) fn run(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let Some(mail) = SmtpServer::start(&directory.join("mail"), "starttls") else {
+        return skip::skip("the scenario early-warning", smtp::NEEDS, "smtp");
+    };
+    let (story, runtime) = (Story::new(), Runtime::new()?);
+    println!("An alert from Estonia rings in Austria, is acknowledged there, and goes on to the CSIRTs network.");
+    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let start = || runtime.block_on(Webhook::start(directory));
+    let (chat, sender_chat) = (start()?, start()?);
+    let (server, austria) = (mail.settings(), &topology.hubs[AUSTRIA]);
+    austria.add_channel("duty", &format!("{server}to = [{DUTY:?}]\nceiling = \"amber\""))?;
+    austria.add_channel("chat", &chat.settings())?;
+    austria.add_channel("csirts-network", &format!("{server}to = [{CSIRTS:?}]\nsubscribe = [\"early-warning\"]"))?;
+    let overdue = format!("{}subscribe = [\"overdue\"]\nceiling = \"amber\"", sender_chat.settings());
+    topology.hubs[ESTONIA].add_channel("chat", &overdue)?;
+    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    network.wait_until_connected()?;
+
+    let mut run = Run { story: &story, network, runtime, mail, chat, sender_chat, directory, alert: String::new() };
+    story.step("Austria tests its channels, and Luxembourg states its duty contact", || run.prepare())?;
+    story.step("Estonia sends an alert; mail and chat ring in Austria", || run.ring())?;
+    story.step("Austria acknowledges, and Estonia sees it", || run.acknowledge())?;
+    story.step("Luxembourg does not: Estonia is told whom to call", || run.escalate())?;
+    story.step("Austria warns the CSIRTs network while its mail server is down", || run.warn())?;
+    story.step("The warning survives a crash of the hub, and arrives", || run.recover())?;
+    story.step("The audit report shows the times", || run.audit(&programs, &consortium))?;
+    run.network.stop_all()
+}
+
+struct Run<'a> {
+    story: &'a Story,
+    network: Network<'a>,
+    runtime: Runtime,
+    mail: SmtpServer,
+    /// Austria's.
+    chat: Webhook,
+    /// Estonia's.
+    sender_chat: Webhook,
+    directory: &'a Path,
+    alert: String,
+}
+
+impl Run<'_> {
+    fn prepare(&self) -> Result<()> {
+        for command in [&["config", "check"][..], &["notify", "test", "duty"], &["notify", "test", "chat"]] {
+            self.network.hub(AUSTRIA).run(command, &[0])?;
+        }
+        let file = self.directory.join("contacts.toml");
+        let contact = "role = \"duty-officer\"\nname = \"Duty desk\"\nhours = \"24/7\"";
+        std::fs::write(&file, format!("[[contact]]\n{contact}\nphones = [{PHONE:?}]\n"))?;
+        self.network.hub(LUXEMBOURG).run(&["contacts", "state", &file.to_string_lossy()], &[0])?;
+        eventually("Estonia to have the contact", DEADLINE, || {
+            Ok(ask(self.network.hub(ESTONIA), &["contacts"])?.to_string().contains(PHONE).then_some(()))
+        })
+    }
+
+    fn ring(&mut self) -> Result<()> {
+        let options =
+            "--severity critical --label green --kind large-scale --sector energy --aware-at 20m --acknowledge-by 2s";
+        let arguments: Vec<&str> = ["alert", "send", "--title", TITLE].into_iter().chain(options.split(' ')).collect();
+        let sent = ask(self.network.hub(ESTONIA), &arguments)?;
+        self.alert = sent["id"].as_str().context("the alert has no id")?.to_owned();
+        let (_, call) = self.runtime.block_on(self.chat.next_about(&self.alert))?;
+        ensure!(call["cresset"]["content"]["alert"]["title"] == TITLE, "the webhook got {call}");
+        let body = self.mail_to(DUTY, "Alert from EE")?;
+        ensure!(
+            body.contains("update[.]vendor[.]example") && body.contains(&format!("cresset alert ack {}", self.alert))
+        );
+        Ok(())
+    }
+
+    fn acknowledge(&self) -> Result<()> {
+        self.network.hub(AUSTRIA).run(&["alert", "ack", &self.alert], &[0])?;
+        eventually("Estonia to see the acknowledgement", DEADLINE, || {
+            let shown = ask(self.network.hub(ESTONIA), &["alert", "show", &self.alert])?;
+            let mut receipts = shown["receipts"].as_array().into_iter().flatten();
+            Ok(receipts.any(|one| one["hub"]["country"] == "AT" && one["acknowledged"].is_u64()).then_some(()))
+        })
+    }
+
+    fn escalate(&mut self) -> Result<()> {
+        let (_, call) = self.runtime.block_on(self.sender_chat.next_about(&self.alert))?;
+        let text = call["text"].as_str().unwrap_or_default();
+        self.show(text);
+        ensure!(text.contains("- LU ") && text.contains(PHONE), "the escalation lacks Luxembourg's duty contact");
+        Ok(())
+    }
+
+    fn warn(&mut self) -> Result<()> {
+        self.mail.stop();
+        let austria = self.network.hub(AUSTRIA);
+        austria.run(&["alert", "early-warning", &self.alert, "--send"], &[0])?;
+        let warning = eventually("the outage to show in the status", DEADLINE, || {
+            let status = ask(austria, &["status"])?;
+            let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            Ok(warnings.find(|warning| warning.contains("`csirts-network` fails, 1 waiting")).map(str::to_owned))
+        })?;
+        self.story.say(&warning);
+        let doctor = austria.run(&["doctor"], &[1])?;
+        ensure!(
+            String::from_utf8_lossy(&doctor.stdout).contains("`csirts-network` fails"),
+            "`doctor` misses the outage"
+        );
+        Ok(())
+    }
+
+    fn recover(&mut self) -> Result<()> {
+        self.network.kill(AUSTRIA)?;
+        self.mail.resume();
+        self.network.restart(AUSTRIA)?;
+        let body = self.mail_to(CSIRTS, "Early warning from AT")?;
+        ensure!(body.contains("Wiper in substations"), "the early warning has no content");
+        eventually("the backlog to clear", DEADLINE, || {
+            let status = ask(self.network.hub(AUSTRIA), &["status"])?;
+            let mut targets = status["targets"].as_array().context("the status has no targets")?.iter();
+            Ok(targets.all(|target| target["backlog"] == 0 && target["error"].is_null()).then_some(()))
+        })?;
+        let outside = self.mail.messages().iter().filter(|mail| mail["to"][0] == CSIRTS).count();
+        ensure!(outside == 1, "the CSIRTs network got {outside} mails");
+        Ok(())
+    }
+
+    fn audit(&self, programs: &Programs, consortium: &str) -> Result<()> {
+        let expected = [("sent", ESTONIA), ("acknowledged", AUSTRIA), ("sent", AUSTRIA), ("delivered", AUSTRIA)];
+        let mut round = 0;
+        // The hubs log the steps in the background.
+        let steps = eventually("the steps to be signed", DEADLINE, || {
+            round += 1;
+            let bundle = |hub: Hub<'_>| {
+                let bundle = self.directory.join(format!("bundle-{round}-{}", hub.site.country));
+                hub.export(&bundle).map(|_| bundle)
+            };
+            let replay = audit::replay(
+                programs,
+                &self.network.hubs().map(bundle).collect::<Result<Vec<_>>>()?,
+                consortium,
+                None,
+            )?;
+            ensure!(replay.code < INCOMPLETE, "the verdict is {}:{}", replay.verdict, replay.findings());
+            let steps = replay.section("alerts")["timelines"][0]["steps"].as_array().cloned().unwrap_or_default();
+            for (step, hub) in expected {
+                let is_it =
+                    |one: &Value| one["step"] == step && one["by"] == self.network.hub(hub).site.domain.as_str();
+                let elapsed = steps.iter().find(|one| is_it(one)).and_then(|one| one["elapsed_s"].as_u64());
+                ensure!(elapsed >= Some(20 * 60), "no step `{step}` after awareness in {steps:?}");
+            }
+            Ok(Some(steps))
+        })?;
+        let row = |step: &Value| {
+            vec![
+                format!("{} s after awareness", step["elapsed_s"]),
+                step["what"].as_str().unwrap_or_default().to_owned(),
+            ]
+        };
+        self.story.table(&steps.iter().map(row).collect::<Vec<_>>());
+        Ok(())
+    }
+
+    /// Waits for a mail, shows it, and gives its body.
+    fn mail_to(&self, address: &str, subject: &str) -> Result<String> {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let mail = eventually(&format!("mail to {address}"), DEADLINE, || {
+            let is_it = |mail: &Value| mail["to"][0] == address && text(&mail["headers"]["subject"]).contains(subject);
+            Ok(self.mail.messages().into_iter().find(is_it))
+        })?;
+        self.show(&format!("To: {address}\nSubject: {}\n\n{}", text(&mail["headers"]["subject"]), text(&mail["body"])));
+        Ok(text(&mail["body"]))
+    }
+
+    fn show(&self, text: &str) {
+        text.lines().for_each(|line| self.story.say(&format!("| {line}")));
+    }
+}
+
+fn ask(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
+    Ok(serde_json::from_slice(&hub.run(&[&["--json"], arguments].concat(), &[0])?.stdout)?)
+}

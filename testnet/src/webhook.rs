@@ -1,0 +1,74 @@
+//! A webhook receiver on loopback that checks signatures as the manual describes.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use aws_lc_rs::hmac;
+use axum::Router;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::post;
+use data_encoding::BASE64;
+use serde_json::Value;
+use tokio::net::TcpListener;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+/// For test networks only.
+const KEY: &str = "the signing key of a test network";
+const DEADLINE: Duration = Duration::from_secs(120);
+
+/// It listens for as long as the runtime that started it lives.
+pub(crate) struct Webhook {
+    url: String,
+    key_file: PathBuf,
+    calls: UnboundedReceiver<(Instant, Value)>,
+}
+
+impl Webhook {
+    /// Starts it, with its key file in a directory.
+    pub(crate) async fn start(directory: &Path) -> Result<Self> {
+        let (listener, key_file) = (TcpListener::bind("127.0.0.1:0").await?, directory.join("webhook.key"));
+        std::fs::write(&key_file, KEY)?;
+        let url = format!("http://{}/hooks/test", listener.local_addr()?);
+        let (sender, calls) = unbounded_channel();
+        tokio::spawn(
+            axum::serve(listener, Router::new().route("/hooks/test", post(receive)).with_state(sender)).into_future(),
+        );
+        Ok(Self { url, key_file, calls })
+    }
+
+    /// The keys of a `[[notify]]` section that lead to it.
+    pub(crate) fn settings(&self) -> String {
+        format!("url = {:?}\nkey_file = {:?}\nnetworks = [\"127.0.0.1\"]\n", self.url, self.key_file)
+    }
+
+    /// Skips to the next call about an alert; gives its time and body.
+    pub(crate) async fn next_about(&mut self, id: &str) -> Result<(Instant, Value)> {
+        loop {
+            let call = tokio::time::timeout(DEADLINE, self.calls.recv()).await.ok().flatten();
+            let (at, body) = call.with_context(|| format!("no correctly signed webhook call about {id}"))?;
+            if body["cresset"]["id"] == id {
+                return Ok((at, body));
+            }
+        }
+    }
+}
+
+async fn receive(
+    State(calls): State<UnboundedSender<(Instant, Value)>>,
+    headers: HeaderMap,
+    body: String,
+) -> StatusCode {
+    let at = Instant::now();
+    let header = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let signed = format!("{}.{}.{body}", header("webhook-id"), header("webhook-timestamp"));
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, KEY.as_bytes()), signed.as_bytes());
+    if header("webhook-signature") != format!("v1,{}", BASE64.encode(tag.as_ref())) {
+        return StatusCode::UNAUTHORIZED;
+    }
+    match serde_json::from_str(&body).ok().and_then(|body| calls.send((at, body)).ok()) {
+        Some(()) => StatusCode::OK,
+        None => StatusCode::BAD_REQUEST,
+    }
+}
