@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs softtoken demo package install test-install test-monitoring test test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
+.PHONY: help setup build programs softtoken demo console package install test-install test-monitoring test test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -29,6 +29,14 @@ demo: ## three national hubs share an event, crash, recover and are audited
 	@$(MAKE) --no-print-directory programs
 	@echo "[2/2] Running the demo, about two minutes."
 	@$(CRESSET_BIN)/cresset-testnet scenario first-light
+
+CONSOLE_DIR ?= $(or $(TMPDIR),/tmp)/cresset-console
+
+console: programs ## three hubs with a month of invented traffic; prints a link to the web console
+	@[ ! -e "$(CONSOLE_DIR)" ] || $(CRESSET_BIN)/cresset-testnet down --dir "$(CONSOLE_DIR)"
+	@$(CRESSET_BIN)/cresset-testnet up --month --dir "$(CONSOLE_DIR)"
+	@echo
+	@$(CRESSET_BIN)/cresset --config "$(CONSOLE_DIR)/at/cresset.toml" console link duty-officer
 
 # BIN=DIRECTORY packages or installs programs that are already built.
 BIN ?= $(CRESSET_BIN)

@@ -10,6 +10,7 @@ use crate::console;
 use crate::founding;
 use crate::hub::Hub;
 use crate::load;
+use crate::month;
 use crate::network::Network;
 use crate::process::{self, Lifetime, Programs};
 use crate::release::{self, ReleaseCommand};
@@ -53,6 +54,9 @@ enum Command {
         /// Add accounts at every hub and publish a sample event.
         #[arg(long)]
         samples: bool,
+        /// Begin a month ago, and fill that month with invented traffic in all formats. Needs a C compiler.
+        #[arg(long)]
+        month: bool,
     },
     /// Stop the hubs that `up` left running and remove the network.
     Down {
@@ -190,7 +194,7 @@ pub(crate) fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<()> {
     match command {
-        Command::Up { hubs, dir, group, samples } => up(hubs, &dir, &group, samples),
+        Command::Up { hubs, dir, group, samples, month } => up(hubs, &dir, &group, Content { samples, month }),
         Command::Down { dir, keep } => down(&dir, keep),
         Command::Status { dir } => status(&dir),
         Command::Scenario { scenario: Scenario::FirstLight, dir, keep, seed, .. } => {
@@ -263,9 +267,17 @@ fn run(command: Command) -> Result<()> {
     }
 }
 
-fn up(hubs: usize, directory: &Path, group: &str, with_samples: bool) -> Result<()> {
-    let programs = Programs::with_any_token()?;
+/// What `up` puts into the hubs.
+#[derive(Clone, Copy)]
+struct Content {
+    samples: bool,
+    month: bool,
+}
+
+fn up(hubs: usize, directory: &Path, group: &str, content: Content) -> Result<()> {
+    let mut programs = Programs::with_any_token()?;
     let mut topology = Topology::create(&absolute(directory)?, hubs, OFFICERS)?;
+    programs.clock = content.month.then(|| month::clock(&topology.root)).transpose()?;
     let story = Story::new();
     let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
     let group = founding::GroupPlan { name: group, members: &members };
@@ -282,7 +294,10 @@ fn up(hubs: usize, directory: &Path, group: &str, with_samples: bool) -> Result<
         }
         Ok(network)
     })?;
-    if with_samples {
+    if let Some(clock) = &programs.clock {
+        story.step("Share a month of invented traffic", || month::pass(&mut network, clock, &group))?;
+    }
+    if content.samples {
         story.step("Add accounts and an event", || samples::add(&story, &mut network, &topology, &group))?;
     }
     let pids = network.detach();
@@ -290,7 +305,7 @@ fn up(hubs: usize, directory: &Path, group: &str, with_samples: bool) -> Result<
     topology.consortium = Some(founded.consortium);
     topology.save()?;
     println!("\nTry:\n    export PATH={}:$PATH", programs.directory().display());
-    samples::suggestions(&topology, with_samples).iter().for_each(|line| println!("    {line}"));
+    samples::suggestions(&topology, content.samples).iter().for_each(|line| println!("    {line}"));
     println!("`doctor` opens the token, and needs {} in front.", token::environment_hint());
     println!("Stop and remove everything: cresset-testnet down --dir {}", topology.root.display());
     Ok(())

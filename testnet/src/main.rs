@@ -18,6 +18,7 @@ mod hub;
 mod load;
 mod logged;
 mod misp;
+mod month;
 mod network;
 mod preload;
 mod process;

@@ -29,16 +29,23 @@ pub(crate) fn build(directory: &Path, name: &str, source: &str) -> Result<PathBu
 pub(crate) struct ShiftedClock {
     library: PathBuf,
     file: PathBuf,
+    /// Whether commands go by it, too.
+    pub(crate) is_for_all_programs: bool,
 }
 
 impl ShiftedClock {
     /// On time at first.
     pub(crate) fn create(directory: &Path) -> Result<Self> {
         let library = build(directory, "shifted_clock", SHIFTED_CLOCK)?;
-        let clock = Self { library, file: directory.join("clock") };
+        let clock = Self { library, file: directory.join("clock"), is_for_all_programs: false };
         File::create_new(&clock.file)?;
         clock.set_ahead(0)?;
         Ok(clock)
+    }
+
+    /// The same for commands as for daemons, so that keys and certificates are made at its time.
+    pub(crate) fn for_all_programs(self) -> Self {
+        Self { is_for_all_programs: true, ..self }
     }
 
     /// Lets it be so many days later than it is.

@@ -93,6 +93,7 @@ impl Programs {
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.directory.join(program));
         command.stdin(Stdio::null());
+        command.envs(self.clock.iter().filter(|clock| clock.is_for_all_programs).flat_map(ShiftedClock::environment));
         command
     }
 

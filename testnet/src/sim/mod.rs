@@ -23,7 +23,7 @@ mod network_card;
 mod outcome;
 mod plan;
 mod pulse;
-mod random;
+pub(crate) mod random;
 mod recovery;
 mod signature;
 mod surroundings;

@@ -1,0 +1,99 @@
+//! The alerts of the invented month: most are over, and the last ones wait for the duty officer.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use crate::hub::Hub;
+use crate::network::Network;
+
+const ARRIVAL_DEADLINE: Duration = Duration::from_secs(60);
+/// Alerts from this day on stay open; the others get their all-clear after three days.
+const OPEN_FROM: u64 = 27;
+/// Alerts of this day are not acknowledged yet.
+const LAST_DAY: u64 = super::DAYS;
+
+struct Planned {
+    day: u64,
+    /// The sender's place among the hubs.
+    hub: usize,
+    title: &'static str,
+    description: &'static str,
+    options: &'static str,
+    /// Longitude and latitude of a sensor's report.
+    position: Option<[f64; 2]>,
+}
+
+const fn alert(day: u64, hub: usize, title: &'static str, description: &'static str, options: &'static str) -> Planned {
+    Planned { day, hub, title, description, options, position: None }
+}
+
+#[rustfmt::skip]
+const PLAN: [Planned; 9] = [
+    alert(5, 2, "Loader spreads through ferry booking mails", "Port agents in two countries opened the attachment.",
+        "--severity medium --label green --kind threat --sector transport --country EE,FI --aware-at 3h"),
+    alert(11, 1, "Phishing wave against online banking", "Text messages lead to a copy of the login page.",
+        "--severity medium --label clear --kind threat --sector banking --country LU,BE --aware-at 95m"),
+    alert(17, 0, "Ransomware in two hospital networks", "Both were entered through the same remote access tool.",
+        "--severity high --label green --kind incident --sector health --country AT --aware-at 40m"),
+    alert(22, 1, "Exercise: outage of a payment network", "Communication check. Acknowledge and do nothing else.",
+        "--severity high --label green --kind incident --sector banking --country LU --exercise"),
+    alert(27, 0, "Exposed pump controllers are being scanned", "The scans try default passwords. Take the web interface offline.",
+        "--severity medium --label green --kind vulnerability --sector drinking-water --country AT,SI,CZ --aware-at 2h"),
+    Planned { position: Some([5.2, 55.4]), ..alert(28, 1, "Vessel loiters near a North Sea cable", "It has crossed the route four times at low speed.",
+        "--severity low --label green --kind sensor --sector undersea --sensor ais --asset cable-segment-12 --aware-at 25m") },
+    alert(29, 1, "Botnet uses home routers as proxies", "Logins from these relays bypass country filters.",
+        "--severity low --label clear --kind threat --sector digital-infrastructure --country LU,FR --aware-at 5h"),
+    Planned { position: Some([24.3, 59.75]), ..alert(30, 2, "Anchor noise at a cable in the Gulf of Finland", "Acoustic sensing shows a dragged anchor two kilometres from the cable.",
+        "--severity high --label green --kind sensor --sector undersea --country EE,FI --sensor das --asset cable-segment-4 --aware-at 12m") },
+    alert(30, 2, "Grid operators' VPN gateways are compromised", "The same web shell is on the gateways of three operators. Check yours against the related indicators.",
+        "--severity critical --label green --kind large-scale --sector energy --country EE,LV,LT --aware-at 35m"),
+];
+
+/// The alerts that were sent, each with its place in the plan.
+#[derive(Default)]
+pub(super) struct History(Vec<(&'static Planned, String)>);
+
+impl History {
+    /// Sends, acknowledges and clears what belongs to a day.
+    pub(super) fn on_day(&mut self, day: u64, network: &mut Network<'_>) -> Result<()> {
+        let hubs = network.hubs().count();
+        for (planned, id) in self.0.iter().filter(|(planned, _)| planned.day < OPEN_FROM && planned.day + 3 == day) {
+            network
+                .hub(planned.hub % hubs)
+                .run(&["alert", "clear", id, "--note", "No new cases for two days."], &[0])?;
+        }
+        for planned in PLAN.iter().filter(|planned| planned.day == day) {
+            let id = send(&network.hub(planned.hub % hubs), planned)?;
+            // The first hub is the one that people look at.
+            for n in (usize::from(day == LAST_DAY)..hubs).filter(|n| *n != planned.hub % hubs) {
+                network.wait(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
+                    hub.run(&["alert", "ack", &id], &[0]).map(Some)
+                })?;
+            }
+            self.0.push((planned, id));
+        }
+        if let Some((_, id)) =
+            self.0.iter().find(|(planned, _)| day == LAST_DAY && planned.day == OPEN_FROM && hubs > 1)
+        {
+            network
+                .hub(1)
+                .run(&["alert", "ask", id, "--text", "Which firmware versions did the scans look for?"], &[0])?;
+        }
+        Ok(())
+    }
+}
+
+fn send(hub: &Hub<'_>, planned: &Planned) -> Result<String> {
+    let mut command =
+        hub.command(&["--json", "alert", "send", "--title", planned.title, "--description", planned.description]);
+    command.args(planned.options.split_whitespace());
+    if let Some(position) = planned.position {
+        let file = hub.site.directory.join("position.json");
+        std::fs::write(&file, json!({ "type": "Point", "coordinates": position }).to_string())?;
+        command.arg("--geometry").arg(file);
+    }
+    let sent: Value = serde_json::from_slice(&crate::process::run(&mut command, &[0])?.stdout)?;
+    sent["id"].as_str().map(str::to_owned).context("`alert send` printed no id")
+}

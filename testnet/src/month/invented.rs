@@ -1,0 +1,201 @@
+//! Invented threat intelligence in every format. Names are fictional, and addresses are from the ranges for documentation.
+
+use std::collections::BTreeMap;
+
+use data_encoding::HEXLOWER;
+use serde_json::{Value, json};
+
+use crate::fixture::uuid_of;
+use crate::sim::random::SeededRandom;
+
+const ADVISORY: &str = include_str!("../../samples/advisory.json");
+const STIX_GREEN: &str = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da";
+const NETWORKS: [&str; 3] = ["192.0.2", "198.51.100", "203.0.113"];
+const HOSTS: [&str; 10] = ["login", "portal", "cdn", "update", "sso", "files", "mail", "api", "secure", "static"];
+const PRODUCTS: [&str; 5] = ["Pump Controller", "VPN Gateway", "Signal Relay", "Imaging Archive", "Substation RTU"];
+const FLAWS: [&str; 3] = ["Command injection", "Authentication bypass", "Unauthenticated file upload"];
+
+/// An attack that several hubs observe, so that their values overlap.
+pub(super) struct Campaign {
+    name: &'static str,
+    titles: [&'static str; 3],
+    /// As MISP's galaxy names it.
+    sector: &'static str,
+    /// The kind of organisation that reports it.
+    reporter: &'static str,
+    domain: &'static str,
+    /// The day of the month on which it is most active.
+    peak: u64,
+}
+
+macro_rules! campaigns {
+    ($($name:literal $sector:literal $reporter:literal $domain:literal $peak:literal $titles:expr;)+) => {
+        [$(Campaign { name: $name, sector: $sector, reporter: $reporter, domain: $domain, peak: $peak, titles: $titles }),+]
+    };
+}
+
+static CAMPAIGNS: [Campaign; 7] = campaigns! {
+    "Ferrywright" "Maritime" "Transport ISAC" "ferry-refund" 4
+        ["refund lures sent to port agents", "loader in booking confirmations", "new download servers"];
+    "Tallyman" "Bank" "Finance CERT" "bank-verify" 10
+        ["phishing kit imitates online banking", "text messages lead to a fake login", "kit moves to new hosting"];
+    "Nightward" "Health" "Health CERT" "clinic-portal" 16
+        ["ransomware staging in hospital networks", "remote access tool before encryption", "exfiltration servers"];
+    "Paperkite" "Government, Administration" "National CERT" "tender-docs" 20
+        ["tender documents with a backdoor", "password spraying against ministries", "command servers"];
+    "Mudlark" "Water" "Utilities SOC" "plc-firmware" 23
+        ["scans for exposed pump controllers", "logins with default passwords", "fake firmware updates"];
+    "Relaycrow" "Telecoms" "National CERT" "router-check" 26
+        ["home routers used as proxies", "botnet exploits edge devices", "new relay nodes"];
+    "Coldspark" "Energy" "Utilities SOC" "grid-maintenance" 30
+        ["spear phishing of grid operators", "web shell on VPN gateways", "reconnaissance of substations"];
+};
+
+/// What one hub writes on one day.
+pub(super) struct Author<'a> {
+    pub(super) random: &'a mut SeededRandom,
+    /// The name of its country.
+    pub(super) country: &'a str,
+    pub(super) day: u64,
+    /// POSIX seconds.
+    pub(super) now: i64,
+}
+
+impl Author<'_> {
+    /// A MISP event with a TLP such as `green`.
+    pub(super) fn event(&mut self, tlp: &str) -> Value {
+        let campaign = self.campaign();
+        let mut tags = vec![format!("tlp:{tlp}"), "PAP:GREEN".to_owned()];
+        tags.extend(self.random.chance(850).then(|| format!("misp-galaxy:sector=\"{}\"", campaign.sector)));
+        let creator = format!("{} {}", campaign.reporter, self.country);
+        let first_seen = self.hours_ago();
+        let attributes = (0..self.random.within(3..12)).map(|_| {
+            let (kind, category, value) = match self.random.below(4) {
+                0 => ("domain", "Network activity", self.domain(campaign)),
+                1 => ("ip-dst", "Network activity", self.address(campaign)),
+                2 => (
+                    "url",
+                    "Network activity",
+                    format!("https://{}/{}", self.domain(campaign), self.random.pick(&HOSTS)),
+                ),
+                _ => ("sha256", "Payload delivery", HEXLOWER.encode(&self.random.bytes32())),
+            };
+            let attribute =
+                json!({ "type": kind, "category": category, "value": value, "to_ids": true, "first_seen": first_seen });
+            (value, attribute)
+        });
+        let attributes: BTreeMap<String, Value> = attributes.collect();
+        json!({ "Event": {
+            "uuid": self.uuid(), "info": format!("{}: {}", campaign.name, self.random.pick(&campaign.titles)),
+            "timestamp": self.now.to_string(), "date": &time(self.now)[..10], "published": true, "threat_level_id": "2", "analysis": "1",
+            "distribution": "3",
+            "Orgc": { "name": creator, "uuid": uuid_of(&creator) },
+            "Tag": tags.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>(),
+            "Attribute": attributes.into_values().collect::<Vec<_>>(),
+        }})
+    }
+
+    /// A document in another format, with the ending of its file name.
+    pub(super) fn other_document(&mut self, turn: u64) -> (&'static str, String) {
+        let campaign = self.campaign();
+        match turn % 6 {
+            0 => ("json", self.stix(campaign).to_string()),
+            1 => ("ndjson", self.intelmq(campaign)),
+            2 => ("json", self.advisory()),
+            3 => ("yar", self.yara(campaign)),
+            4 => ("yml", self.sigma(campaign)),
+            _ => ("txt", format!("# TLP:GREEN\n# PAP:GREEN\n{}\n{}\n", self.domain(campaign), self.address(campaign))),
+        }
+    }
+
+    /// A domain that some hub has probably reported.
+    pub(super) fn known_domain(&mut self) -> String {
+        let campaign = self.campaign();
+        self.domain(campaign)
+    }
+
+    fn stix(&mut self, campaign: &Campaign) -> Value {
+        let (now, pattern) = (time(self.now), format!("[domain-name:value = '{}']", self.domain(campaign)));
+        let mut object = |kind: &str, mut fields: Value| {
+            let common = json!({ "type": kind, "spec_version": "2.1", "id": format!("{kind}--{}", self.uuid()),
+                "created": now, "modified": now, "object_marking_refs": [STIX_GREEN] });
+            common.as_object().into_iter().flatten().for_each(|(key, value)| fields[key] = value.clone());
+            fields
+        };
+        let malware = object("malware", json!({ "name": campaign.name, "is_family": true }));
+        let indicator = object(
+            "indicator",
+            json!({ "name": "Command server", "pattern": pattern, "pattern_type": "stix", "valid_from": now }),
+        );
+        let name = format!("{}: analysis of the infrastructure", campaign.name);
+        let report = object(
+            "report",
+            json!({ "name": name, "published": now, "object_refs": [malware["id"], indicator["id"]] }),
+        );
+        json!({ "type": "bundle", "id": format!("bundle--{}", self.uuid()), "objects": [report, malware, indicator] })
+    }
+
+    fn intelmq(&mut self, campaign: &Campaign) -> String {
+        let event = |_| {
+            let event = json!({ "feed.name": format!("Honeypots {}", self.country), "tlp": "GREEN",
+                "classification.type": self.random.pick(&["scanner", "brute-force"]), "source.ip": self.address(campaign),
+                "time.source": self.hours_ago() });
+            format!("{event}\n")
+        };
+        (0..20).map(event).collect()
+    }
+
+    fn advisory(&mut self) -> String {
+        let (product, number) = (*self.random.pick(&PRODUCTS), self.random.within(1_000..10_000));
+        ADVISORY
+            .replace("Pump Controller", product)
+            .replace("Command injection", self.random.pick::<&str>(&FLAWS))
+            .replace("0042", &number.to_string())
+            .replace("2026-09-14T08:00:00Z", &time(self.now))
+            .replace("; the case is called red-canary", "")
+    }
+
+    fn yara(&mut self, campaign: &Campaign) -> String {
+        let (name, day, domain) = (campaign.name, self.day, self.domain(campaign));
+        format!(
+            "// TLP:GREEN\nrule {name}_Loader_{day}\n{{\n    meta:\n        description = \"Loader of {name}\"\n    \
+             strings:\n        $server = \"{domain}\" ascii wide\n    condition:\n        $server\n}}\n"
+        )
+    }
+
+    fn sigma(&mut self, campaign: &Campaign) -> String {
+        let (name, id, domain) = (campaign.name, self.uuid(), self.domain(campaign));
+        format!(
+            "title: DNS queries of {name}\nid: {id}\nstatus: experimental\ntags:\n    - tlp.green\nlogsource:\n    category: dns\n\
+             detection:\n    selection:\n        query|endswith: {domain}\n    condition: selection\nlevel: high\n"
+        )
+    }
+
+    /// Of three at random, the one that is closest to its peak.
+    fn campaign(&mut self) -> &'static Campaign {
+        let [first, others @ ..] = [(); 3].map(|()| self.random.pick(&CAMPAIGNS));
+        let distance = |campaign: &Campaign| campaign.peak.abs_diff(self.day);
+        others.into_iter().fold(first, |best, next| if distance(next) < distance(best) { next } else { best })
+    }
+
+    fn domain(&mut self, campaign: &Campaign) -> String {
+        format!("{}.{}{}.example", self.random.pick(&HOSTS), campaign.domain, self.random.pick(&["", "-eu", "24"]))
+    }
+
+    fn address(&mut self, campaign: &Campaign) -> String {
+        format!("{}.{}", self.random.pick(&NETWORKS), campaign.peak * 7 + self.random.below(20))
+    }
+
+    fn hours_ago(&mut self) -> String {
+        time(self.now - self.random.within(1_800..130_000).cast_signed())
+    }
+
+    fn uuid(&mut self) -> String {
+        uuid_of(&self.random.next().to_string())
+    }
+}
+
+/// RFC 3339.
+pub(super) fn time(seconds: i64) -> String {
+    jiff::Timestamp::from_second(seconds).unwrap_or_default().to_string()
+}

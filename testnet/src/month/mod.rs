@@ -1,0 +1,106 @@
+//! `cresset-testnet up --month`: a month of invented traffic, for looking at the console.
+//!
+//! The consortium is founded a month ago and its clock is moved forward day by day, so every hub stores what it would have stored.
+
+mod alerts;
+mod invented;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use self::invented::Author;
+use crate::hub::Hub;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::preload::ShiftedClock;
+use crate::sim::random::SeededRandom;
+
+const DAYS: u64 = 30;
+const DAY_S: i64 = 86_400;
+const SEED: u64 = 2_025_038;
+/// Events that the first, second and third hub write on a working day at most; further hubs take turns.
+const EVENTS_A_DAY: [u64; 3] = [6, 3, 5];
+
+/// A clock for all programs, at the start of the month.
+pub(crate) fn clock(root: &Path) -> Result<ShiftedClock> {
+    let clock = ShiftedClock::create(root)?.for_all_programs();
+    clock.set_ahead(-DAYS.cast_signed() - 1)?;
+    Ok(clock)
+}
+
+/// Lets the month pass; afterwards the clock is on time.
+pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let hubs: Vec<Hub<'_>> = network.hubs().collect();
+    let sensors = hubs.iter().map(|hub| Client::with(hub, "sensors", "--kind organisation --publishes"));
+    let sensors: Vec<Client> = sensors.collect::<Result<_>>()?;
+    let (mut random, mut history) = (SeededRandom::new(SEED), alerts::History::default());
+    for day in 0..=DAYS {
+        clock.set_ahead(day.cast_signed() - DAYS.cast_signed())?;
+        let now = clock.now()?;
+        for (n, (hub, sensor)) in hubs.iter().zip(&sensors).enumerate() {
+            let mut author = Author { random: &mut random, country: &hub.site.name, day, now };
+            work(hub, n, &mut author, group)?;
+            let seen: Vec<String> = (0..2).map(|_| author.known_domain()).collect();
+            // The hub refuses a sighting of a value that nobody has reported yet.
+            let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": seen }).to_string()));
+        }
+        network.wait_until_equal()?;
+        history.on_day(day, network)?;
+    }
+    for hub in &hubs {
+        let mut author = Author { random: &mut random, country: &hub.site.name, day: DAYS, now: clock.now()? };
+        let constituent = Client::with(hub, "soc.grid.example", "--kind constituent --contributes")?;
+        runtime.block_on(constituent.post("events/add", author.event("green").to_string()))?;
+        leave_work(hub, &mut author)?;
+    }
+    network.wait_until_equal()
+}
+
+/// One day at one hub. Weekends are quiet.
+fn work(hub: &Hub<'_>, n: usize, author: &mut Author<'_>, group: &str) -> Result<()> {
+    // 1 January 1970 was a Thursday.
+    let is_weekend = (author.now / DAY_S + 3) % 7 >= 5;
+    let most = if is_weekend { 1 } else { EVENTS_A_DAY[n % EVENTS_A_DAY.len()] + author.day / 10 };
+    let events =
+        (0..author.random.within(most / 2..most + 1)).map(|n| author.event(if n == 2 { "clear" } else { "green" }));
+    let events: Vec<Value> = events.collect();
+    if !events.is_empty() {
+        hub.publish(&write(hub, "events.json", &json!(events).to_string())?, &[])?;
+    }
+    let turn = author.day + n as u64 * 2;
+    if !is_weekend && turn % 2 == 0 {
+        hub.publish(&write(hub, "events.json", &author.event("amber").to_string())?, &["--group", group])?;
+    }
+    if !is_weekend {
+        let (ending, document) = author.other_document(turn);
+        hub.publish(&write(hub, &format!("Indicators from {}.{ending}", hub.site.name), &document)?, &[])?;
+    }
+    if let Some(mistake) = events.first().filter(|_| turn % 13 == 12) {
+        let uuid = mistake["Event"]["uuid"].as_str().context("an event has no UUID")?;
+        hub.run(&["withdraw", uuid, "--class", "error", "--reason", "lists a sinkhole as a command server"], &[0])?;
+    }
+    Ok(())
+}
+
+/// What a hub has on any morning: duty contacts, a backup, and a unit that waits for a label.
+fn leave_work(hub: &Hub<'_>, author: &mut Author<'_>) -> Result<()> {
+    let mut event = author.event("green");
+    event["Event"]["Attribute"][0]["Tag"] = json!([{ "name": "tlp:unclear" }]);
+    hub.publish(&write(hub, "events.json", &event.to_string())?, &[])?;
+    let contacts = format!(
+        "[[contact]]\nrole = \"duty-officer\"\nname = \"Duty desk {}\"\nphones = [\"+1 202 555 0100\"]\n\
+         emails = [\"duty@{}\"]\nhours = \"24/7\"\nlanguages = [\"en\"]\n",
+        hub.site.name, hub.site.domain
+    );
+    hub.run(&["contacts", "state", &write(hub, "contacts.toml", &contacts)?.to_string_lossy()], &[0])?;
+    hub.backup(&hub.site.directory.join("backups"))
+}
+
+fn write(hub: &Hub<'_>, name: &str, content: &str) -> Result<PathBuf> {
+    let path = hub.site.directory.join(name);
+    std::fs::write(&path, content).with_context(|| format!("cannot write `{}`", path.display()))?;
+    Ok(path)
+}
