@@ -8,7 +8,7 @@ use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};
 
-const CHAPTERS: [(&str, &[&str]); 15] = [
+const CHAPTERS: [(&str, &[&str]); 16] = [
     ("00-conventions.md", &[]),
     ("01-overview.md", &[]),
     ("02-log.md", &["log.cddl"]),
@@ -23,6 +23,7 @@ const CHAPTERS: [(&str, &[&str]); 15] = [
     ("11-control-api.md", &[]),
     ("12-security.md", &[]),
     ("13-withdrawal.md", &["transport.cddl"]),
+    ("17-alerts.md", &["log.cddl"]),
     ("README.md", &[]),
 ];
 
