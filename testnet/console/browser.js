@@ -2,9 +2,12 @@
 import assert from "node:assert/strict";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
+import { eventually } from "./network.js";
 
 export const WIDE = { width: 1440, height: 900 };
 export const NARROW = { width: 320, height: 720 };
+/** Neither scripts nor a wide screen. */
+export const BARE = { javaScriptEnabled: false, viewport: NARROW };
 
 export function launch() {
   const args = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"];
@@ -43,12 +46,16 @@ export async function press(page, name, role = "button") {
 /** The text of the page, without its navigation. */
 export const text = (page) => page.locator("main").innerText();
 
-/** What axe finds at WCAG 2.2 AA; with `rules`, for those only. */
-export async function accessibilityFindings(page, rules) {
+/** Reloads the page until its text matches. */
+export function shows(page, pattern) {
+  return eventually(`the page shows ${pattern}`, async () => (await page.reload()) && pattern.test(await text(page)));
+}
+
+/** What axe finds at WCAG 2.2 AA. */
+export async function accessibilityFindings(page) {
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
   const tags = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"];
-  const runOnly = rules ? { type: "rule", values: rules } : { type: "tag", values: tags };
-  const options = { runOnly, preload: false, resultTypes: ["violations"] };
+  const options = { runOnly: tags, preload: false, resultTypes: ["violations"] };
   const violations = await page.evaluate(async (options) => (await window.axe.run(options)).violations, options);
   return violations.map(({ id, nodes }) => `${id}: ${nodes[0].html.slice(0, 200)} ${nodes[0].failureSummary}`);
 }

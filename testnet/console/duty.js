@@ -1,13 +1,7 @@
 // A duty officer's work on alerts.
 import assert from "node:assert/strict";
-import { NARROW, close, press, signIn, text } from "./browser.js";
-import { eventually } from "./network.js";
+import { BARE, close, press, shows, signIn, text } from "./browser.js";
 import { inspect } from "./pages.js";
-
-/** Neither scripts nor a wide screen; `press` uses the keyboard. */
-export const BARE = { javaScriptEnabled: false, viewport: NARROW };
-
-const shows = (page, pattern) => eventually(`the page shows ${pattern}`, async () => (await page.reload()) && pattern.test(await text(page)));
 
 export async function aWarningRingsAndIsAcknowledged({ browser, at, ee }) {
   const [estonia, austria] = [await signIn(browser, ee, "duty-officer", BARE), await signIn(browser, at, "duty-officer")];

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::IntoResponse;
-use cresset_alerts::{AlertEntry, Alerts, Filter};
+use cresset_alerts::{AlertEntry, Alerts, Author, Filter};
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -76,8 +76,10 @@ impl Watcher {
     }
 
     async fn count(&self) -> Result<Notice, PageError> {
-        let (alerts, since) = (self.alerts.clone(), self.since);
-        let counting = self.viewer.read(move |reader| {
+        let (author, since) = (Author::of(&self.viewer.account), self.since);
+        // Without a read permit: a warning must not queue behind exports.
+        let counting = self.alerts.blocking(move |alerts| {
+            let reader = &alerts.reader(&author);
             let recent = Filter { open: false, since: Some(since), limit: COUNTED_MAX };
             // What was acknowledged after it came has been seen.
             let is_new = |entry: &&AlertEntry| !entry.own && entry.acknowledged.is_none_or(|at| at < entry.stored);
@@ -85,7 +87,7 @@ impl Watcher {
             let new_messages = alerts.messages(reader, &recent)?.iter().filter(|message| !message.own).count();
             let escalations = alerts.escalations(reader)?;
             let overdue = escalations.iter().filter(|late| late.entry.acknowledge_by >= Some(since)).count();
-            Ok((new_alerts + new_messages, overdue))
+            Ok::<_, PageError>((new_alerts + new_messages, overdue))
         });
         let (new, overdue) = counting.await?;
         let parts = [(new, "new"), (overdue, "overdue")].into_iter().filter(|(count, _)| *count > 0);

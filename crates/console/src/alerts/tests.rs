@@ -1,1 +1,66 @@
-//! Tests
+//! The alert forms and the stream of notices, without a browser.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::{Request, StatusCode};
+use cresset_alerts::Alerts;
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{Right, TestGateway};
+use cresset_protocol::ids::UnixSeconds;
+use futures::StreamExt;
+
+use crate::fixture::{Browser, account};
+use crate::{Console, ConsoleConfig};
+
+fn browser(hub: &TestGateway, rights: &[Right]) -> Browser {
+    let console = Console::new(&hub.context, &ConsoleConfig::default(), Arc::new(Alerts::new(&hub.context))).unwrap();
+    Browser::signed_in(console.router(), &hub.context, &account(hub, AccountKind::Person, rights))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_faulty_form_names_its_field_and_keeps_what_was_typed() {
+    let hub = TestGateway::start().await;
+    let form = [("title", "A <wiper>"), ("severity", "high"), ("sectors", "energy"), ("description", "Two\r\nlines")];
+    let reply = browser(&hub, &[Right::Publishes]).post("/alerts/new", &form).await;
+    assert_eq!(reply.status, StatusCode::UNPROCESSABLE_ENTITY);
+    for kept in [r##"href="#label""##, r#"value="A &#60;wiper&#62;""#, r#"value="energy" checked"#, "Two\r\nlines"] {
+        assert!(reply.text().contains(kept), "{kept}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_red_alert_is_opened_on_request_and_absent_for_others() {
+    let hub = TestGateway::start().await;
+    let (cleared, other) = (browser(&hub, &[Right::Publishes, Right::Cleared]), browser(&hub, &[]));
+    let id = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
+    let form = [("id", id), ("title", "Named victim"), ("severity", "high"), ("label", "red"), ("to", "LU")];
+    for _double_click in 0..2 {
+        assert!(cleared.post("/alerts/new", &form).await.status.as_u16() < 400);
+    }
+    let path = format!("/alerts/{id}");
+    assert_eq!(cleared.get("/alerts").await.text().matches(&path).count(), 1);
+    for closed in ["/alerts", "/inbox", &path, &format!("{path}/update")] {
+        let reply = cleared.get(closed).await;
+        assert!(reply.status == StatusCode::OK && !reply.text().contains("Named victim"), "{closed}");
+    }
+    assert!(cleared.post(&path, &[]).await.text().contains("Named victim"));
+    assert_eq!(other.post(&path, &[]).await.status, StatusCode::NOT_FOUND);
+    assert!(!other.get("/alerts?show=all").await.text().contains(id));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_stream_ends_with_its_account() {
+    let hub = TestGateway::start().await;
+    let browser = browser(&hub, &[]);
+    let response = browser.open(Request::get("/events").body(Body::empty()).unwrap()).await;
+    let mut events = response.into_body().into_data_stream();
+    let first = events.next().await.unwrap().unwrap();
+    assert!(String::from_utf8_lossy(&first).contains(r#"{"new":0,"overdue":0,"text":""}"#));
+    for account in hub.context.accounts.snapshot().all() {
+        hub.context.accounts.change(&account.id, |account| account.disabled = Some(UnixSeconds(1))).unwrap();
+    }
+    while let Some(event) = events.next().await {
+        assert!(event.unwrap().starts_with(b":"), "only keep-alive comments may follow");
+    }
+}

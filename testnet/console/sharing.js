@@ -1,0 +1,65 @@
+// Searching, releasing and withdrawing, by keyboard, without scripts and at 320 pixels.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { BARE, close, press, shows, signIn, text } from "./browser.js";
+import { inspect } from "./pages.js";
+import { HOSTILE, event } from "./traffic.js";
+
+const FOUR_EYES = join(import.meta.dirname, "../../docs/guides/policies/four-eyes/rules.cedar");
+
+export async function searchFindsADefangedValue({ browser, at }) {
+  const page = await signIn(browser, at, "analyst", BARE);
+  await page.getByRole("button", { name: "Menu" }).press("Enter");
+  await press(page, "Search", "link");
+  await page.getByLabel("Values").fill("login.grid-portal[.]example\nunknown.example");
+  await press(page, "Search");
+  assert.equal(new URL(page.url()).search, "", "sought values stay out of URLs");
+  assert.match(await text(page), /1 of 2 values/);
+  await press(page, "Phishing against grid operators", "link");
+  assert.match(await text(page), /hxxps:\/\/grid-portal\[\.\]example/);
+  assert.equal(await page.locator("a[href*=grid-portal]").count(), 0);
+  await close(page);
+}
+
+export async function aSecondPersonReleasesAndTheFirstWithdraws({ browser, at, ee }) {
+  await at.cresset("policy", "adopt", FOUR_EYES, "--reason", "two people for strict labels");
+  const [first, second] = [await signIn(browser, at, "duty-officer", BARE), await signIn(browser, at, "team-lead", BARE)];
+  const onlooker = await signIn(browser, at, "team-lead");
+  const look = async (name, url) => (await onlooker.goto(url)) && assert.deepEqual(await inspect(onlooker, name), []);
+  const confirm = async (page, action) => {
+    await page.getByLabel("I have read the plan").press("Space");
+    await press(page, action);
+  };
+  const values = [["domain", "relay.ministry-mail.example"], ["text", HOSTILE[0]]];
+  const document = event("Backdoor in a mail gateway", "amber+strict", values);
+  const { uuid } = document.Event;
+
+  await first.goto("/release");
+  await first.getByLabel("File", { exact: true }).setInputFiles(await at.write("backdoor.json", document));
+  await first.getByLabel("Estonia").press("Space");
+  await press(first, "Dry run");
+  assert.match(await text(first), /A second person has to approve/);
+  assert.equal(await first.getByRole("button", { name: /^(Approve|Release)$/ }).count(), 0);
+  await look("release-plan", first.url());
+
+  await second.goto("/inbox");
+  await press(second, "Backdoor in a mail gateway", "link");
+  await confirm(second, "Approve");
+  await assert.rejects(at.cresset("show", uuid), "an approval releases nothing");
+  await first.reload();
+  await confirm(first, "Release");
+  await ee.receive(uuid);
+
+  const estonia = await signIn(browser, ee, "duty-officer", BARE);
+  assert.equal((await estonia.goto(`/objects/${uuid}`)).status(), 200);
+  await first.goto(`/objects/${uuid}`);
+  await press(first, /^Withdraw$/, "link");
+  await first.getByLabel("Class").selectOption("error");
+  await first.getByLabel("Reason").fill("The relay is legitimate");
+  await press(first, "Withdraw");
+  await shows(estonia, /Not found/);
+  await first.goto(`/withdrawals/${uuid}`);
+  await shows(first, /Estonia/);
+  await look("withdrawal", first.url());
+  await close(first, second, onlooker, estonia);
+}
