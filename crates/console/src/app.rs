@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::routing::post;
+use cresset_alerts::Alerts;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::listener::Listener;
 use cresset_hub::error::ServiceError;
@@ -19,7 +20,7 @@ use crate::error::OpenError;
 use crate::frame::{self, PageError, Site};
 use crate::operations::Operations;
 use crate::signin::{self, Link, LinkRequest, Provider, SignIn};
-use crate::{participation, server};
+use crate::{alerts, inbox, participation, server, situation};
 
 /// How often ended sessions are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -29,6 +30,7 @@ pub struct Console {
     site: Arc<Site>,
     sign_in: Arc<SignIn>,
     activity: Arc<Activity>,
+    alerts: Arc<Alerts>,
     /// `None` in a process that has only a [`GatewayContext`].
     operations: Option<Operations>,
     listener: Mutex<Option<Listener>>,
@@ -38,7 +40,7 @@ pub struct Console {
 
 impl Console {
     /// For a running hub.
-    pub fn new(context: &GatewayContext, config: &ConsoleConfig) -> Result<Self, OpenError> {
+    pub fn new(context: &GatewayContext, config: &ConsoleConfig, alerts: Arc<Alerts>) -> Result<Self, OpenError> {
         let url = config.public_url(&context.hub.domain().unwrap_or_else(|| "localhost".to_owned()));
         let site = Arc::new(Site::new(context, url.clone()));
         let provider = config.oidc.as_ref().map(Provider::open).transpose()?;
@@ -46,6 +48,7 @@ impl Console {
             sign_in: Arc::new(SignIn { site: site.clone(), url: url.unwrap_or_default(), provider }),
             site,
             activity: Arc::new(Activity::new(context)),
+            alerts,
             operations: None,
             listener: Mutex::default(),
             closing: CancellationToken::new(),
@@ -101,6 +104,10 @@ impl Console {
     fn pages(&self) -> Router {
         let pages = Router::new();
         // The situation, the inbox and alerts.
+        let queue = self.operations.as_ref().map(|operations| operations.queue.clone());
+        let pages = pages.merge(situation::routes(self.alerts.clone(), self.activity.clone()));
+        let pages = pages.merge(inbox::routes(self.alerts.clone(), queue));
+        let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
 
         // Objects and the operation of the hub.
 

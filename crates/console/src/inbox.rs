@@ -55,13 +55,15 @@ async fn show(State(Sources { alerts, queue }): State<Sources>, viewer: Viewer) 
     let page = viewer.page(Nav::Inbox, "Inbox");
     let reading = viewer.read(move |reader| {
         let open = |limit| Filter { open: true, since: None, limit };
-        let (mut escalations, mut warnings) = (alerts.escalations(reader)?, alerts.list(reader, &open(OPEN_ALERTS_MAX))?);
+        let (mut escalations, mut warnings) =
+            (alerts.escalations(reader)?, alerts.list(reader, &open(OPEN_ALERTS_MAX))?);
         escalations.retain(|escalation| escalation.entry.own);
         warnings.retain(ShowAlert::awaits_acknowledgement);
         warnings.sort_by_key(|entry| (entry.acknowledge_by.unwrap_or(u64::MAX), std::cmp::Reverse(entry.severity())));
         let waiting = queue.map(|queue| queue.waiting(reader, ROWS_MAX + 1)).transpose()?.unwrap_or_default();
         let requests = alerts.messages(reader, &open(ROWS_MAX + 1))?;
-        let mut tasks: Vec<Task> = waiting.into_iter().map(Task::from).chain(requests.into_iter().map(Task::from)).collect();
+        let mut tasks: Vec<Task> =
+            waiting.into_iter().map(Task::from).chain(requests.into_iter().map(Task::from)).collect();
         tasks.sort_by_key(|task| (task.due.unwrap_or(u64::MAX), task.since));
         let is_cut = escalations.len().max(warnings.len()).max(tasks.len()) > ROWS_MAX;
         escalations.truncate(ROWS_MAX);

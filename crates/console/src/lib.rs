@@ -12,16 +12,19 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod activity;
+mod alerts;
 mod app;
 mod config;
 mod error;
 #[cfg(test)]
 mod fixture;
 pub mod frame;
+mod inbox;
 pub mod operations;
 mod participation;
 pub mod server;
 mod signin;
+mod situation;
 pub mod ui;
 
 pub use app::Console;

@@ -23,7 +23,7 @@ impl Gateways {
             return Ok(self);
         };
         let listener = storage::announce(&config.hub, &self.context, storage::CONSOLE, listener)?;
-        let console = Console::new(&self.context, &config.console)?;
+        let console = Console::new(&self.context, &config.console, self.alerts.clone())?;
         Ok(Self { console: Some(Arc::new(console.listening(listener))), ..self })
     }
 }

@@ -34,7 +34,11 @@ pub(super) async fn new(viewer: Viewer, query: Fields) -> PageResult {
     new_page(&viewer, form)
 }
 
-pub(super) async fn send(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+pub(super) async fn send(
+    State(alerts): State<Arc<Alerts>>,
+    viewer: Viewer,
+    Form { mut fields, .. }: Form,
+) -> PageResult {
     viewer.require_operator()?;
     let text = |name| fields.text(name).to_owned();
     let alert = AlertForm {
@@ -107,7 +111,11 @@ pub(super) async fn clear(
         Ok(sent) => finish(&viewer, sent, entry.path()),
         Err(mut error) => {
             if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {
-                invalid.0.iter_mut().filter(|fault| fault.field == "note").for_each(|fault| fault.field = "reason".into());
+                invalid
+                    .0
+                    .iter_mut()
+                    .filter(|fault| fault.field == "note")
+                    .for_each(|fault| fault.field = "reason".into());
             }
             let mut form = current_values(&entry).with("reason", fields.raw("reason"));
             reject(&mut form, error)?;

@@ -32,7 +32,12 @@ pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path
 }
 
 /// Opens TLP:RED, which is logged: so it takes a form, which no other site can send.
-pub(super) async fn open(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+pub(super) async fn open(
+    State(alerts): State<Arc<Alerts>>,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    _: Form,
+) -> PageResult {
     opened(alerts, &viewer, &id).await
 }
 

@@ -45,8 +45,10 @@ pub(super) async fn send(
 
 async fn draft_page(alerts: &Arc<Alerts>, viewer: &Viewer, alert: String, typed: Option<Fields>) -> PageResult {
     let author = Author::of(&viewer.account);
-    let draft = alerts.prepare_early_warning(&author, uuid(&alert)?, EarlyWarningForm::default()).await.map_err(page_error)?;
-    let prepared = || Fields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
+    let draft =
+        alerts.prepare_early_warning(&author, uuid(&alert)?, EarlyWarningForm::default()).await.map_err(page_error)?;
+    let prepared =
+        || Fields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
     let form = typed.unwrap_or_else(prepared);
     render_with(form.status(), &DraftPage { page: viewer.page(Nav::Alerts, "Early warning"), alert, draft, form })
 }

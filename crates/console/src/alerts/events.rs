@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::IntoResponse;
+use axum::response::sse::{Event, KeepAlive, Sse};
 use cresset_alerts::{AlertEntry, Alerts, Author, Filter};
 use serde::Serialize;
 use tokio::sync::watch;

@@ -59,7 +59,11 @@ pub(super) fn uuid(text: &str) -> Result<ObjectUuid, PageError> {
 
 /// The words of a field that holds several.
 pub(super) fn words(form: &Fields, name: &str) -> Vec<String> {
-    form.text(name).split([',', ';', ' ', '\n', '\r', '\t']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+    form.text(name)
+        .split([',', ';', ' ', '\n', '\r', '\t'])
+        .filter(|word| !word.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The text of a text area, whose lines browsers end with CR LF.
@@ -88,14 +92,22 @@ pub(super) fn labels(none: &str) -> Options {
 }
 
 pub(super) fn deadlines(default: &str) -> Options {
-    let periods = [("", default), ("15m", "15 minutes"), ("1h", "1 hour"), ("4h", "4 hours"), ("24h", "24 hours"), ("none", "No deadline")];
+    let periods = [
+        ("", default),
+        ("15m", "15 minutes"),
+        ("1h", "1 hour"),
+        ("4h", "4 hours"),
+        ("24h", "24 hours"),
+        ("none", "No deadline"),
+    ];
     periods.into_iter().map(|(value, text)| (value.to_owned(), text.to_owned())).collect()
 }
 
 /// The other hubs.
 pub(super) fn hubs(hub: &HubInfo) -> Options {
     let membership = hub.membership();
-    let others: Vec<_> = membership.roster.hubs().iter().filter(|other| other.id != hub.id() && other.status.in_standing()).collect();
+    let others: Vec<_> =
+        membership.roster.hubs().iter().filter(|other| other.id != hub.id() && other.status.in_standing()).collect();
     let mut options = Options::new();
     for other in &others {
         let shares_country = others.iter().filter(|third| third.country == other.country).count() > 1;

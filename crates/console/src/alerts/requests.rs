@@ -47,12 +47,17 @@ pub(super) async fn list(State(alerts): State<Arc<Alerts>>, viewer: Viewer) -> P
 /// Links fill in `about`, `unit` and `kind`.
 pub(super) async fn new(viewer: Viewer, query: Fields) -> PageResult {
     viewer.require_operator()?;
-    let kind = if query.has("kind", MessageKind::FalsePositive) { MessageKind::FalsePositive } else { MessageKind::Request };
+    let kind =
+        if query.has("kind", MessageKind::FalsePositive) { MessageKind::FalsePositive } else { MessageKind::Request };
     let form = Fields::default().with("about", query.text("about")).with("unit", query.text("unit"));
     ask_page(&viewer, form.with("kind", kind.name()))
 }
 
-pub(super) async fn send(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+pub(super) async fn send(
+    State(alerts): State<Arc<Alerts>>,
+    viewer: Viewer,
+    Form { mut fields, .. }: Form,
+) -> PageResult {
     viewer.require_operator()?;
     let [kind, about, unit, label] = ["kind", "about", "unit", "label"].map(|name| fields.text(name).to_owned());
     let message = MessageForm { kind, about, unit, label, text: prose(&fields, "text"), to: fields.all("to") };

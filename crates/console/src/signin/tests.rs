@@ -1,8 +1,11 @@
 //! Signing in, roles, and the guards around forms.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
+use cresset_alerts::Alerts;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Reply, Right, TestGateway};
 use cresset_protocol::ids::UnixSeconds;
@@ -13,7 +16,7 @@ use crate::{Console, ConsoleConfig, LinkRequest};
 
 fn console(hub: &TestGateway) -> (Console, Router) {
     let config = ConsoleConfig { listen: Some(([127, 0, 0, 1], 1).into()), ..ConsoleConfig::default() };
-    let console = Console::new(&hub.context, &config).unwrap();
+    let console = Console::new(&hub.context, &config, Arc::new(Alerts::new(&hub.context))).unwrap();
     let router = console.router();
     (console, router)
 }

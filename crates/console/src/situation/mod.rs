@@ -47,7 +47,11 @@ pub(crate) fn routes(alerts: Arc<Alerts>, activity: Arc<Activity>) -> Router {
     Router::new().route("/", get(show)).with_state((alerts, activity))
 }
 
-async fn show(State((alerts, activity)): State<(Arc<Alerts>, Arc<Activity>)>, viewer: Viewer, query: Fields) -> PageResult {
+async fn show(
+    State((alerts, activity)): State<(Arc<Alerts>, Arc<Activity>)>,
+    viewer: Viewer,
+    query: Fields,
+) -> PageResult {
     let (page, hub) = (viewer.page(Nav::Situation, "Situation"), &viewer.context().hub);
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
     let filter = Filter { open: true, since: None, limit: COUNTED_MAX };
@@ -56,7 +60,9 @@ async fn show(State((alerts, activity)): State<(Arc<Alerts>, Arc<Activity>)>, vi
     let (closed, mut warnings): (Vec<_>, Vec<_>) = open?.into_iter().partition(|entry| entry.tlp == Tlp::Red);
     // An early warning repeats its alert.
     let ids: HashSet<String> = warnings.iter().map(|entry| entry.id.clone()).collect();
-    warnings.retain(|entry| !entry.alert.as_ref().and_then(|alert| alert.warns_of.as_ref()).is_some_and(|id| ids.contains(id)));
+    warnings.retain(|entry| {
+        !entry.alert.as_ref().and_then(|alert| alert.warns_of.as_ref()).is_some_and(|id| ids.contains(id))
+    });
     warnings.sort_by_key(|entry| (entry.exercise, Reverse(entry.severity())));
     let trends = counted?.map(|counted| Trends::of(&counted.days, hub, page.now, days));
     let labels = warnings.iter().map(|entry| entry.tlp).chain(trends.as_ref().map(|trends| trends.marking));
@@ -65,7 +71,8 @@ async fn show(State((alerts, activity)): State<(Arc<Alerts>, Arc<Activity>)>, vi
 }
 
 fn map(warnings: &[AlertEntry], trends: Option<&Trends>) -> Map {
-    let mut map = Map::new("Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports");
+    let mut map =
+        Map::new("Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports");
     let shared = trends.map(|trends| &trends.by_country).into_iter().flatten();
     let highest = shared.clone().map(|(_, objects)| *objects).max().unwrap_or(0);
     for (code, objects) in shared {

@@ -40,9 +40,11 @@ impl Trends {
     /// Of the last `days` days, today included.
     pub(super) fn of(counts: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
         let first = (now / DAY_S + 1).saturating_sub(days);
-        let counts: Vec<_> = counts.iter().filter(|count| (first.saturating_sub(days)..first + days).contains(&count.day)).collect();
+        let counts: Vec<_> =
+            counts.iter().filter(|count| (first.saturating_sub(days)..first + days).contains(&count.day)).collect();
         let membership = hub.membership();
-        let (mut countries, mut sectors, mut formats) = (BTreeMap::<_, Sums>::new(), BTreeMap::<_, Sums>::new(), BTreeMap::new());
+        let (mut countries, mut sectors, mut formats) =
+            (BTreeMap::<_, Sums>::new(), BTreeMap::<_, Sums>::new(), BTreeMap::new());
         for count in &counts {
             let add = |sums: &mut Sums| *(if count.day >= first { &mut sums.0 } else { &mut sums.1 }) += count.objects;
             let country = count.hub.and_then(|id| membership.roster.hub(&id)).map(|hub| hub.country.to_string());
@@ -50,7 +52,8 @@ impl Trends {
             count.sectors.iter().for_each(|sector| add(sectors.entry(sector.name()).or_default()));
             add(formats.entry(count.format).or_default());
         }
-        let by_country = countries.iter().filter(|(_, sums)| sums.0 > 0).filter_map(|(code, sums)| Some((code.clone()?, sums.0)));
+        let by_country =
+            countries.iter().filter(|(_, sums)| sums.0 > 0).filter_map(|(code, sums)| Some((code.clone()?, sums.0)));
         let hub_name = |code: &Option<String>| code.as_ref().map_or_else(|| "Not named".to_owned(), text::country);
         let period = Period { counts: &counts, first, days };
         Self {
@@ -100,11 +103,13 @@ impl Period<'_> {
         let mut formats: Vec<_> = formats.into_iter().filter(|(_, sums)| sums.0 > 0).collect();
         formats.sort_by_key(|(_, sums)| Reverse(sums.0));
         let has_rest = formats.len() > SERIES_MAX;
-        let named: Vec<_> = formats.into_iter().map(|(name, _)| name).take(SERIES_MAX - usize::from(has_rest)).collect();
+        let named: Vec<_> =
+            formats.into_iter().map(|(name, _)| name).take(SERIES_MAX - usize::from(has_rest)).collect();
         let labels = (self.first..self.first + self.days).map(|day| text::formatted(day * DAY_S, "%-d %b"));
         let mut chart = Columns::new("Objects shared each day, by format", labels);
         for name in &named {
-            chart = chart.series(format_title(name), self.daily(|count| if count.format == *name { count.objects } else { 0 }));
+            chart = chart
+                .series(format_title(name), self.daily(|count| if count.format == *name { count.objects } else { 0 }));
         }
         let rest = self.daily(|count| if named.contains(&count.format) { 0 } else { count.objects });
         if has_rest { chart.series("Other", rest) } else { chart }
