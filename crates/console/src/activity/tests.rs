@@ -104,7 +104,13 @@ async fn red_and_exercises_count_for_nothing_even_for_the_cleared() {
 async fn a_name_stays_text_in_the_page_and_in_the_spreadsheet() {
     let bench = Bench::start().await;
     bench.publish(1, "=1+1,<b>", &["tlp:green"], vec![domain("one")]).await;
-    let router = crate::Console::new(&bench.hub.context, &crate::ConsoleConfig::default()).unwrap().router();
+    let router = crate::Console::new(
+        &bench.hub.context,
+        &crate::ConsoleConfig::default(),
+        std::sync::Arc::new(cresset_alerts::Alerts::new(&bench.hub.context)),
+    )
+    .unwrap()
+    .router();
     let browser = Browser::signed_in(router, &bench.hub.context, &bench.viewer.account);
     let began = Instant::now();
     let csv = loop {

@@ -49,7 +49,7 @@ impl Trends {
             let add = |sums: &mut Sums| *(if count.day >= first { &mut sums.0 } else { &mut sums.1 }) += count.objects;
             let country = count.hub.and_then(|id| membership.roster.hub(&id)).map(|hub| hub.country.to_string());
             add(countries.entry(country).or_default());
-            count.sectors.iter().for_each(|sector| add(sectors.entry(sector.name()).or_default()));
+            count.sectors.iter().for_each(|sector| add(sectors.entry(sector).or_default()));
             add(formats.entry(count.format).or_default());
         }
         let by_country =
