@@ -16,6 +16,7 @@ pub use cresset_network as network;
 pub use cresset_network::transport;
 
 mod config;
+mod console;
 mod control;
 mod gateways;
 mod key_stores;

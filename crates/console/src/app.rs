@@ -20,7 +20,7 @@ use crate::error::OpenError;
 use crate::frame::{self, PageError, Site};
 use crate::operations::Operations;
 use crate::signin::{self, Link, LinkRequest, Provider, SignIn};
-use crate::{alerts, inbox, participation, server, situation};
+use crate::{alerts, inbox, objects, operate, participation, release, server, situation};
 
 /// How often ended sessions are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -110,6 +110,12 @@ impl Console {
         let pages = pages.merge(alerts::routes(self.alerts.clone(), self.closing.clone()));
 
         // Objects and the operation of the hub.
+        let pages = self.operations.iter().fold(pages.merge(objects::routes()), |pages, operations| {
+            pages
+                .merge(objects::withdrawals::routes(operations))
+                .merge(release::routes(operations))
+                .merge(operate::routes(operations))
+        });
 
         pages.merge(participation::routes(self.activity.clone()))
     }

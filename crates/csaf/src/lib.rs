@@ -14,7 +14,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use cresset_gateway::{Gateway, GatewayContext};
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
 use futures::future::{BoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
@@ -35,6 +35,11 @@ impl CsafGateway {
     pub fn new(context: &GatewayContext, provider: ProviderConfig, sources: Vec<SourceConfig>) -> Self {
         let fetchers = sources.into_iter().map(|source| Fetcher::new(context, source)).collect();
         Self { provider: Arc::new(Provider::new(context, provider)), fetchers }
+    }
+
+    /// How fetching from each source is going.
+    pub fn sources(&self) -> Vec<TargetStatus> {
+        self.fetchers.iter().map(Fetcher::status).collect()
     }
 
     /// The description of its routes in the default configuration, without a running hub.

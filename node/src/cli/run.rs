@@ -312,7 +312,8 @@ fn open_gateways(
         https_certificate: config.national.certificate.clone(),
     };
     let gateways = gateways.with_notify(&config.notify, Arc::new(conditions))?;
-    let gateways = gateways.with_console(config, &node.services.backend)?;
+    let operations = crate::console::operations(node, &gateways);
+    let gateways = gateways.with_console(config, &node.services.backend, operations)?;
     let listener = Listener::open(&config.national, folder, &domain(&gateways), gateways.context.hub.now())?;
     let listener = listener
         .map(|listener| storage::announce(&config.hub, &gateways.context, storage::NATIONAL, listener))

@@ -16,6 +16,7 @@ use cresset_hub::publish::{Publisher, read_one};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
 };
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::QueueNumber;
 use serde::{Deserialize, Serialize};
 
@@ -108,11 +109,7 @@ impl Submissions {
 
     /// One of them with its document.
     pub(crate) fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionAnswer, ServiceError> {
-        let number = QueueNumber(id);
-        let (summary, native) = match self.submissions.get(number)? {
-            Some(submission) => (self.summary(accounts, number, submission)?, self.submissions.document(number)?),
-            None => self.contributions.inspect(accounts, id)?,
-        };
+        let (summary, native) = self.document(accounts, id)?;
         let format = self.publisher.format(summary.media_type.as_deref());
         let object = read_one(&self.publisher, format, &native)?;
         let units = object.units.iter().enumerate();
@@ -120,6 +117,19 @@ impl Submissions {
             units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(format.schema(), &unit) });
         let native = String::from_utf8(native).map_err(|error| ServiceError::integrity(error.to_string()))?;
         Ok(ContributionAnswer { summary, units: units.collect(), native })
+    }
+
+    /// The same, unparsed.
+    pub(crate) fn document(
+        &self,
+        accounts: &Accounts,
+        id: u64,
+    ) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
+        let number = QueueNumber(id);
+        Ok(match self.submissions.get(number)? {
+            Some(submission) => (self.summary(accounts, number, submission)?, self.submissions.document(number)?),
+            None => self.contributions.inspect(accounts, id)?,
+        })
     }
 
     /// Publishes one like any other document.
@@ -136,9 +146,23 @@ impl Submissions {
         } else {
             self.contributions.publish(caller.uid, request).await?
         };
-        if let Some((uid, event)) = caller.uid.zip(accepted) {
-            self.note_order(uid, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
-        }
+        self.note_published(caller, id, accepted);
+        Ok(report)
+    }
+
+    /// Publishes one exactly as a plan file says.
+    pub(crate) async fn publish_planned(
+        &self,
+        caller: Caller,
+        id: u64,
+        plan: Vec<u8>,
+    ) -> Result<PublishAnswer, ServiceError> {
+        let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
+            self.submissions.publish_planned(caller.uid, QueueNumber(id), plan).await?
+        } else {
+            self.contributions.publish_planned(caller.uid, id, plan).await?
+        };
+        self.note_published(caller, id, accepted);
         Ok(report)
     }
 
@@ -181,6 +205,12 @@ impl Submissions {
             title: one.title,
             media_type: Some(one.media_type),
         })
+    }
+
+    fn note_published(&self, caller: Caller, id: u64, accepted: Option<ObjectUuid>) {
+        if let Some((uid, event)) = caller.uid.zip(accepted) {
+            self.note_order(uid, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
+        }
     }
 
     fn note_order(&self, uid: u32, order: String, reason: String) {

@@ -207,10 +207,13 @@ impl Disk {
 
 /// What status says of a disk without trouble.
 pub(crate) const STORE_WORKS: &str = "works";
+/// Free space below which the disk is worth a warning, and a fault.
+pub(crate) const DISK_WARN_BYTES: u64 = 10 << 30;
+pub(crate) const DISK_FAIL_BYTES: u64 = 1 << 30;
 
 impl Disk {
     /// The disk in words, with what to do.
-    pub(super) fn disk(&self) -> String {
+    pub(crate) fn disk(&self) -> String {
         let gaps = self.store.gaps().map_or(0, |gaps| gaps.len());
         match self.store.trouble() {
             Some(DiskTrouble::Full) => {

@@ -328,7 +328,7 @@ impl Logs {
         Ok(ProofAnswer { proof: proof.to_text() })
     }
 
-    fn log_or_own(&self, text: Option<&str>) -> Result<LogId, ServiceError> {
+    pub(crate) fn log_or_own(&self, text: Option<&str>) -> Result<LogId, ServiceError> {
         text.map_or(Ok(self.log.id), |text| self.find_log(text))
     }
 }

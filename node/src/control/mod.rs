@@ -23,6 +23,7 @@ pub(crate) mod log;
 pub(crate) mod notify;
 pub(crate) mod objects;
 pub(crate) mod orders;
+pub(crate) mod pending;
 pub(crate) mod plans;
 pub(crate) mod policy;
 pub(crate) mod publish;
@@ -64,6 +65,7 @@ use self::list::ObjectList;
 use self::log::Logs;
 use self::objects::Objects;
 use self::orders::Orders;
+use self::pending::PendingPlans;
 use self::plans::Plans;
 use self::policy::Policies;
 use self::publish::Publishing;
@@ -100,6 +102,7 @@ pub(crate) struct Control {
     pub(crate) impact: ImpactReports,
     pub(crate) leave: Leave,
     pub(crate) plans: Plans,
+    pub(crate) pending: Arc<PendingPlans>,
     pub(crate) renewal: Renewal,
     pub(crate) search: Search,
 }
@@ -281,6 +284,7 @@ impl Control {
             impact,
             leave,
             plans,
+            pending: Arc::default(),
             renewal,
             search,
         }
@@ -316,7 +320,7 @@ impl Control {
             .merge(plans::routes(self.plans.clone()))
             .merge(renewal::routes(self.renewal.clone()))
             .merge(search::routes(self.search.clone()))
-            .merge(subject::routes(subject::SubjectRequests::new(gateways, self.orders.clone())))
+            .merge(subject::routes(subject::SubjectRequests::new(gateways, self.pending.clone(), self.orders.clone())))
             .merge(console::routes(gateways.console.clone()))
             .merge(accounts::routes(Arc::new(admin)))
             .merge(alerts::routes(gateways.alerts.clone()))

@@ -303,6 +303,19 @@ impl Status {
 
     /// What a person should look at, the worst first.
     fn warnings(&self, now: UnixSeconds) -> Vec<String> {
+        let mut backlogs: Vec<String> = self.targets.all().iter().filter_map(targets::warning).collect();
+        backlogs.extend(self.holds.hold_warning());
+        backlogs.extend(self.recalls.warnings());
+        backlogs.extend(self.reviews.review_warning());
+        self.warnings_with(now, backlogs)
+    }
+
+    /// The same without those that count what waits, for people who may not see all of it.
+    pub(crate) fn faults(&self, now: UnixSeconds) -> Vec<String> {
+        self.warnings_with(now, Vec::new())
+    }
+
+    fn warnings_with(&self, now: UnixSeconds, backlogs: Vec<String>) -> Vec<String> {
         let snapshot = self.membership.snapshot();
         let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
         warnings.extend(orders::warnings(&snapshot, &self.me));
@@ -325,11 +338,8 @@ impl Status {
             ));
         }
         warnings.extend(self.policy.fault().map(|fault| fault.to_string().replace("\nhint: ", "; ")));
-        warnings.extend(self.targets.all().iter().filter_map(targets::warning));
         warnings.extend(self.upgrade_warnings());
-        warnings.extend(self.holds.hold_warning());
-        warnings.extend(self.recalls.warnings());
-        warnings.extend(self.reviews.review_warning());
+        warnings.extend(backlogs);
         warnings.extend(self.publisher.first_contact.check(self.log.now()).err().map(|refusal| refusal.message));
         let foreign = self.lifecycle.renewal.foreign();
         if !foreign.is_empty() {

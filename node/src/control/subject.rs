@@ -13,6 +13,7 @@ use cresset_hub::subject::{EraseRequest, Erasure, FindRequest, Findings, Recipie
 
 use super::http::{Answer, read_json};
 use super::orders::{GateWord, OrderRecord, Orders, reason_of};
+use super::pending::PendingPlans;
 use super::socket::Caller;
 use crate::gateways::Gateways;
 
@@ -53,9 +54,10 @@ async fn blocking<T: Send + 'static>(
 }
 
 impl SubjectRequests {
-    pub(crate) fn new(gateways: &Gateways, orders: Orders) -> Self {
-        let context = &gateways.context;
-        let subjects = context.subjects.with_gateways(gateways.data());
+    pub(crate) fn new(gateways: &Gateways, plans: Arc<PendingPlans>, orders: Orders) -> Self {
+        let (context, mut data) = (&gateways.context, gateways.data());
+        data.push(plans);
+        let subjects = context.subjects.with_gateways(data);
         Self { subjects: Arc::new(subjects), accounts: context.accounts.clone(), hub: context.hub.clone(), orders }
     }
 

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 
 pub(crate) use self::answer::{
-    CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawAnswer, WithdrawalsAnswer,
+    CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS, WithdrawAnswer, WithdrawalsAnswer,
 };
 use super::http::{Answer, Asked, REQUEST_BYTES_MAX, asked, read_json};
 use super::orders::{GateWord, OrderRecord, Orders, reason_of};
@@ -205,7 +205,7 @@ impl Recalls {
         snapshot.active().iter().any(|hub| recall.is_overdue_at(&hub.id, self.log.now()))
     }
 
-    fn own(&self, recall: &Recall) -> Result<OwnWithdrawal, ServiceError> {
+    pub(crate) fn own(&self, recall: &Recall) -> Result<OwnWithdrawal, ServiceError> {
         let (snapshot, peers) = (self.log.membership.snapshot(), self.sync.network.peers());
         let may_hold = |hub: &HubId| recall.was_given_to(hub) || snapshot.may_receive(hub);
         let hubs = snapshot.roster.hubs().iter().filter(|hub| hub.id != self.log.me && may_hold(&hub.id));
@@ -238,7 +238,7 @@ impl Recalls {
     }
 
     /// One entry for each object of these cases, with the least advanced state of its versions.
-    fn received(&self, cases: impl Iterator<Item = Case>) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
+    pub(crate) fn received(&self, cases: impl Iterator<Item = Case>) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
         let mut objects: BTreeMap<(ObjectUuid, HubId), (Receipt, Case)> = BTreeMap::new();
         for case in cases {
             let Some(object) = case.object else { continue };

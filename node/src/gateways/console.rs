@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_console::operations::Operations;
 use cresset_console::{Console, OpenError, server};
 use cresset_hub::state::backend::Backend;
 
@@ -11,7 +12,12 @@ use crate::storage;
 
 impl Gateways {
     /// With the console and its listener, if one is configured. Call it last: the console reports on the other gateways.
-    pub(crate) fn with_console(self, config: &Config, backend: &Backend) -> Result<Self, OpenError> {
+    pub(crate) fn with_console(
+        self,
+        config: &Config,
+        backend: &Backend,
+        operations: Operations,
+    ) -> Result<Self, OpenError> {
         if let (Some(console), Some(api)) = (&config.console.oidc, &config.national.oidc)
             && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
         {
@@ -24,6 +30,6 @@ impl Gateways {
         };
         let listener = storage::announce(&config.hub, &self.context, storage::CONSOLE, listener)?;
         let console = Console::new(&self.context, &config.console, self.alerts.clone())?;
-        Ok(Self { console: Some(Arc::new(console.listening(listener))), ..self })
+        Ok(Self { console: Some(Arc::new(console.with_operations(operations).listening(listener))), ..self })
     }
 }

@@ -38,7 +38,7 @@ pub(crate) struct Gateways {
     pub(crate) taxii: Arc<TaxiiGateway>,
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) notify: Option<Arc<Notifier>>,
-    csaf: Arc<CsafGateway>,
+    pub(crate) csaf: Arc<CsafGateway>,
     intelmq: Arc<IntelMqGateway>,
 }
 

@@ -45,6 +45,11 @@ pub(super) fn value(number: usize) -> String {
     format!("{}.example.org", identity(number, 0).1)
 }
 
+/// The UUID of an event.
+pub(super) fn uuid(number: usize) -> String {
+    identity(number, usize::MAX).0
+}
+
 /// A UUID and a name for one element of an event.
 fn identity(event: usize, element: usize) -> (String, String) {
     let digest = Sha256::new_with_prefix(event.to_be_bytes()).chain_update(element.to_be_bytes()).finalize();

@@ -3,6 +3,7 @@
 //! Every figure stands beside a peer or limit measured in the same run, because machines differ and are shared.
 
 mod alerts;
+mod console;
 mod events;
 mod hostile;
 mod intelmq;
@@ -96,6 +97,8 @@ enum Part {
     Alerts,
     /// Searches and bulk publishing on PostgreSQL, beside the embedded store. Needs --postgres.
     Postgres,
+    /// Every page of the console, at `--events`.
+    Console,
 }
 
 impl Options {
@@ -117,6 +120,7 @@ pub(crate) struct Figures {
     withdrawal: Option<withdrawal::Withdrawal>,
     alerts: Option<alerts::Alerts>,
     postgres: Option<postgres::Comparison>,
+    console: Option<console::Pages>,
     limits: limits::Limits,
 }
 
@@ -138,14 +142,14 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         withdrawal: None,
         alerts: None,
         postgres: None,
+        console: None,
         limits,
     };
     let mut measure = || {
         if options.only.is_empty()
-            || options
-                .only
-                .iter()
-                .any(|part| ![Part::Reads, Part::Withdrawal, Part::Postgres, Part::Alerts].contains(part))
+            || options.only.iter().any(|part| {
+                ![Part::Reads, Part::Withdrawal, Part::Postgres, Part::Alerts, Part::Console].contains(part)
+            })
         {
             let mut network = start(&story, &programs, &topology)?;
             writes(&story, &runtime, &mut network, directory, options, &mut figures)?;
@@ -178,6 +182,11 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         }
         if options.wants(Part::Postgres) && !options.postgres.is_empty() {
             figures.postgres = Some(postgres::measure(&story, &runtime, &programs, directory, options)?);
+        }
+        if options.wants(Part::Console) {
+            let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
+            let load = (options.events, usize::from(options.attributes));
+            figures.console = Some(console::measure(&story, &runtime, &programs, &topology, load)?);
         }
         Ok(())
     };

@@ -2,6 +2,7 @@
 
 use super::Figures;
 use super::alerts::{self, Alerts, Phase};
+use super::console::Pages;
 use super::intelmq::IntelMq;
 use super::large::Large;
 use super::latency::Latency;
@@ -15,11 +16,15 @@ use super::withdrawal::{self, Withdrawal};
 
 type Row = Vec<String>;
 
+/// What a page of the console may take.
+const PAGE_MS_MAX: f64 = 300.0;
+
 pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
     if let [small, large] = figures.reads.as_slice() {
         rows.extend(reads(small, large));
     }
+    rows.extend(figures.console.iter().flat_map(console));
     rows.extend(figures.transfer.iter().flat_map(transfer));
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
     rows.extend(figures.intelmq.iter().flat_map(intelmq));
@@ -99,6 +104,16 @@ fn postgres(Comparison { embedded, postgres }: &Comparison) -> Vec<Row> {
         }));
     }
     rows
+}
+
+fn console(measured: &Pages) -> Vec<Row> {
+    let heading =
+        vec![format!("console, holding {} events:", measured.events), String::new(), String::new(), String::new()];
+    let pages = measured.pages.iter().map(|page| {
+        let note = format!("limit; slowest {}", amount(page.slowest_ms, " ms"));
+        beside(&format!("  {}", page.name), page.median_ms, " ms", PAGE_MS_MAX, &note)
+    });
+    std::iter::once(heading).chain(pages).collect()
 }
 
 fn transfer(measured: &Transfer) -> Vec<Row> {

@@ -8,8 +8,9 @@ use axum::routing::get;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
+const STYLES: &str = concat!(include_str!("../../assets/console.css"), include_str!("../../assets/pages.css"));
 const ASSETS: [(&str, &str, &str); 3] = [
-    ("/assets/console.css", "text/css; charset=utf-8", include_str!("../../assets/console.css")),
+    ("/assets/console.css", "text/css; charset=utf-8", STYLES),
     ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../../assets/console.js")),
     ("/assets/logo.svg", "image/svg+xml", include_str!("../../assets/logo.svg")),
 ];

@@ -13,7 +13,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_gateway::outbound::OutboundError;
 use cresset_gateway::storage::KeyValues;
-use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_gateway::{GatewayContext, HubInfo, TargetStatus};
 use cresset_hub::publish::Publisher;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
@@ -38,6 +38,7 @@ pub(crate) struct Fetcher {
     hub: HubInfo,
     publisher: Arc<Publisher>,
     state: KeyValues,
+    status: parking_lot::Mutex<TargetStatus>,
 }
 
 /// What a run did, in files.
@@ -80,7 +81,13 @@ impl FetchError {
 impl Fetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
         let state = context.storage.key_values(format!("csaf/source/{}/", config.name));
-        Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state }
+        let status = TargetStatus { kind: "csaf".to_owned(), name: config.name.clone(), ..TargetStatus::default() };
+        Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, status: status.into() }
+    }
+
+    /// How the runs since the start went. Its backlog is the files that the last complete run could not take.
+    pub(crate) fn status(&self) -> TargetStatus {
+        self.status.lock().clone()
     }
 
     /// Fetches at the configured interval.
@@ -98,9 +105,13 @@ impl Fetcher {
                 match self.fetch().await {
                     Ok(Report { published, skipped, failed }) => {
                         tracing::info!(provider, published, skipped, failed, "fetched advisories");
+                        let mut status = self.status.lock();
+                        (status.backlog, status.last_success, status.error) =
+                            (failed as u64, Some(self.hub.now().0), None);
                     }
                     Err(error) => {
                         tracing::warn!(provider, %error, "fetching advisories stopped, and will resume");
+                        self.status.lock().error = Some(error.to_string());
                         pause = pause.min(RETRY_SECONDS);
                     }
                 }

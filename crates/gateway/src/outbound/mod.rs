@@ -24,10 +24,10 @@ use url::Url;
 use crate::body::BoundedBuffer;
 
 pub use allow_list::{AllowList, networks};
-pub(crate) use tls::pinned as pinned_tls;
 pub use ipnet::IpNet;
 pub use secret::{SecretError, read_secret};
 pub use stream::{TlsEndpoint, TlsStream};
+pub(crate) use tls::pinned as pinned_tls;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest pause within a response body. Before its headers a server may take all of [`RESPONSE_TIMEOUT`], for example to save a large

@@ -232,14 +232,18 @@ impl Connector {
         *self.last.lock() = run;
     }
 
+    /// The last run since the hub started.
+    pub fn last_run(&self) -> Option<SyncReport> {
+        self.last.lock().clone()
+    }
+
     /// The outcomes of all events, and the last run.
     pub fn status(&self) -> Result<ConnectorStatus, StoreError> {
         // Read from the store: a first run takes long, and locks the copy in memory.
         let state = SyncState::open(self.stored.clone(), &self.config.id)?;
         let (outcomes, mut events) = (state.outcomes(), state.noteworthy());
         events.truncate(EVENTS_SHOWN_MAX);
-        let last = self.last.lock().clone();
-        Ok(ConnectorStatus { server: self.info(), outcomes, events, last })
+        Ok(ConnectorStatus { server: self.info(), outcomes, events, last: self.last_run() })
     }
 
     /// Checks the connection, the key's permissions and the server's onward links.

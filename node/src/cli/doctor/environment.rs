@@ -18,12 +18,9 @@ use crate::cli::client::{Client, ClientError, Query};
 use crate::cli::output::bytes;
 use crate::cli::{CommandError, block_on};
 use crate::config::Config;
-use crate::control::disk::STORE_WORKS;
+use crate::control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, STORE_WORKS};
 use crate::control::http::STANDBY;
 use crate::control::status::{PeersAnswer, StatusAnswer};
-
-const DISK_WARN_BYTES: u64 = 10 << 30;
-const DISK_FAIL_BYTES: u64 = 1 << 30;
 
 pub(super) fn daemon(answer: &Result<StatusAnswer, CommandError>) -> Finding {
     match answer {

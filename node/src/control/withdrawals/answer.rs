@@ -5,7 +5,7 @@ use cresset_network::Receipt;
 use serde::{Deserialize, Serialize};
 
 /// The places that a withdrawal does not reach, or from which no receipt comes.
-const UNSEEN_CHANNELS: [&str; 4] = [
+pub(crate) const UNSEEN_CHANNELS: [&str; 4] = [
     "downloads, exports and block lists that accounts of any hub already have",
     "MISP servers and other tools behind a hub: they are told, and give no receipt",
     "what people have read, copied or forwarded",

@@ -1,0 +1,42 @@
+//! Paging through the units of a document.
+
+use std::ops::Range;
+
+use crate::frame::Fields;
+
+/// Units on one page.
+const UNITS_PER_PAGE: usize = 100;
+
+/// The field `pager` of templates that include `objects/pager.html`.
+pub(crate) struct Pager {
+    /// From 1.
+    pub(crate) page: usize,
+    pub(crate) pages: usize,
+    pub(crate) total: usize,
+    /// Whether TLP:RED was opened. Other pages of it are then asked for by POST too, so that no link opens any.
+    pub(crate) is_opened: bool,
+}
+
+impl Pager {
+    /// At the page that a request names, or the nearest one.
+    pub(crate) fn new(request: &Fields, total: usize, is_opened: bool) -> Self {
+        let pages = total.div_ceil(UNITS_PER_PAGE).max(1);
+        Self { page: request.text("page").parse().unwrap_or(1usize).clamp(1, pages), pages, total, is_opened }
+    }
+
+    pub(crate) fn range(&self) -> Range<usize> {
+        (self.page - 1) * UNITS_PER_PAGE..(self.page * UNITS_PER_PAGE).min(self.total)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_page_number_gives_a_page() {
+        let range = |page: &str, total| Pager::new(&Fields::default().with("page", page), total, false).range();
+        assert_eq!([range("", 250), range("0", 250), range("2", 250)], [0..100, 0..100, 100..200]);
+        assert_eq!([range("9", 250), range("-1", 0)], [200..250, 0..0]);
+    }
+}

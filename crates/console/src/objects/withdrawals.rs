@@ -1,0 +1,145 @@
+//! Withdrawing an object, and the receipts of the hubs that had it.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect};
+use axum::routing::get;
+use cresset_hub::access::Listed;
+use cresset_hub::error::ErrorKind;
+use cresset_hub::withdrawal::parse_class;
+use cresset_protocol::ids::ObjectUuid;
+
+use super::row::ObjectRow;
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
+use crate::operations::{CopyState, Operations, OwnWithdrawal, WithdrawalList, Withdrawals};
+use crate::ui::Tone;
+use crate::ui::text::{counted, utc};
+
+/// Withdrawals of each kind in the list.
+const LISTED: usize = 50;
+const CLASSES: [(&str, &str); 5] = [
+    ("", "Choose one"),
+    ("error", "Error: holders keep a hidden copy"),
+    ("personal-data", "Personal data: holders destroy it"),
+    ("source-protection", "Source protection: holders destroy it"),
+    ("legal-order", "Legal order: holders review it"),
+];
+
+type Register = State<Arc<dyn Withdrawals>>;
+
+#[derive(Template)]
+#[template(path = "objects/withdrawals.html")]
+struct ListPage {
+    page: Page,
+    form: Fields,
+    classes: &'static [(&'static str, &'static str)],
+    /// The object that the form names.
+    named: Option<ObjectRow>,
+    list: WithdrawalList,
+}
+
+#[derive(Template)]
+#[template(path = "objects/receipts.html")]
+struct ReceiptsPage {
+    page: Page,
+    withdrawal: OwnWithdrawal,
+    unseen: &'static [&'static str],
+}
+
+pub(crate) fn routes(operations: &Operations) -> Router {
+    Router::new()
+        .route("/withdrawals", get(list).post(withdraw))
+        .route("/withdrawals/{uuid}", get(receipts))
+        .with_state(operations.withdrawals.clone())
+}
+
+async fn list(State(register): Register, viewer: Viewer, form: Fields) -> PageResult {
+    let (hub, named) = (viewer.context().hub.clone(), uuid(form.text("object")).ok());
+    let read = viewer.read(move |reader| {
+        let mut row = None;
+        if let Some(handle) = named.map_or(Ok(None), |uuid| reader.current(&uuid))?
+            && let Some(grant) = reader.visibility(&handle)?.grant()
+        {
+            row = Some(ObjectRow::new(reader, &hub, &Listed { handle, grant })?);
+        }
+        Ok((row, register.list(reader, LISTED)?))
+    });
+    let ((named, list), page) = (read.await?, viewer.page(Nav::Withdrawals, "Withdrawals"));
+    render_with(form.status(), &ListPage { page, form, classes: &CLASSES, named, list })
+}
+
+async fn withdraw(state: Register, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
+    viewer.require_operator()?;
+    form.required("object");
+    form.required("class");
+    let (object, class, reason) = (form.parse("object", uuid), form.parse("class", parse_class), form.reason());
+    if let Some((object, class)) = object.zip(class).filter(|_| form.is_valid()) {
+        let register = state.0.clone();
+        match viewer.read(move |reader| Ok(register.withdraw(reader, &object, class, &reason))).await? {
+            Ok(()) => return Ok(Redirect::to(&format!("/withdrawals/{}", object.hyphenated())).into_response()),
+            Err(error) if error.kind == ErrorKind::NotFound => form.reject("object", error),
+            Err(error) => form.refuse("", error)?,
+        }
+    }
+    list(state, viewer, form).await
+}
+
+async fn receipts(State(register): Register, viewer: Viewer, Path(object): Path<String>) -> PageResult {
+    let (object, unseen) = (uuid(&object).map_err(|_| PageError::not_found())?, register.unseen_channels());
+    let withdrawal = viewer.read(move |reader| register.own(reader, &object)?.ok_or_else(PageError::not_found)).await?;
+    render(&ReceiptsPage { page: viewer.page(Nav::Withdrawals, "Withdrawal"), withdrawal, unseen })
+}
+
+fn uuid(text: &str) -> Result<ObjectUuid, &'static str> {
+    ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| "Invalid UUID. Each object's page shows its UUID.")
+}
+
+impl CopyState {
+    fn tone(&self) -> Tone {
+        match self.state.as_str() {
+            "destroyed" | "no-copy" | "revoked" | "scheduled" => Tone::Ok,
+            "pending" | "unreachable" => Tone::Idle,
+            "awaits-person" | "held" => Tone::Warn,
+            _ => Tone::Bad,
+        }
+    }
+
+    fn words(&self) -> &str {
+        match self.state.as_str() {
+            "destroyed" => "Destroyed",
+            "no-copy" => "Has no copy",
+            "revoked" | "scheduled" => "No longer served",
+            "awaits-person" => "Waits for a person",
+            "held" => "Under legal hold",
+            "pending" | "unreachable" => "No receipt yet",
+            "overdue" => "Overdue",
+            "unsupported" => "Ignores withdrawals",
+            other => other,
+        }
+    }
+
+    fn detail(&self) -> String {
+        match (self.state.as_str(), self.destruction) {
+            ("scheduled", Some(time)) => format!("To be destroyed {}", utc(time)),
+            (_, Some(time)) => utc(time),
+            (_, None) => self.ground.clone().unwrap_or_default(),
+        }
+    }
+}
+
+impl OwnWithdrawal {
+    /// How far the recipients have complied.
+    fn progress(&self) -> (Tone, String) {
+        let recipients = self.receipts.iter().filter(|receipt| receipt.is_recipient);
+        let tones: Vec<Tone> = recipients.map(|receipt| receipt.copy.tone()).collect();
+        let done = tones.iter().filter(|tone| **tone == Tone::Ok).count();
+        let worst = tones.iter().copied().filter(|tone| *tone != Tone::Ok).max().unwrap_or(Tone::Ok);
+        match tones.len() {
+            0 => (Tone::Ok, "No other hub had it".to_owned()),
+            all => (worst, format!("{done} of {}", counted(all, "hub"))),
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The hubs of the roster, on the map and in a table, with their duty contacts.
+
+use askama::Template;
+use axum::extract::State;
+
+use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::operations::{Member, Operations, Verdict};
+use crate::ui::text::{counted, country};
+use crate::ui::{Map, Shade, Tone};
+
+#[derive(Template)]
+#[template(path = "operate/consortium.html")]
+struct ConsortiumPage {
+    page: Page,
+    lead: String,
+    map: Map,
+    members: Vec<Member>,
+}
+
+pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
+    let mut members = viewer.blocking(move || Ok(operations.monitor.members()?)).await?;
+    // A country with several hubs gets the colour of the worst.
+    members.sort_by_key(|member| member.verdict);
+    let mut map = Map::new("The hubs by status. The table has the same facts.");
+    for member in &members {
+        map.shade(&member.country, Shade::Tone(member.tone()), format!("{}: {}", member.domain, member.status));
+    }
+    let legend = [(Tone::Info, "This hub"), (Tone::Ok, "Connected"), (Tone::Warn, "Away"), (Tone::Bad, "Excluded")];
+    for (tone, meaning) in legend {
+        map.legend(Shade::Tone(tone), meaning);
+    }
+    members.sort_by_cached_key(|member| (std::cmp::Reverse(member.verdict), country(&member.country)));
+    let roster = viewer.context().hub.membership().roster.clone();
+    let connected = members.iter().filter(|member| !member.is_local && member.verdict == Verdict::Ok).count();
+    let others = counted(members.len().saturating_sub(1), "other hub");
+    let lead =
+        format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());
+    render(&ConsortiumPage { page: viewer.page(Nav::Consortium, "Consortium"), lead, map, members })
+}
+
+impl Member {
+    fn tone(&self) -> Tone {
+        if self.is_local { Tone::Info } else { self.verdict.tone() }
+    }
+}

@@ -1,0 +1,41 @@
+//! One verdict on the hub, and each check behind it.
+
+use askama::Template;
+use axum::extract::State;
+
+use crate::frame::{Nav, Page, PageResult, Viewer, render};
+use crate::operations::{Check, Operations, Verdict};
+use crate::ui::text::counted;
+
+#[derive(Template)]
+#[template(path = "operate/health.html")]
+struct HealthPage {
+    page: Page,
+    verdict: Verdict,
+    headline: String,
+    /// The worst first.
+    checks: Vec<Check>,
+}
+
+pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
+    let mut checks = viewer.blocking(move || Ok(operations.monitor.health()?)).await?;
+    checks.sort_by_key(|check| std::cmp::Reverse(check.verdict));
+    let verdict = checks.first().map_or(Verdict::Ok, |check| check.verdict);
+    let count = checks.iter().filter(|check| check.verdict == verdict).count();
+    let headline = match verdict {
+        Verdict::Ok => "This hub is healthy".to_owned(),
+        Verdict::Warning => format!("This hub works, with {}", counted(count, "warning")),
+        Verdict::Fault => format!("This hub has {}", counted(count, "fault")),
+    };
+    render(&HealthPage { page: viewer.page(Nav::Health, "Health"), verdict, headline, checks })
+}
+
+impl Check {
+    fn state(&self) -> &'static str {
+        match self.verdict {
+            Verdict::Ok => "OK",
+            Verdict::Warning => "Warning",
+            Verdict::Fault => "Fault",
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The provenance logs and the access log, as this hub holds them.
+
+use askama::Template;
+use axum::extract::State;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::IntoResponse;
+
+use crate::frame::{Fields, Nav, Page, PageError, PageResult, Role, Viewer, render, render_with};
+use crate::operations::{AccessEntry, Leaf, LogSummary, Operations};
+use crate::ui::Tone;
+use crate::ui::text::country;
+
+const LEAVES: u64 = 25;
+const ACCESSES: u64 = 100;
+
+#[derive(Template)]
+#[template(path = "operate/log.html")]
+struct LogPage {
+    page: Page,
+    form: Fields,
+    logs: Vec<(String, String)>,
+    log: LogSummary,
+    /// The leaf that was looked up.
+    found: Option<Leaf>,
+    /// The index that older leaves come before.
+    older: Option<u64>,
+}
+
+#[derive(Template)]
+#[template(path = "operate/access.html")]
+struct AccessPage {
+    page: Page,
+    entries: Vec<AccessEntry>,
+    older: Option<u64>,
+}
+
+pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, mut form: Fields) -> PageResult {
+    let (origin, sought, before) = (form.optional("origin"), form.optional("leaf"), form.text("before").parse().ok());
+    let read = move || {
+        let (logs, origin) = (operations.logs, origin.as_deref());
+        Ok((logs.summary(origin, before, LEAVES)?, sought.map(|sought| logs.leaf(origin, &sought))))
+    };
+    let (log, outcome) = viewer.blocking(read).await?;
+    let mut found = None;
+    match outcome {
+        Some(Ok(None)) => form.reject("leaf", "This log has no such leaf."),
+        Some(Ok(leaf)) => found = leaf,
+        Some(Err(error)) => form.refuse("leaf", error)?,
+        None => {}
+    }
+    let roster = viewer.context().hub.membership().roster.clone();
+    let logs = roster.hubs().iter().flat_map(|hub| hub.logs.iter().map(|log| (&log.origin, country(hub.country))));
+    let mut logs: Vec<_> = logs.map(|(origin, name)| (origin.to_string(), format!("{name} ({origin})"))).collect();
+    logs.sort_by(|a, b| a.1.cmp(&b.1));
+    let older = log.leaves.last().map(|leaf| leaf.index).filter(|index| *index > 0);
+    let form = form.with("origin", &log.origin);
+    render_with(form.status(), &LogPage { page: viewer.page(Nav::Log, "Log"), form, logs, log, found, older })
+}
+
+pub(super) async fn proof(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {
+    let index: u64 = query.text("leaf").parse().map_err(|_| PageError::bad_request("Invalid leaf index."))?;
+    let proof = viewer.blocking(move || Ok(operations.logs.proof(query.optional("origin").as_deref(), index)?)).await?;
+    let name = format!("attachment; filename=\"leaf-{index}.tlog-proof\"");
+    Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()), (CONTENT_DISPOSITION, name)], proof).into_response())
+}
+
+pub(super) async fn accesses(State(operations): State<Operations>, viewer: Viewer, query: Fields) -> PageResult {
+    // It counts the reads of objects that others may not see.
+    if viewer.role != Role::Auditor {
+        return Err(PageError::forbidden("The access log is for auditors."));
+    }
+    let before = query.text("before").parse().ok();
+    let (entries, older) = viewer.blocking(move || Ok(operations.logs.accesses(before, ACCESSES)?)).await?;
+    render(&AccessPage { page: viewer.page(Nav::Log, "Access log"), entries, older })
+}
+
+impl Leaf {
+    fn tone(&self) -> Tone {
+        match self.level {
+            "confirmed" => Tone::Ok,
+            "signed" => Tone::Info,
+            "pending" => Tone::Idle,
+            _ => Tone::Bad,
+        }
+    }
+
+    fn short_hash(&self) -> &str {
+        self.hash.get(..16).unwrap_or_default()
+    }
+}

@@ -1,0 +1,35 @@
+//! The pages about the hub itself. They show no content.
+
+mod connections;
+mod consortium;
+mod health;
+mod log;
+mod policy;
+
+use axum::Router;
+use axum::routing::get;
+
+use crate::operations::{Operations, Verdict};
+use crate::ui::Tone;
+
+pub(crate) fn routes(operations: &Operations) -> Router {
+    Router::new()
+        .route("/consortium", get(consortium::show))
+        .route("/health", get(health::show))
+        .route("/connections", get(connections::show))
+        .route("/policy", get(policy::show))
+        .route("/log", get(log::show))
+        .route("/log/proof", get(log::proof))
+        .route("/log/access", get(log::accesses))
+        .with_state(operations.clone())
+}
+
+impl Verdict {
+    fn tone(self) -> Tone {
+        match self {
+            Self::Ok => Tone::Ok,
+            Self::Warning => Tone::Warn,
+            Self::Fault => Tone::Bad,
+        }
+    }
+}

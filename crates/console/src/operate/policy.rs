@@ -1,0 +1,40 @@
+//! The rules in force, their history, and what a hub would get under them.
+
+use askama::Template;
+use axum::extract::State;
+
+use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render_with};
+use crate::operations::{Operations, PolicyInForce, Preview};
+use crate::ui::text::country;
+
+#[derive(Template)]
+#[template(path = "operate/policy.html")]
+struct PolicyPage {
+    page: Page,
+    form: Fields,
+    hubs: Vec<(String, String)>,
+    previews: Vec<Preview>,
+    policy: PolicyInForce,
+}
+
+pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, mut form: Fields) -> PageResult {
+    let (hub, page) = (&viewer.context().hub, viewer.page(Nav::Policy, "Policy"));
+    let roster = hub.membership().roster.clone();
+    let others = roster.hubs().iter().filter(|other| other.id != hub.id());
+    let mut hubs: Vec<_> =
+        others.map(|hub| (hub.domain.clone(), format!("{} ({})", country(hub.country), hub.domain))).collect();
+    hubs.sort_by(|a, b| a.1.cmp(&b.1));
+    let recipient = form.optional("recipient").or_else(|| hubs.first().map(|(domain, _)| domain.clone()));
+    let Operations { policies, .. } = operations;
+    let read = move || Ok((policies.in_force()?, recipient.map_or(Ok(Vec::new()), |domain| policies.preview(&domain))));
+    let (mut policy, previews) = viewer.blocking(read).await?;
+    // National rules first: they are the ones that somebody here wrote.
+    policy.rules.sort_by_cached_key(|rule| (std::cmp::Reverse(rule.layer), rule.clause.is_none(), rule.clause.clone()));
+    let previews = match previews {
+        Ok(previews) => previews,
+        // The page says why nothing can be planned.
+        Err(_) if policy.fault.is_some() => Vec::new(),
+        Err(error) => form.refuse("recipient", error).map(|()| Vec::new())?,
+    };
+    render_with(form.status(), &PolicyPage { page, form, hubs, previews, policy })
+}

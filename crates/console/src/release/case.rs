@@ -1,0 +1,57 @@
+//! A review case, a contribution or a publish on hold, with what can be decided about it.
+
+use askama::Template;
+use cresset_protocol::object::marking::Tlp;
+
+use super::terms::{self, Choices};
+use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render_with};
+use crate::objects::pager::Pager;
+use crate::objects::units::{self, UnitRow};
+use crate::operations::{Case, Question, Waiting, WaitingKind};
+
+const ROLES: [(&str, &str); 4] =
+    [("", "Leave it open"), ("attacker", "The attacker's"), ("victim", "A victim's"), ("bystander", "A bystander's")];
+
+#[derive(Template)]
+#[template(path = "release/case.html")]
+struct CasePage {
+    page: Page,
+    form: Fields,
+    item: Waiting,
+    obstacle: Option<String>,
+    units: Vec<UnitRow>,
+    pager: Pager,
+    choices: Choices,
+    /// Empty unless the case asks whose identifiers it has.
+    roles: &'static [(&'static str, &'static str)],
+}
+
+pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
+    let (Case { summary: item, view, questions, terms, obstacle }, context) = (case, viewer.context());
+    let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
+    let choices = match item.kind {
+        WaitingKind::Contribution => Choices::of_contribution(&context.hub),
+        _ => Choices {
+            has_label: questions.contains(&Question::Label),
+            has_distribution: questions.contains(&Question::Distribution),
+            ..Choices::new(&context.hub)
+        },
+    };
+    let page = CasePage {
+        page: viewer.page(Nav::Release, units::heading(context, &view)),
+        form: terms::fill_in(form, &terms),
+        item,
+        obstacle,
+        units: units::rows(context, &view, pager.range()),
+        pager,
+        choices,
+        roles: if questions.contains(&Question::Role) { &ROLES } else { &[] },
+    };
+    render_with(page.form.status(), &page)
+}
+
+impl CasePage {
+    fn is(&self, slug: &str) -> bool {
+        self.item.kind.slug() == slug
+    }
+}

@@ -1,0 +1,149 @@
+//! The page of one waiting item, and the actions that its forms ask for.
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect};
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::object::marking::Tlp;
+
+use super::{case, plan, terms};
+use crate::frame::{Fields, Form, Nav, Page, PageError, PageResult, Viewer, render, render_with};
+use crate::operations::{Decision, Draft, Operations, Released, Source, WaitingKind};
+
+type Address = Path<(String, String)>;
+
+#[derive(Template)]
+#[template(path = "release/closed.html")]
+struct ClosedPage {
+    page: Page,
+    form: Fields,
+}
+
+#[derive(Template)]
+#[template(path = "release/released.html")]
+struct ReleasedPage {
+    page: Page,
+    released: Released,
+}
+
+enum Action {
+    Decide(Decision, String),
+    Plan(Draft),
+    /// With the digest that was confirmed.
+    Approve(String),
+    Release(String),
+}
+
+enum Done {
+    /// The path of the page that shows the result.
+    See(String),
+    Released(Released),
+}
+
+pub(super) async fn show(
+    State(operations): State<Operations>,
+    viewer: Viewer,
+    address: Address,
+    query: Fields,
+) -> PageResult {
+    // Only the page number: a link must neither open TLP:RED nor fill in recipients.
+    page(operations, viewer, item(&address)?, Fields::default().with("page", query.text("page"))).await
+}
+
+pub(super) async fn act(
+    State(operations): State<Operations>,
+    viewer: Viewer,
+    address: Address,
+    Form { fields: mut form, .. }: Form,
+) -> PageResult {
+    let (kind, id) = item(&address)?;
+    if form.optional("action").is_some() {
+        viewer.require_operator()?;
+        let action = Action::read(&mut form, kind, id)?;
+        if form.is_valid() {
+            let operations = operations.clone();
+            match viewer.read(move |reader| Ok(action.run(&operations, reader, kind, id))).await? {
+                Ok(Done::See(path)) => return Ok(Redirect::to(&path).into_response()),
+                Ok(Done::Released(released)) => {
+                    let is_logged = released.objects.iter().any(|object| object.is_logged);
+                    let page = viewer.page(Nav::Release, if is_logged { "Released" } else { "Nothing was released" });
+                    return render(&ReleasedPage { page, released });
+                }
+                Err(error) => form.refuse("", error)?,
+            }
+        }
+    }
+    page(operations, viewer, (kind, id), form).await
+}
+
+fn item(Path((queue, id)): &Address) -> Result<(WaitingKind, u64), PageError> {
+    let kind = WaitingKind::ALL.into_iter().find(|kind| kind.slug() == queue);
+    kind.zip(id.parse().ok()).ok_or_else(PageError::not_found)
+}
+
+async fn page(operations: Operations, viewer: Viewer, (kind, id): (WaitingKind, u64), form: Fields) -> PageResult {
+    let person = viewer.clone();
+    let draw = move |reader: &Reader<'_>| {
+        let summary = operations.queue.summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
+        let is_red = summary.tlp == Tlp::Red;
+        if is_red && !form.has("open", "yes") {
+            return render_with(form.status(), &ClosedPage { page: person.page(Nav::Release, summary.title), form });
+        }
+        if kind == WaitingKind::Plan {
+            let plan = operations.releases.plan(reader, id)?.ok_or_else(PageError::not_found)?;
+            return plan::draw(&person, plan, form, is_red);
+        }
+        case::draw(&person, operations.queue.case(reader, kind, id)?.ok_or_else(PageError::not_found)?, form)
+    };
+    viewer.read(draw).await
+}
+
+impl Action {
+    /// Records in the form what is wrong with its fields.
+    fn read(form: &mut Fields, kind: WaitingKind, id: u64) -> Result<Self, PageError> {
+        let digest = |form: &mut Fields| {
+            form.optional("digest").unwrap_or_else(|| {
+                form.reject("digest", "Confirm that you have read this plan.");
+                String::new()
+            })
+        };
+        let draft = |source, form: &mut Fields| Self::Plan(Draft { source, terms: terms::read(form) });
+        Ok(match (form.text("action").to_owned().as_str(), kind) {
+            ("admit", WaitingKind::Received) => Self::Decide(Decision::Admit, form.reason()),
+            ("reject", WaitingKind::Plan | WaitingKind::Hold) => Self::Decide(Decision::Reject, String::new()),
+            ("reject", _) => Self::Decide(Decision::Reject, form.reason()),
+            ("plan", WaitingKind::Review) => draft(Source::Review { id, role: form.optional("role") }, form),
+            ("plan", WaitingKind::Contribution) => draft(Source::Contribution(id), form),
+            ("plan", WaitingKind::Plan) => draft(Source::Plan(id), form),
+            ("approve", WaitingKind::Plan) => Self::Approve(digest(form)),
+            ("release", WaitingKind::Plan) => Self::Release(digest(form)),
+            _ => return Err(PageError::bad_request("That cannot be done with this item.")),
+        })
+    }
+
+    fn run(
+        self,
+        operations: &Operations,
+        reader: &Reader<'_>,
+        kind: WaitingKind,
+        id: u64,
+    ) -> Result<Done, ServiceError> {
+        let Operations { queue, releases, .. } = operations;
+        Ok(match self {
+            Self::Decide(decision, reason) => {
+                queue.decide(reader, kind, id, decision, &reason)?;
+                Done::See(format!(
+                    "/release?done={}",
+                    if decision == Decision::Admit { "admitted" } else { kind.slug() }
+                ))
+            }
+            Self::Plan(draft) => Done::See(WaitingKind::Plan.path(releases.prepare(reader, draft)?)),
+            Self::Approve(digest) => releases.approve(reader, id, &digest).map(|()| Done::See(kind.path(id)))?,
+            Self::Release(digest) => match releases.release(reader, id, &digest)? {
+                Released { hold: Some((number, _)), .. } => Done::See(WaitingKind::Hold.path(number)),
+                released => Done::Released(released),
+            },
+        })
+    }
+}

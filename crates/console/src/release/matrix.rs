@@ -1,0 +1,128 @@
+//! A plan as a matrix of units and hubs, with a numbered list of the rules that decided.
+
+use std::ops::Range;
+
+use cresset_gateway::GatewayContext;
+
+use crate::objects::units::{self, UnitRow};
+use crate::operations::{HubPlan, Outcome, PlannedObject};
+use crate::ui::text::country;
+
+/// A part of a plan.
+pub(super) struct Matrix {
+    /// The objects that have units on this page.
+    pub(super) sections: Vec<Section>,
+    /// Of the whole plan, so that a number means the same on every page.
+    pub(super) reasons: Vec<Reason>,
+    /// Names of the hubs that get anything of the whole plan.
+    pub(super) recipients: Vec<String>,
+}
+
+pub(super) struct Section {
+    pub(super) title: String,
+    pub(super) units: usize,
+    pub(super) columns: Vec<Column>,
+    pub(super) rows: Vec<(UnitRow, Vec<Cell>)>,
+    pub(super) not_released: Option<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) struct Column {
+    pub(super) country: String,
+    pub(super) domain: String,
+    pub(super) released: usize,
+}
+
+pub(super) struct Cell {
+    pub(super) is_released: bool,
+    /// From 1, in [`Matrix::reasons`].
+    pub(super) reason: usize,
+    pub(super) class: &'static str,
+}
+
+/// A rule with its effect.
+#[derive(PartialEq, Eq)]
+pub(super) struct Reason {
+    pub(super) is_released: bool,
+    pub(super) words: String,
+    /// The rule's id and its clause of the consortium agreement.
+    pub(super) source: String,
+    pub(super) changes: String,
+}
+
+impl Matrix {
+    /// `range` counts the units of all objects.
+    pub(super) fn new(context: &GatewayContext, objects: &[PlannedObject], range: Range<usize>) -> Self {
+        let mut matrix = Self { sections: Vec::new(), reasons: Vec::new(), recipients: Vec::new() };
+        for hub in objects.iter().flat_map(|object| &object.hubs) {
+            for reason in hub.outcomes.iter().map(Reason::of) {
+                if !matrix.reasons.contains(&reason) {
+                    matrix.reasons.push(reason);
+                }
+            }
+            matrix.recipients.extend((released(hub) > 0).then(|| country(&hub.country)));
+        }
+        matrix.recipients.sort();
+        matrix.recipients.dedup();
+        let mut first = 0;
+        for object in objects {
+            let units = object.view.view().units().len();
+            let part = range.start.saturating_sub(first)..range.end.saturating_sub(first).min(units);
+            if !part.is_empty() {
+                matrix.sections.push(matrix.section(context, object, part));
+            }
+            first += units;
+        }
+        matrix
+    }
+
+    fn section(&self, context: &GatewayContext, object: &PlannedObject, part: Range<usize>) -> Section {
+        let column = |hub: &HubPlan| Column {
+            country: hub.country.clone(),
+            domain: hub.domain.clone(),
+            released: released(hub),
+        };
+        let row = |unit: UnitRow| {
+            let cells = object.hubs.iter().map(|hub| self.cell(hub, unit.position)).collect();
+            (unit, cells)
+        };
+        Section {
+            title: units::heading(context, &object.view),
+            units: object.view.view().units().len(),
+            columns: object.hubs.iter().map(column).collect(),
+            rows: units::rows(context, &object.view, part).into_iter().map(row).collect(),
+            not_released: object.not_released.clone(),
+            warnings: object.warnings.clone(),
+        }
+    }
+
+    fn cell(&self, hub: &HubPlan, position: usize) -> Cell {
+        let position = u32::try_from(position).unwrap_or(u32::MAX);
+        let reason = hub.outcomes.iter().find(|outcome| outcome.units.binary_search(&position).is_ok()).map(Reason::of);
+        let number = self.reasons.iter().position(|known| Some(known) == reason.as_ref());
+        Cell {
+            is_released: reason.as_ref().is_some_and(|reason| reason.is_released),
+            reason: number.map_or(0, |number| number + 1),
+            class: reason.map_or("idle", |reason| reason.class()),
+        }
+    }
+}
+
+fn released(hub: &HubPlan) -> usize {
+    hub.outcomes.iter().filter(|outcome| outcome.is_released).map(|outcome| outcome.units.len()).sum()
+}
+
+impl Reason {
+    fn of(outcome: &Outcome) -> Self {
+        let (words, source) = (outcome.words(), outcome.source());
+        Self { is_released: outcome.is_released, words, source, changes: outcome.changes.join(", ") }
+    }
+
+    pub(super) fn class(&self) -> &'static str {
+        match (self.is_released, self.changes.is_empty()) {
+            (true, true) => "ok",
+            (true, false) => "warn",
+            (false, _) => "idle",
+        }
+    }
+}

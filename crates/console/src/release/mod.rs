@@ -1,0 +1,20 @@
+//! Releasing: a file, a review case or a contribution becomes a plan, which people read, approve and confirm.
+
+mod case;
+mod item;
+mod matrix;
+mod plan;
+mod start;
+mod terms;
+
+use axum::Router;
+use axum::routing::get;
+
+use crate::operations::Operations;
+
+pub(crate) fn routes(operations: &Operations) -> Router {
+    Router::new()
+        .route("/release", get(start::show).post(start::dry_run))
+        .route("/release/{queue}/{id}", get(item::show).post(item::act))
+        .with_state(operations.clone())
+}

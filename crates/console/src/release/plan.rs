@@ -1,0 +1,41 @@
+//! A plan: the dry run, who has approved it, and its confirmation.
+
+use askama::Template;
+
+use super::matrix::Matrix;
+use super::terms::{self, Choices};
+use crate::frame::{Fields, Nav, Page, PageResult, Viewer, render_with};
+use crate::objects::pager::Pager;
+use crate::operations::{Plan, user_number};
+
+#[derive(Template)]
+#[template(path = "release/plan.html")]
+struct PlanPage {
+    page: Page,
+    form: Fields,
+    plan: Plan,
+    matrix: Matrix,
+    pager: Pager,
+    choices: Choices,
+    may_approve: bool,
+    may_release: bool,
+}
+
+pub(super) fn draw(viewer: &Viewer, plan: Plan, form: Fields, is_red: bool) -> PageResult {
+    let (context, me) = (viewer.context(), user_number(&viewer.account.id));
+    let pager = Pager::new(&form, plan.objects.iter().map(|object| object.view.view().units().len()).sum(), is_red);
+    let matrix = Matrix::new(context, &plan.objects, pager.range());
+    let is_open = viewer.may_act() && plan.outdated.is_none() && !matrix.recipients.is_empty();
+    let needs_other = !plan.second_person.is_empty() && plan.approvals.iter().all(|approval| approval.user == me);
+    let page = PlanPage {
+        page: viewer.page(Nav::Release, "Dry run"),
+        form: terms::fill_in(form, &plan.terms),
+        matrix,
+        pager,
+        choices: if plan.is_contribution { Choices::of_contribution(&context.hub) } else { Choices::new(&context.hub) },
+        may_approve: is_open && needs_other && plan.approvals.is_empty() && plan.made.user != me,
+        may_release: is_open && !needs_other,
+        plan,
+    };
+    render_with(page.form.status(), &page)
+}

@@ -1,0 +1,69 @@
+//! The form for a file, beside what waits for a decision.
+
+use askama::Template;
+use axum::extract::State;
+use axum::response::{IntoResponse, Redirect};
+
+use super::terms::{self, Choices};
+use crate::frame::{Fields, Form, Nav, Page, PageResult, Viewer, render_with};
+use crate::operations::{Draft, Operations, Source, Waiting, WaitingKind};
+
+/// A plan's page plans its document again.
+const FILE_BYTES_MAX: usize = 16 << 20;
+const LISTED: usize = 100;
+
+#[derive(Template)]
+#[template(path = "release/start.html")]
+struct StartPage {
+    page: Page,
+    form: Fields,
+    choices: Choices,
+    waiting: Vec<Waiting>,
+    has_more: bool,
+    /// What the last decision did.
+    done: Option<&'static str>,
+}
+
+pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer, form: Fields) -> PageResult {
+    let mut waiting = viewer.read(move |reader| Ok(operations.queue.waiting(reader, LISTED + 1)?)).await?;
+    let has_more = waiting.len() > LISTED;
+    waiting.truncate(LISTED);
+    let done = match form.text("done") {
+        "admitted" => Some("The object is admitted."),
+        "received" | "reviews" => Some("The case is dropped."),
+        "contributions" => Some("The contribution is refused."),
+        "plans" => Some("The plan is discarded. Nothing was released."),
+        "holds" => Some("The release is undone."),
+        _ => None,
+    };
+    let (page, choices) = (viewer.page(Nav::Release, "Release"), Choices::new(&viewer.context().hub));
+    render_with(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
+}
+
+pub(super) async fn dry_run(state: State<Operations>, viewer: Viewer, submitted: Form) -> PageResult {
+    viewer.require_operator()?;
+    let Form { fields: mut form, mut files } = submitted;
+    let terms = terms::read(&mut form);
+    let (field, content) = match (files.pop(), form.optional("text")) {
+        (Some(_), Some(_)) => ("file", Err("Choose a file or paste one, not both.".to_owned())),
+        (Some(file), None) => ("file", Ok(file.bytes)),
+        (None, Some(text)) => ("text", Ok(text.into_bytes())),
+        (None, None) => ("file", Err("Choose a file, or paste one.".to_owned())),
+    };
+    match content {
+        Err(reason) => form.reject(field, reason),
+        Ok(content) if content.len() > FILE_BYTES_MAX => {
+            form.reject(field, format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20));
+        }
+        Ok(content) if form.is_valid() => {
+            let draft = Draft { source: Source::File { content, title: form.optional("title") }, terms };
+            let releases = state.releases.clone();
+            match viewer.read(move |reader| Ok(releases.prepare(reader, draft))).await? {
+                Ok(id) => return Ok(Redirect::to(&WaitingKind::Plan.path(id)).into_response()),
+                Err(error) => form.refuse(field, error)?,
+            }
+        }
+        Ok(_) => {}
+    }
+    show(state, viewer, form).await
+}

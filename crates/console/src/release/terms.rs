@@ -1,0 +1,81 @@
+//! The fields that say to whom and how a document is released.
+
+use cresset_gateway::HubInfo;
+
+use crate::frame::Fields;
+use crate::operations::Terms;
+use crate::ui::text::country;
+
+const LABELS: [(&str, &str); 6] = [
+    ("", "As the document says"),
+    ("clear", "TLP:CLEAR"),
+    ("green", "TLP:GREEN"),
+    ("amber", "TLP:AMBER"),
+    ("amber+strict", "TLP:AMBER+STRICT"),
+    ("red", "TLP:RED"),
+];
+const HOLDS: [(&str, &str); 4] =
+    [("", "As this hub is configured"), ("0", "None"), ("300", "5 minutes"), ("3600", "1 hour")];
+
+/// The field `choices` of templates that include `release/terms.html`.
+pub(super) struct Choices {
+    pub(super) hubs: Vec<(String, String)>,
+    pub(super) groups: Vec<(String, String)>,
+    pub(super) labels: &'static [(&'static str, &'static str)],
+    pub(super) holds: &'static [(&'static str, &'static str)],
+    pub(super) has_label: bool,
+    pub(super) has_distribution: bool,
+    pub(super) has_hold: bool,
+}
+
+impl Choices {
+    /// With every field.
+    pub(super) fn new(hub: &HubInfo) -> Self {
+        let snapshot = hub.membership();
+        let others: Vec<_> = snapshot.roster.active_hubs().filter(|other| other.id != hub.id()).collect();
+        let hubs = others.iter().map(|one| {
+            let is_ambiguous = others.iter().filter(|other| other.country == one.country).count() > 1;
+            let domain = if is_ambiguous { format!(" ({})", one.domain) } else { String::new() };
+            (one.domain.clone(), country(one.country) + &domain)
+        });
+        let mut hubs: Vec<_> = hubs.collect();
+        hubs.sort_by(|a, b| a.1.cmp(&b.1));
+        let groups = snapshot.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect();
+        Self { hubs, groups, labels: &LABELS, holds: &HOLDS, has_label: true, has_distribution: true, has_hold: true }
+    }
+
+    /// With the recipients alone: the rest of a contribution is its author's decision.
+    pub(super) fn of_contribution(hub: &HubInfo) -> Self {
+        Self { has_label: false, has_distribution: false, has_hold: false, ..Self::new(hub) }
+    }
+}
+
+/// Reads the fields, and records what is wrong with them.
+pub(super) fn read(form: &mut Fields) -> Terms {
+    let known = |text: &str, options: &[(&str, &str)]| {
+        options.iter().any(|(value, _)| *value == text).then(|| text.to_owned()).ok_or("Choose one of the list.")
+    };
+    Terms {
+        to: form.all("to"),
+        groups: form.all("group"),
+        label: form.parse("label", |text| known(text, &LABELS)),
+        widens_distribution: form.has("widen", "yes"),
+        is_urgent: form.has("urgent", "yes"),
+        hold_s: form.parse("hold", |text| known(text, &HOLDS)).and_then(|seconds| seconds.parse().ok()),
+    }
+}
+
+/// Fills the fields in, unless they were just submitted.
+pub(super) fn fill_in(form: Fields, terms: &Terms) -> Fields {
+    if form.has("action", "plan") {
+        return form;
+    }
+    let flag = |name, is_set: bool| is_set.then(|| (name, "yes".to_owned()));
+    let values = (terms.to.iter().map(|hub| ("to", hub.clone())))
+        .chain(terms.groups.iter().map(|group| ("group", group.clone())))
+        .chain(terms.label.clone().map(|label| ("label", label)))
+        .chain(terms.hold_s.map(|seconds| ("hold", seconds.to_string())))
+        .chain(flag("widen", terms.widens_distribution))
+        .chain(flag("urgent", terms.is_urgent));
+    values.fold(form, |form, (name, value)| form.with(name, value))
+}

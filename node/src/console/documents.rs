@@ -1,0 +1,139 @@
+//! Documents that wait for a person, read under the viewer's policy as if they were published.
+
+use std::sync::Arc;
+
+use cresset_console::operations::{WaitingKind, user_number};
+use cresset_gateway::accounts::Accounts;
+use cresset_hub::access::{Access, AuthorisedView, Memo, ObjectHandle, Reader};
+use cresset_hub::catalog::title;
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::Publisher;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::view::VerifiedView;
+use tokio::runtime::Handle;
+
+use crate::control::socket::Caller;
+
+/// Stands for a title that would go into the reading log.
+pub(super) const CLOSED_TITLE: &str = "Opens on request";
+
+#[derive(Clone)]
+pub(super) struct Documents {
+    pub(super) access: Arc<Access>,
+    pub(super) accounts: Arc<Accounts>,
+    pub(super) publisher: Arc<Publisher>,
+}
+
+/// One object of a waiting document.
+pub(super) struct Unpublished {
+    handle: ObjectHandle,
+    /// The user who supplied it, and so knows all of it.
+    author: Option<u32>,
+}
+
+/// What a list says of an object.
+#[derive(Clone)]
+pub(super) struct Line {
+    pub(super) title: String,
+    pub(super) tlp: Tlp,
+    is_whole: bool,
+}
+
+impl Memo for Line {
+    fn bytes(&self) -> usize {
+        self.title.len()
+    }
+}
+
+impl Documents {
+    /// Names an object of item `id`, which is below 2^56.
+    pub(super) fn object(
+        &self,
+        (kind, id): (WaitingKind, u64),
+        (uuid, version): (ObjectUuid, ObjectVersion),
+        since: UnixSeconds,
+        author: Option<u32>,
+    ) -> Unpublished {
+        // Each queue has numbers of its own, and so have the gateways' drafts.
+        let number = (kind as u64 + 1) << 56 | id;
+        Unpublished { handle: self.access.draft(uuid, version, number, since), author }
+    }
+
+    /// The first object of a document. One that no longer parses is left to the command line, which says why.
+    pub(super) fn parse(&self, media_type: Option<&str>, document: &[u8]) -> Option<VerifiedView> {
+        self.publisher.draft_views(media_type, document).ok()?.into_iter().next()
+    }
+
+    /// `None` unless the reader sees all of the object. It is loaded once for all who see the same, unless it has TLP:RED.
+    pub(super) fn line(
+        &self,
+        reader: &Reader<'_>,
+        object: &Unpublished,
+        load: impl Fn() -> Option<VerifiedView>,
+    ) -> Result<Option<Line>, ServiceError> {
+        let make = |shown: AuthorisedView| {
+            let (view, grant) = (shown.view(), shown.grant());
+            let title = title(self.access.formats().schema(&view.share().media_type), view.units());
+            Some(Line { title, tlp: grant.strictest_tlp(), is_whole: grant.shows_all() })
+        };
+        let open = reader.without_red().derive_from_draft(&object.handle, || Ok(load()), make)?;
+        if open.as_ref().is_some_and(|line| line.is_whole) {
+            return Ok(open.as_deref().cloned());
+        }
+        if !reader.principal().client.cleared && !object.is_by(reader) {
+            return Ok(None);
+        }
+        let grant = load().and_then(|whole| reader.as_author(object.is_by(reader)).draft_grant(&object.handle, &whole));
+        let title = open.map_or_else(|| CLOSED_TITLE.to_owned(), |line| line.title.clone());
+        Ok(grant.filter(|grant| grant.shows_all()).map(|grant| Line {
+            title,
+            tlp: grant.strictest_tlp(),
+            is_whole: true,
+        }))
+    }
+}
+
+impl Unpublished {
+    /// All of the object, or nothing. TLP:RED goes into the reading log.
+    pub(super) fn open(
+        &self,
+        reader: &Reader<'_>,
+        whole: VerifiedView,
+    ) -> Result<Option<AuthorisedView>, ServiceError> {
+        let shown = reader.as_author(self.is_by(reader)).open_draft(&self.handle, whole)?;
+        Ok(shown.filter(|shown| shown.grant().shows_all()))
+    }
+
+    fn is_by(&self, reader: &Reader<'_>) -> bool {
+        self.author == Some(user(reader))
+    }
+}
+
+/// The number under which the reader's actions are recorded.
+pub(super) fn user(reader: &Reader<'_>) -> u32 {
+    user_number(&reader.principal().account)
+}
+
+/// The reader as a caller of the control logic.
+pub(super) fn caller(reader: &Reader<'_>) -> Caller {
+    Caller { uid: Some(user(reader)) }
+}
+
+/// The name of the account with a user number, or else the number.
+pub(super) fn user_name(accounts: &Accounts, user: u32) -> String {
+    let accounts = accounts.snapshot();
+    let account = accounts.all().find(|account| user_number(&account.id) == user);
+    account.map_or_else(|| format!("user {user}"), |account| account.name.clone())
+}
+
+/// The same for what is absent and what is hidden.
+pub(super) fn absent() -> ServiceError {
+    ServiceError::not_found_text("nothing waits here that your account may see")
+        .hint("somebody may have decided on it already")
+}
+
+/// Runs asynchronous control logic from a blocking thread.
+pub(super) fn block_on<T>(work: impl Future<Output = T>) -> T {
+    Handle::current().block_on(work)
+}

@@ -1,0 +1,141 @@
+//! The checks of the health page. Unlike `cresset status` they count nothing that is stored or waits.
+
+use std::sync::atomic::Ordering;
+
+use cresset_console::operations::{Check, Connection, Verdict};
+use cresset_hub::lifecycle::Lifecycle;
+use cresset_hub::lifecycle::renewal::certificate::{self, WARN_SECONDS};
+use cresset_hub::log::{LocalLog, status};
+use cresset_hub::text::span;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::membership::roster::PqCustody;
+use cresset_protocol::membership::snapshot::Validity;
+
+use crate::control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, Disk, STORE_WORKS, backup};
+use crate::control::status::{PeerAnswer, Status};
+
+/// A daily backup may be late by a day.
+const BACKUP_AGE_MAX_S: u64 = 2 * 86_400;
+/// The officers need time for the next roster.
+const ROSTER_WARN_S: u64 = 30 * 86_400;
+
+pub(super) fn of_hub(log: &LocalLog, lifecycle: &Lifecycle, disk: &Disk, status: &Status) -> Vec<Check> {
+    let now = log.now();
+    let mut checks = vec![signing(log), token(lifecycle), storage(log, disk), expiry(lifecycle, now), roster(log)];
+    // PostgreSQL is backed up with its own tools, of which the hub learns nothing.
+    checks.extend((!log.store.is_postgres()).then(|| last_backup(log)));
+    if status.timestamps.failing.load(Ordering::Relaxed) {
+        let remedy = "check `[timestamps]` with `cresset config check`; the hub's log file has the cause";
+        checks.push(check("Time stamps", Verdict::Warning, "the authority does not answer", remedy));
+    }
+    // These have a check of their own.
+    let is_new = |fault: &String| {
+        !fault.starts_with("the certificate ") && !lifecycle.keys.trouble().is_some_and(|it| fault.starts_with(it))
+    };
+    checks.extend(status.faults(now).into_iter().filter(is_new).map(|fault| {
+        let (finding, remedy) = split_remedy(&fault);
+        check("Notice", Verdict::Warning, finding, remedy.unwrap_or("`cresset doctor` checks further"))
+    }));
+    checks
+}
+
+pub(super) fn of_peers(peers: &[PeerAnswer]) -> Check {
+    let active = || peers.iter().filter(|peer| peer.standing == "active");
+    let away: Vec<&str> = active().filter(|peer| peer.connection != "connected").map(|peer| &*peer.domain).collect();
+    let remedy = "`cresset peers` shows each connection; the Consortium page has the duty contacts";
+    match away.len() {
+        0 => check("Other hubs", Verdict::Ok, "every active hub is connected", ""),
+        all if all == active().count() => check("Other hubs", Verdict::Fault, "no other hub is connected", remedy),
+        _ => check("Other hubs", Verdict::Warning, format!("not connected: {}", away.join(", ")), remedy),
+    }
+}
+
+/// `None` while it works.
+pub(super) fn of_connection(connection: Connection) -> Option<Check> {
+    let finding = format!("`{}` ({}): {}", connection.name, connection.kind, connection.error?);
+    Some(check("Connection", Verdict::Warning, finding, &connection.remedy))
+}
+
+fn signing(log: &LocalLog) -> Check {
+    match status::words(log) {
+        state if state == "open" => check("Signing", Verdict::Ok, "the log is open and signs what is published", ""),
+        state => check("Signing", Verdict::Fault, state, "publishes are kept meanwhile; see `cresset status`"),
+    }
+}
+
+fn token(lifecycle: &Lifecycle) -> Check {
+    match (lifecycle.keys.trouble(), lifecycle.keys.pq_custody()) {
+        (Some(trouble), _) => check("Token", Verdict::Fault, trouble, "`cresset doctor` tests the token and its PIN"),
+        (None, PqCustody::Token) => check("Token", Verdict::Ok, "it answers, and holds the post-quantum keys", ""),
+        (None, PqCustody::Software) => check("Token", Verdict::Ok, "it answers; post-quantum keys are in software", ""),
+    }
+}
+
+fn storage(log: &LocalLog, disk: &Disk) -> Check {
+    let state = disk.disk();
+    if state != STORE_WORKS {
+        return check("Disk", Verdict::Fault, state, "`cresset doctor` checks the disk and the data keys");
+    }
+    if log.store.is_postgres() {
+        return check("Disk", Verdict::Ok, "PostgreSQL takes writes; watch its free space and backups there", "");
+    }
+    let free = match rustix::fs::statvfs(log.store.path()) {
+        Ok(space) => space.f_bavail.saturating_mul(space.f_frsize),
+        Err(error) => return check("Disk", Verdict::Warning, error.to_string(), "`cresset doctor` checks the disk"),
+    };
+    let verdict = match free {
+        0..DISK_FAIL_BYTES => Verdict::Fault,
+        DISK_FAIL_BYTES..DISK_WARN_BYTES => Verdict::Warning,
+        _ => Verdict::Ok,
+    };
+    check("Disk", verdict, format!("{} GiB free", free >> 30), "make room, or lower `relay_bytes` in `[storage]`")
+}
+
+fn last_backup(log: &LocalLog) -> Check {
+    let remedy = "run `cresset backup DIRECTORY` daily";
+    let Some(time) = backup::last_time(&log.store) else {
+        return check("Backup", Verdict::Warning, "no backup has been made", remedy);
+    };
+    let age = log.now().0.saturating_sub(time);
+    let verdict = if age > BACKUP_AGE_MAX_S { Verdict::Warning } else { Verdict::Ok };
+    check("Backup", verdict, format!("the last one is {} old", span(age)), remedy)
+}
+
+fn expiry(lifecycle: &Lifecycle, now: UnixSeconds) -> Check {
+    let expires = certificate::expires(lifecycle);
+    let (verdict, finding) = match expires.0.saturating_sub(now.0) {
+        0 => (Verdict::Fault, "expired: no hub can be called, and none can call"),
+        1..WARN_SECONDS => (Verdict::Warning, "expires soon"),
+        _ => (Verdict::Ok, "valid"),
+    };
+    let remedy = "`cresset renew --certificate-only`, then `cresset enrol finish` with what the officers issue";
+    Check { expires: Some(expires), ..check("Certificate", verdict, finding, remedy) }
+}
+
+fn roster(log: &LocalLog) -> Check {
+    let (roster, now) = (log.membership.snapshot().roster.clone(), log.now());
+    let expires = roster.body().expires;
+    let (verdict, state) = match roster.validity(now) {
+        Validity::Current if expires.0.saturating_sub(now.0) >= ROSTER_WARN_S => (Verdict::Ok, "is in force"),
+        Validity::Current => (Verdict::Warning, "expires soon"),
+        Validity::Grace => (Verdict::Warning, "has expired, and is within its grace period"),
+        Validity::Expired => (Verdict::Fault, "has expired"),
+    };
+    let remedy = "ask the officers for the next version, then `cresset roster import FILE`";
+    Check {
+        expires: Some(expires),
+        ..check("Roster", verdict, format!("version {} {state}", roster.version()), remedy)
+    }
+}
+
+/// The warnings of `cresset status` end with what to do.
+fn split_remedy(warning: &str) -> (&str, Option<&str>) {
+    let start = warning.rfind("; ").or_else(|| warning.rfind(": `"));
+    let parts = start.and_then(|start| Some((warning.get(..start)?, warning.get(start + 2..))));
+    parts.unwrap_or((warning, None))
+}
+
+fn check(name: &str, verdict: Verdict, finding: impl Into<String>, remedy: &str) -> Check {
+    let remedy = (verdict != Verdict::Ok).then(|| remedy.to_owned());
+    Check { name: name.to_owned(), verdict, finding: finding.into(), remedy, expires: None }
+}

@@ -1,0 +1,275 @@
+//! Making, approving and executing the console's plans, as `cresset publish --plan-out`, `plan approve` and `publish --plan` do.
+
+use std::sync::Arc;
+
+use cresset_console::operations::{
+    Approval, Draft, HubPlan, Plan, PlannedObject, Queue, Released, ReleasedObject, Releases, Source, Terms,
+    WaitingKind,
+};
+use cresset_hub::access::{Reader, Visibility};
+use cresset_hub::error::ServiceError;
+use cresset_hub::publish::request::{Lane, PublishQuery};
+use cresset_hub::publish::response::{PublishAnswer, PublishedObject};
+use cresset_hub::publish::submit::options;
+use cresset_hub::review::Case;
+use cresset_hub::text::time;
+use cresset_policy::Engine;
+use cresset_policy::plan::file::PlanFile;
+use cresset_policy::release::ReleaseAudit;
+use cresset_protocol::ids::UnixSeconds;
+use data_encoding::BASE64;
+
+use super::documents::{Documents, absent, block_on, caller, user, user_name};
+use super::plans::PlanIndex;
+use super::policy::outcomes;
+use super::queue::Queues;
+use crate::control::pending::{Input, Origin, PendingPlan};
+use crate::control::plans::{PlanQuery, Plans};
+use crate::control::review::AnswerRequest;
+
+/// Objects of one plan: a person reads it.
+const OBJECTS_MAX: usize = 1_000;
+/// What the record of orders says where the command line takes a reason.
+const REASON: &str = "in the console";
+
+pub(super) struct Planner {
+    pub(super) documents: Documents,
+    pub(super) plans: PlanIndex,
+    pub(super) queues: Arc<Queues>,
+    pub(super) approvals: Plans,
+}
+
+impl Releases for Planner {
+    fn prepare(&self, reader: &Reader<'_>, draft: Draft) -> Result<u64, ServiceError> {
+        let replaced = if let Source::Plan(id) = draft.source { Some(id) } else { None };
+        let plan = self.dry_run(user(reader), self.input(reader, draft.source)?, draft.terms)?;
+        self.check_replaces_nothing_hidden(reader, &plan.plan)?;
+        if self.plans.summary(reader, &plan)?.is_none() {
+            return Err(ServiceError::usage("with these options your account may not see all of the document"));
+        }
+        let id = plan.id;
+        self.plans.current()?;
+        self.plans.pending.add(Arc::new(plan))?;
+        if let Some(replaced) = replaced {
+            self.plans.pending.remove(replaced);
+        }
+        Ok(id)
+    }
+
+    fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError> {
+        let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
+        let engine = self.documents.publisher.policy.current();
+        let (mut objects, mut second_person) = (Vec::new(), Vec::new());
+        for ((whole, not_released, warnings), planned) in plan.objects.iter().zip(&plan.plan.objects) {
+            let Some(view) = self.plans.object(&plan, whole).open(reader, whole.clone())? else { return Ok(None) };
+            let (not_released, warnings) = (not_released.clone(), warnings.clone());
+            objects.push(PlannedObject { view, hubs: self.hubs(&engine, &planned.table), not_released, warnings });
+            second_person.extend(planned.table.second_person_rules(&engine).iter().map(|rule| rule.words.clone()));
+        }
+        second_person.sort();
+        second_person.dedup();
+        let (query, body) = request(&plan);
+        let state = self.approvals.plan(&query, &body)?;
+        let act = |user, at| Approval { user, name: user_name(&self.documents.accounts, user), at };
+        Ok(Some(Plan {
+            digest: state.digest,
+            made: act(plan.maker, plan.plan.made),
+            terms: plan.terms.clone(),
+            is_contribution: matches!(plan.input.origin, Origin::Contribution(_)),
+            expires: plan.expires(),
+            second_person,
+            approvals: state.approved_by.iter().map(|by| act(by.uid, UnixSeconds(by.at))).collect(),
+            outdated: state.outdated,
+            objects,
+        }))
+    }
+
+    fn approve(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<(), ServiceError> {
+        let plan = self.confirmed(reader, id, digest)?;
+        if plan.maker == user(reader) || plan.input.origin == Origin::Upload(user(reader)) {
+            return Err(ServiceError::usage("you cannot approve your own plan")
+                .hint("a second person signs in and approves it"));
+        }
+        let (query, body) = request(&plan);
+        self.approvals.approve_plan(caller(reader), query, &body).map(drop)
+    }
+
+    fn release(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<Released, ServiceError> {
+        let plan = self.confirmed(reader, id, digest)?;
+        self.check_replaces_nothing_hidden(reader, &plan.plan)?;
+        // Taken out first, so that a double click releases it once.
+        if !self.plans.pending.remove(id) {
+            return Err(absent());
+        }
+        match self.execute(reader, &plan) {
+            Ok(answer) => Ok(released(answer)),
+            Err(error) => self.plans.pending.add(plan).and(Err(error)),
+        }
+    }
+}
+
+impl Planner {
+    fn input(&self, reader: &Reader<'_>, source: Source) -> Result<Input, ServiceError> {
+        match source {
+            Source::File { content, title } => {
+                let mut query = PublishQuery { title, ..PublishQuery::default() };
+                let (document, notes) = block_on(self.documents.publisher.import(content, &mut query))?;
+                Ok(Input { origin: Origin::Upload(user(reader)), document, query, may_widen: true, notes })
+            }
+            Source::Review { id, role } => self.review_input(reader, id, role),
+            Source::Contribution(id) => {
+                self.queues.summary(reader, WaitingKind::Contribution, id)?.ok_or_else(absent)?;
+                let (summary, document) = self.queues.submissions.document(&self.documents.accounts, id)?;
+                let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
+                Ok(Input { origin: Origin::Contribution(id), document, query, may_widen: false, notes: Vec::new() })
+            }
+            Source::Plan(id) => Ok(self.plans.find(reader, id)?.ok_or_else(absent)?.input.clone()),
+        }
+    }
+
+    /// The document of a case with the answer in it, and the options that it was first published with.
+    fn review_input(&self, reader: &Reader<'_>, id: u64, role: Option<String>) -> Result<Input, ServiceError> {
+        self.queues.summary(reader, WaitingKind::Review, id)?.ok_or_else(absent)?;
+        let reviews = &self.queues.reviews;
+        let (number, Case::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
+        let (document, notes) = if role.is_some() {
+            let (reason, units) = (REASON.to_owned(), Vec::new());
+            let answer = AnswerRequest { id, reason, label: None, distribution: None, role, units, document: true };
+            let answered = block_on(reviews.answer_case(caller(reader), answer))?;
+            let note = format!("so that its next version has the answer too, {} at the source", answered.at_the_source);
+            (answered.document.unwrap_or_default().into_bytes(), vec![note])
+        } else {
+            (reviews.document(number)?, Vec::new())
+        };
+        let query = PublishQuery {
+            media_type: case.order.media_type.clone(),
+            only: case.order.addressing.only,
+            destroy_by: case.order.destroy_by.map(|limit| time(limit.0)),
+            retention: case.order.retain_s.map(|seconds| format!("{seconds}s")),
+            ..PublishQuery::default()
+        };
+        Ok(Input { origin: Origin::Review(id), document, query, may_widen: case.asks_distribution(), notes })
+    }
+
+    fn dry_run(&self, maker: u32, input: Input, terms: Terms) -> Result<PendingPlan, ServiceError> {
+        if terms.widens_distribution && !input.may_widen {
+            return Err(ServiceError::usage("the distribution of this event is its author's decision"));
+        }
+        if terms.label.is_some() && matches!(input.origin, Origin::Contribution(_)) {
+            return Err(ServiceError::usage("a contribution is released with its author's label"));
+        }
+        let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
+        let query = PublishQuery {
+            to: list(&terms.to),
+            group: list(&terms.groups),
+            label: terms.label.clone(),
+            distribution: terms.widens_distribution.then(|| "connected".to_owned()),
+            lane: if terms.is_urgent { Lane::Urgent } else { Lane::Normal },
+            dry_run: true,
+            plan_out: true,
+            ..input.query.clone()
+        };
+        let publisher = &self.documents.publisher;
+        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
+        let order = publisher.order(&query)?;
+        let (native, _) = block_on(publisher.take_in(input.document.clone(), options, Some(maker), order))?;
+        let views = publisher.draft_views(query.media_type.as_deref(), &native)?;
+        if views.len() > OBJECTS_MAX {
+            return Err(ServiceError::usage(format!("the file has more than {OBJECTS_MAX} objects"))
+                .hint("release it with `cresset publish`"));
+        }
+        let answer = block_on(publisher.publish(Some(maker), input.document.clone(), query))?;
+        let file = answer.plan.and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
+        let file = file.ok_or_else(|| ServiceError::internal("the dry run returned no plan"))?;
+        let plan = publisher.read_plan(&file)?;
+        let [a, b, c, d, e, f, ..] = plan.digest().0;
+        let mut notes = input.notes.clone();
+        let objects = views.into_iter().zip(answer.objects).map(|(view, object)| {
+            let warnings = std::mem::take(&mut notes).into_iter().chain(warnings(&object)).collect();
+            (view, object.not_released.map(|why| why.reason), warnings)
+        });
+        let objects = objects.collect();
+        Ok(PendingPlan { id: u64::from_be_bytes([0, 0, a, b, c, d, e, f]), plan, file, maker, input, terms, objects })
+    }
+
+    /// A new version takes the place of all of the stored one, so its publisher must see all of that.
+    fn check_replaces_nothing_hidden(&self, reader: &Reader<'_>, plan: &PlanFile) -> Result<(), ServiceError> {
+        for object in &plan.objects {
+            let Some(stored) = reader.current(&object.table.object)? else { continue };
+            if !matches!(reader.visibility(&stored)?, Visibility::Visible(grant) if grant.shows_all()) {
+                let uuid = object.table.object.hyphenated();
+                return Err(ServiceError::usage(format!("your account cannot release an object with the UUID {uuid}"))
+                    .hint("ask a colleague, or use `cresset publish`"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The plan that a person has read.
+    fn confirmed(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<Arc<PendingPlan>, ServiceError> {
+        let plan = self.plans.find(reader, id)?.ok_or_else(absent)?;
+        if plan.plan.digest().to_string() != digest {
+            return Err(
+                ServiceError::usage("the confirmed digest is not that of this plan").hint("read the plan again")
+            );
+        }
+        if let Origin::Review(case) = plan.input.origin {
+            let closed = |_| ServiceError::usage("its review case was closed meanwhile").hint("discard the plan");
+            self.queues.reviews.find_case(case).map_err(closed)?;
+        }
+        Ok(plan)
+    }
+
+    fn execute(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishAnswer, ServiceError> {
+        if let Origin::Contribution(id) = plan.input.origin {
+            return block_on(self.queues.submissions.publish_planned(caller(reader), id, plan.file.clone()));
+        }
+        let (PlanQuery { plan_bytes, .. }, body) = request(plan);
+        let query = PublishQuery { plan_bytes, hold_s: plan.terms.hold_s, ..PublishQuery::default() };
+        block_on(self.documents.publisher.publish(Some(user(reader)), body, query))
+    }
+
+    fn hubs(&self, engine: &Engine, table: &ReleaseAudit) -> Vec<HubPlan> {
+        let snapshot = self.documents.publisher.membership.snapshot();
+        let hubs = table.recipients.iter().enumerate().filter_map(|(at, recipient)| {
+            let hub = snapshot.roster.hub(&recipient.hub)?;
+            let outcomes = outcomes(engine, table, at);
+            Some(HubPlan { country: hub.country.to_string(), domain: hub.domain.clone(), outcomes })
+        });
+        let mut hubs: Vec<HubPlan> = hubs.collect();
+        hubs.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
+        hubs
+    }
+}
+
+/// A plan and its document, as the control API takes them.
+fn request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
+    let query = PlanQuery { plan_bytes: Some(plan.file.len() as u64), reason: REASON.to_owned() };
+    (query, [plan.file.as_slice(), &plan.input.document].concat())
+}
+
+fn warnings(object: &PublishedObject) -> Vec<String> {
+    let mut warnings = object.warnings.clone();
+    warnings.extend(object.overridden.clone());
+    warnings.extend(object.quality.lacks.iter().map(|lack| format!("it lacks {}: {}", lack.what, lack.advice)));
+    warnings.extend(object.quality.listed.iter().map(|listed| {
+        format!("unit {} is on the warning list \"{}\": a likely false positive", listed.position, listed.list)
+    }));
+    warnings.extend(object.earlier.iter().map(|earlier| {
+        format!("{} get nothing of this version, and hold version {}", earlier.hubs.join(", "), earlier.version)
+    }));
+    warnings
+}
+
+fn released(answer: PublishAnswer) -> Released {
+    let object = |object: PublishedObject| ReleasedObject {
+        recipients: object.hubs.iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country.clone()).collect(),
+        is_logged: object.release.is_some(),
+        refused: object.refused.or(object.not_released.map(|why| why.reason)),
+        uuid: object.uuid,
+    };
+    Released {
+        hold: answer.hold.map(|hold| (hold.id, UnixSeconds(hold.due))),
+        objects: answer.objects.into_iter().map(object).collect(),
+    }
+}

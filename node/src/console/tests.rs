@@ -1,0 +1,258 @@
+//! The console's pages with a whole node behind them: who may do what, and that hidden objects leave no trace.
+
+mod browser;
+
+use axum::http::StatusCode;
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::Right::{Cleared, Publishes};
+use cresset_gateway::submissions::NewSubmission;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_policy::ReleaseAudit;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use serde_json::json;
+
+use self::browser::{Bench, OPERATOR};
+use crate::control::policy::AdoptRequest;
+
+const FOUR_EYES: &str = r#"@id("four-eyes") @words("TLP:GREEN leaves with a second person only") @obligation("second-person")
+    permit (principal, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
+
+fn uuid(number: u8) -> String {
+    format!("5f1c2d8e-0d3c-4a3d-9f5e-0000000000{number:02x}")
+}
+
+/// An event with one domain for each further label.
+fn event(number: u8, tlp: &str, attributes: &[&str]) -> String {
+    let tags = |tlp: &str| if tlp.is_empty() { json!([]) } else { json!([{ "name": format!("tlp:{tlp}") }]) };
+    let attribute = |(at, tlp): (usize, &&str)| {
+        json!({
+            "uuid": format!("5f1c2d8e-0d3c-4a3d-9f5e-00000001{number:02x}{at:02x}"), "type": "domain",
+            "category": "Network activity", "value": format!("host{number}-{at}.example.org"), "Tag": tags(tlp),
+        })
+    };
+    json!({ "Event": {
+        "uuid": uuid(number), "info": format!("Campaign <{number}>"), "timestamp": "1790000000", "distribution": "3",
+        "Tag": tags(tlp), "Attribute": attributes.iter().enumerate().map(attribute).collect::<Vec<_>>(),
+    }})
+    .to_string()
+}
+
+impl Bench {
+    async fn publish(&self, event: String, hold_s: u64) {
+        let query = PublishQuery { to: Some("LU".into()), hold_s: Some(hold_s), ..PublishQuery::default() };
+        self.hub.node.control.publishing.publish(OPERATOR, event.into_bytes(), query).await.unwrap();
+    }
+
+    async fn require_second_person(&self) {
+        let (name, policies, reason) = ("national".into(), FOUR_EYES.into(), "the act".into());
+        let request = AdoptRequest { name, version: None, policies, reason };
+        self.hub.node.control.policies.adopt_policy(OPERATOR, request).await.unwrap();
+    }
+
+    /// Returns the path of its page.
+    fn contribute(&self, number: u8, tlp: &str) -> String {
+        let (object, version) = (ObjectUuid::parse_hyphenated(&uuid(number)).unwrap(), ObjectVersion(1_790_000_000));
+        let media_type = self.hub.node.services.publisher.format(None).media_type();
+        let new = NewSubmission { media_type, object, version, title: "Submitted".into() };
+        let by = self.account(AccountKind::Constituent, &[]);
+        let number = self.hub.node.submissions.submit(&by, new, event(number, tlp, &[""]).into_bytes()).unwrap();
+        format!("/release/contributions/{}", number.0)
+    }
+
+    /// The decision record of a stored object.
+    fn record(&self, number: u8) -> Option<ReleaseAudit> {
+        let (services, uuid) = (&self.hub.node.services, ObjectUuid::parse_hyphenated(&uuid(number)).unwrap());
+        let object = services.catalog.current(&uuid).unwrap().live()?.object;
+        let part = services.log.store.audit_part(&object.log, object.index).unwrap()?;
+        Some(ReleaseAudit::from_bytes(&part.audit).unwrap())
+    }
+
+    fn red_reads(&self) -> usize {
+        let records = self.context.access.records(0, 1_000).unwrap();
+        records.into_iter().filter_map(|(_, record)| record).filter(|record| record.action == "read").count()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hidden_objects_change_no_page() {
+    let bench = Bench::start().await;
+    let (operator, cleared) = (bench.person(&[Publishes]).await, bench.person(&[Publishes, Cleared]).await);
+    bench.publish(event(1, "green", &["", "red"]), 0).await;
+    let contribution = bench.contribute(5, "red");
+    let pages = async || {
+        let mut pages =
+            vec![operator.post("/search", &[("values", "*.example.org\nhost2-0.example.org"), ("red", "yes")]).await];
+        let objects = [1, 2].map(|number| format!("/objects/{}", uuid(number)));
+        let withdrawal = format!("/withdrawals/{}", uuid(3));
+        for path in ["/search", "/release", "/inbox", "/withdrawals", &objects[0], &objects[1], &withdrawal] {
+            pages.push(operator.get(path).await);
+        }
+        pages.into_iter().map(|page| (page.status, page.text())).collect::<Vec<_>>()
+    };
+    let before = pages().await;
+    assert!(before[5].1.contains("host1-0[.]example[.]org") && !before[5].1.contains("host1-1"));
+
+    for (number, hold_s) in [(2, 0), (3, 0), (4, 600)] {
+        bench.publish(event(number, "red", &[""]), hold_s).await;
+    }
+    bench.publish(event(6, "", &["", "red"]).replace(r#""distribution":"3""#, r#""distribution":"0""#), 0).await;
+    let order = [("object", &*uuid(3)), ("class", "error"), ("reason", "wrong host")];
+    assert_eq!(cleared.post("/withdrawals", &order).await.status, StatusCode::SEE_OTHER);
+    let plan = cleared.submit("/release", &[("text", &event(7, "red", &[""]))]).await;
+    assert_eq!(pages().await, before);
+    assert_eq!(cleared.get("/release").await.text().matches(r#"<a href="/release/"#).count(), 4);
+
+    for path in [&plan, &contribution] {
+        assert_eq!(operator.get(path).await.status, StatusCode::NOT_FOUND);
+        let reject = [("action", "reject"), ("reason", "no"), ("open", "yes")];
+        assert_eq!(operator.post(path, &reject).await.status, StatusCode::NOT_FOUND);
+    }
+    let order = [("object", &*uuid(2)), ("class", "error"), ("reason", "guessing")];
+    assert!(operator.post("/withdrawals", &order).await.text().contains("no such object"));
+    // A new version would drop the attribute that the operator cannot see.
+    let replacement = event(1, "green", &[""]).replace("1790000000", "1790000009");
+    assert!(operator.post("/release", &[("text", &replacement)]).await.text().contains("cannot release an object"));
+    assert_eq!(bench.red_reads(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn red_opens_only_on_request_and_into_the_reading_log() {
+    let bench = Bench::start().await;
+    let (person, auditor) = (bench.person(&[Cleared]).await, bench.sign_in(AccountKind::Auditor, &[]).await);
+    bench.publish(event(1, "red", &[""]), 0).await;
+    let (object, contribution) = (format!("/objects/{}", uuid(1)), bench.contribute(2, "red"));
+    for path in ["/search", "/release", &object, &format!("{object}?open=yes"), &format!("{contribution}?open=yes")] {
+        let page = person.get(path).await.text();
+        assert!(page.contains("Opens on request") && !page.contains("Campaign") && !page.contains("host"), "{path}");
+    }
+    let search = person.post("/search", &[("values", "host1-0[.]example.org")]).await.text();
+    assert!(search.contains("0 of 1 value") && search.contains("except TLP:RED"));
+    assert_eq!(bench.red_reads(), 0);
+
+    assert!(person.post(&object, &[]).await.text().contains("host1-0[.]example[.]org"));
+    assert!(person.post(&contribution, &[("open", "yes")]).await.text().contains("host2-0[.]example[.]org"));
+    let search = person.post("/search", &[("values", "host1-0[.]example.org"), ("red", "yes")]).await;
+    assert!(search.text().contains("1 of 1 value"));
+    assert_eq!(bench.red_reads(), 3);
+    let log = auditor.get("/log/access").await.text();
+    assert!(log.matches("<td>Read</td>").count() == 3 && !log.contains(&uuid(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_operators_act_and_auditors_see_the_log_alone() {
+    let bench = Bench::start().await;
+    let (operator, analyst) = (bench.person(&[Publishes]).await, bench.person(&[]).await);
+    bench.publish(event(1, "green", &[""]), 0).await;
+    let plan = operator.submit("/release", &[("text", &event(2, "green", &[""]))]).await;
+    let digest = operator.digest(&plan).await;
+    let forms: [(&str, &[(&str, &str)]); 5] = [
+        ("/release", &[("text", "192.0.2.1")]),
+        ("/withdrawals", &[("object", &uuid(1)), ("class", "error"), ("reason", "no")]),
+        (&plan, &[("action", "release"), ("digest", &digest)]),
+        (&plan, &[("action", "approve"), ("digest", &digest)]),
+        (&plan, &[("action", "reject")]),
+    ];
+    let auditor = bench.sign_in(AccountKind::Auditor, &[]).await;
+    for (path, form) in forms {
+        assert_eq!(analyst.post(path, form).await.status, StatusCode::FORBIDDEN, "{path}");
+        assert_eq!(auditor.post(path, form).await.status, StatusCode::FORBIDDEN, "{path}");
+    }
+    let object = format!("/objects/{}", uuid(1));
+    for path in
+        ["/search", &object, "/release", &plan, "/withdrawals", "/consortium", "/health", "/connections", "/policy"]
+    {
+        assert_eq!(analyst.get(path).await.status, StatusCode::OK, "{path}");
+        assert_eq!(auditor.get(path).await.status, StatusCode::FORBIDDEN, "{path}");
+    }
+    assert_eq!(operator.get("/log/access").await.status, StatusCode::FORBIDDEN);
+    assert!(bench.record(1).is_some() && bench.record(2).is_none());
+
+    let leaf = auditor.get("/log?leaf=0").await.text();
+    let hash = leaf.split(r#"<dt>Hash</dt><dd class="mono">"#).nth(1).unwrap().split('<').next().unwrap();
+    assert!(auditor.get(&format!("/log?leaf={hash}")).await.text().contains("<h2>Leaf 0</h2>"));
+    assert!(auditor.get("/log/proof?leaf=0").await.text().contains("index 0"));
+    for wrong in ["99999", "%3Cb%3E"] {
+        assert_eq!(auditor.get(&format!("/log?leaf={wrong}")).await.status, StatusCode::UNPROCESSABLE_ENTITY);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
+    let bench = Bench::start().await;
+    bench.require_second_person().await;
+    let (first, second) = (bench.person(&[Publishes]).await, bench.person(&[Publishes]).await);
+    let contribution = bench.contribute(2, "green");
+    let file = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
+    for (number, plan) in [(1, file), (2, first.submit(&contribution, &[("action", "plan")]).await)] {
+        assert!(first.get(&plan).await.text().contains("TLP:GREEN leaves with a second person only"));
+        let digest = first.digest(&plan).await;
+        let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
+        assert!(first.post(&plan, &release).await.text().contains("nobody has approved it"));
+        assert!(first.post(&plan, &approve).await.text().contains("cannot approve your own plan"));
+        assert!(
+            second
+                .post(&plan, &[("action", "approve"), ("digest", "00")])
+                .await
+                .text()
+                .contains("not that of this plan")
+        );
+        assert_eq!(second.post(&plan, &approve).await.status, StatusCode::SEE_OTHER);
+        assert!(second.post(&plan, &release).await.text().contains("only the one who publishes it"));
+        assert!(bench.record(number).is_none());
+
+        assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
+        let record = bench.record(number).unwrap();
+        assert_eq!(record.check_approval(), Ok(()));
+        let approval = record.approval.unwrap();
+        assert_eq!((approval.publisher, approval.approvers[0].user), (first.user, second.user));
+        assert_eq!(first.post(&plan, &release).await.status, StatusCode::NOT_FOUND);
+    }
+    assert_eq!(first.get(&contribution).await.status, StatusCode::NOT_FOUND);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_review_is_answered_held_undone_released_and_withdrawn() {
+    let bench = Bench::start().await;
+    let (operator, control) = (bench.person(&[Publishes]).await, &bench.hub.node.control);
+    control.publishing.publish(OPERATOR, event(1, "", &[""]).into_bytes(), PublishQuery::default()).await.unwrap();
+    let case = format!("/release/reviews/{}", control.reviews.review().unwrap().cases[0].id);
+    assert!(operator.get(&case).await.text().contains("<h1>Campaign &#60;1&#62;</h1>"));
+    let unaddressed = operator.submit(&case, &[("action", "plan"), ("label", "amber")]).await;
+    assert!(operator.get(&unaddressed).await.text().contains("No hub would get anything"));
+    let terms = [("action", "plan"), ("label", "amber"), ("to", "LU"), ("hold", "300")];
+    let plan = operator.submit(&unaddressed, &terms).await;
+    assert!(operator.get(&plan).await.text().contains("<b>Luxembourg</b>"));
+    let hold = operator.submit(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
+    assert!(operator.get(&hold).await.text().contains("unless it is undone"));
+    assert_eq!(operator.post(&hold, &[("action", "reject")]).await.status, StatusCode::SEE_OTHER);
+    assert!(control.holds.holds().unwrap().holds.is_empty() && bench.record(1).is_none());
+
+    let plan = operator.submit(&case, &terms[..3]).await;
+    operator.post(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
+    assert!(bench.record(1).is_some() && control.reviews.review().unwrap().cases.is_empty());
+
+    let incomplete = operator.post("/withdrawals", &[("object", "42"), ("reason", "wrong host")]).await;
+    assert_eq!(incomplete.status, StatusCode::UNPROCESSABLE_ENTITY);
+    assert!(
+        ["Invalid UUID", r##"href="#class""##, r#"value="wrong host""#].iter().all(|it| incomplete.text().contains(it))
+    );
+    let receipts =
+        operator.submit("/withdrawals", &[("object", &uuid(1)), ("class", "error"), ("reason", "wrong host")]).await;
+    assert!(operator.get(&receipts).await.text().contains("0 of 1 hub"));
+    assert_eq!(operator.get(&format!("/objects/{}", uuid(1))).await.status, StatusCode::NOT_FOUND);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_is_forgotten_when_it_expires_or_a_data_subject_is_erased() {
+    use cresset_hub::subject::{GatewayData, Needle};
+
+    let bench = Bench::start().await;
+    let operator = bench.person(&[Publishes]).await;
+    let erased = operator.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
+    let kept = operator.submit("/release", &[("text", &event(2, "green", &[""]))]).await;
+    let needle = Needle::new("host1-0.example.org").unwrap();
+    bench.hub.node.control.pending.search(&needle, &mut |_| Ok(true)).unwrap();
+    assert_eq!([operator.get(&erased).await.status, operator.get(&kept).await.status], [404, 200]);
+    bench.hub.pass(8 * 3_600);
+    assert_eq!(operator.get(&kept).await.status, StatusCode::NOT_FOUND);
+}

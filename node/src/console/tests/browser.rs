@@ -1,0 +1,132 @@
+//! A node with a console, and people who are signed in to it.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, header};
+use cresset_console::operations::user_number;
+use cresset_console::{Console, ConsoleConfig, LinkRequest};
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::{Account, AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts};
+use cresset_gateway::config::GatewayConfig;
+use cresset_gateway::fixture::{Reply, Right};
+use cresset_hub::access::AccountId;
+use tower::ServiceExt;
+
+use crate::console::operations;
+use crate::control::socket::Caller;
+use crate::gateways::Gateways;
+use crate::startup::fixture::TestNode;
+
+pub(super) const OPERATOR: Caller = Caller { uid: Some(1_001) };
+
+pub(super) struct Bench {
+    pub(super) context: GatewayContext,
+    console: Console,
+    pub(super) hub: TestNode,
+}
+
+pub(super) struct Browser {
+    pub(super) user: u32,
+    router: Router,
+    cookie: String,
+    token: String,
+}
+
+impl Bench {
+    pub(super) async fn start() -> Self {
+        let hub = TestNode::start(|_| ()).await;
+        let (node, directory) = (&hub.node, hub.config.data_dir.join("national"));
+        let (accounts, config) = (Arc::new(Accounts::open(&directory).unwrap()), GatewayConfig::default());
+        let (contributions, submissions) = (node.contributions.clone(), node.submissions.clone());
+        let gateways =
+            Gateways::open(&node.services, contributions, submissions, accounts, &directory, &config, Vec::new())
+                .unwrap();
+        let (alerts, operations) = (gateways.alerts.clone(), operations(node, &gateways));
+        let console =
+            Console::new(&gateways.context, &ConsoleConfig::default(), alerts).unwrap().with_operations(operations);
+        Self { context: gateways.context.clone(), console, hub }
+    }
+
+    pub(super) fn account(&self, kind: AccountKind, rights: &[Right]) -> Arc<Account> {
+        let request = AccountRequest::Add {
+            name: "somebody".into(),
+            kind,
+            organisation: AccountOrganisation {
+                name: "CERT Example".into(),
+                uuid: None,
+                sector: None,
+                public_body: false,
+            },
+            cleared: rights.contains(&Right::Cleared),
+            need_to_know: false,
+            groups: Vec::new(),
+            certificate: None,
+            publishes: rights.contains(&Right::Publishes),
+            contributes: false,
+            administers: false,
+            subject: None,
+            read_only: false,
+            days: 365,
+        };
+        let added = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone()).apply(1_001, request);
+        let id = AccountId::parse(&added.unwrap().accounts[0].id).unwrap();
+        self.context.accounts.snapshot().get(&id).unwrap().clone()
+    }
+
+    pub(super) async fn person(&self, rights: &[Right]) -> Browser {
+        self.sign_in(AccountKind::Person, rights).await
+    }
+
+    /// With a new account, by a link.
+    pub(super) async fn sign_in(&self, kind: AccountKind, rights: &[Right]) -> Browser {
+        let id = self.account(kind, rights).id;
+        let link = self.console.link(&LinkRequest { account: Some(id.to_string()) }).unwrap().url;
+        let (user, router) = (user_number(&id), self.console.router());
+        let mut browser = Browser { user, router, cookie: String::new(), token: String::new() };
+        let reply = browser.post("/signin/link", &[("code", link.split_once("code=").unwrap().1)]).await;
+        browser.cookie = reply.header("set-cookie").split(';').next().unwrap().to_owned();
+        browser.token = between(&browser.get("/log").await.text(), r#"name="token" value=""#, '"');
+        browser
+    }
+}
+
+impl Browser {
+    pub(super) async fn get(&self, target: &str) -> Reply {
+        self.send(Request::get(target), Body::empty()).await
+    }
+
+    pub(super) async fn post(&self, target: &str, fields: &[(&str, &str)]) -> Reply {
+        let encode = |text: &str| text.bytes().map(|byte| format!("%{byte:02X}")).collect::<String>();
+        let fields: String = fields.iter().map(|(name, value)| format!("&{name}={}", encode(value))).collect();
+        self.send(Request::post(target), format!("token={}{fields}", encode(&self.token)).into()).await
+    }
+
+    /// Submits a form that must succeed, and returns the path that it leads to.
+    pub(super) async fn submit(&self, target: &str, fields: &[(&str, &str)]) -> String {
+        let reply = self.post(target, fields).await;
+        assert!(reply.status.is_redirection(), "{}", between(&reply.text(), "<main", '\0'));
+        reply.header("location").to_owned()
+    }
+
+    /// The digest on the page of a plan.
+    pub(super) async fn digest(&self, plan: &str) -> String {
+        between(&self.get(plan).await.text(), r#"<dt>Digest</dt><dd class="mono">"#, '<')
+    }
+
+    async fn send(&self, request: axum::http::request::Builder, body: Body) -> Reply {
+        let request = request.header(header::HOST, "hub.example").header(header::ORIGIN, "https://hub.example");
+        let request = request.header(header::COOKIE, &self.cookie).body(body).unwrap();
+        let (parts, body) = self.router.clone().oneshot(request).await.unwrap().into_parts();
+        Reply {
+            status: parts.status,
+            headers: parts.headers,
+            body: axum::body::to_bytes(body, usize::MAX).await.unwrap(),
+        }
+    }
+}
+
+fn between(text: &str, start: &str, end: char) -> String {
+    text.split_once(start).unwrap().1.split(end).next().unwrap().to_owned()
+}

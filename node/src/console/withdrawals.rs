@@ -1,0 +1,117 @@
+//! Withdrawals, of the objects that a person sees or could see.
+
+use std::sync::Arc;
+
+use cresset_console::operations::{CopyState, OwnWithdrawal, Receipt, ReceivedWithdrawal, WithdrawalList, Withdrawals};
+use cresset_gateway::accounts::Accounts;
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+use cresset_hub::withdrawal::{self, Class, Recall, class_name};
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+
+use super::documents::{caller, user, user_name};
+use crate::control::withdrawals::{CopyStatus, HubReceipt, Recalls, UNSEEN_CHANNELS, WithdrawRequest};
+
+pub(super) struct WithdrawalRegister {
+    pub(super) accounts: Arc<Accounts>,
+    pub(super) hub: HubId,
+    pub(super) recalls: Recalls,
+    pub(super) withdrawals: Arc<withdrawal::Withdrawals>,
+}
+
+impl Withdrawals for WithdrawalRegister {
+    fn withdraw(
+        &self,
+        reader: &Reader<'_>,
+        object: &ObjectUuid,
+        class: Class,
+        reason: &str,
+    ) -> Result<(), ServiceError> {
+        let newest = reader.versions(object)?.pop().filter(|newest| newest.origin == self.hub);
+        // One that is withdrawn already can get a stricter class.
+        if newest.map_or(Ok(None), |newest| reader.superseded_grant(&newest))?.is_none() {
+            return Err(ServiceError::not_found_text(
+                "this hub has published no such object that your account may see",
+            ));
+        }
+        let (class, reason) = (class_name(class).to_owned(), reason.to_owned());
+        let request = WithdrawRequest { object: object.hyphenated(), class, reason, now: false };
+        self.recalls.withdraw(caller(reader), request).map(drop)
+    }
+
+    fn list(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
+        let mut recalls = self.withdrawals.recalls()?;
+        recalls.sort_by_key(|recall| std::cmp::Reverse(recall.at));
+        let own = recalls.iter().filter_map(|recall| self.shown(reader, recall).transpose());
+        let mut list = WithdrawalList { own: own.take(limit).collect::<Result<_, _>>()?, received: Vec::new() };
+        let mut cases = self.withdrawals.cases()?;
+        cases.retain(|case| case.origin != self.hub);
+        cases.sort_by_key(|case| std::cmp::Reverse(case.since));
+        for object in cases.iter().filter_map(|case| case.object) {
+            if list.received.len() >= limit {
+                break;
+            }
+            let name = object.uuid.hyphenated();
+            if list.received.iter().all(|known| known.object != name) && self.could_see(reader, &object.uuid)? {
+                let cases = self.withdrawals.cases_of(&object.uuid)?.into_iter().filter(|case| case.origin != self.hub);
+                list.received.extend(self.recalls.received(cases)?.pop().map(|one| ReceivedWithdrawal {
+                    object: one.object,
+                    class: one.class,
+                    at: UnixSeconds(one.at),
+                    here: copy(one.here),
+                }));
+            }
+        }
+        Ok(list)
+    }
+
+    fn own(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<OwnWithdrawal>, ServiceError> {
+        self.withdrawals.recall(object)?.map_or(Ok(None), |recall| self.shown(reader, &recall))
+    }
+
+    fn unseen_channels(&self) -> &'static [&'static str] {
+        &UNSEEN_CHANNELS
+    }
+}
+
+impl WithdrawalRegister {
+    fn shown(&self, reader: &Reader<'_>, recall: &Recall) -> Result<Option<OwnWithdrawal>, ServiceError> {
+        let by = recall.by.strip_prefix("user ").and_then(|number| number.parse().ok());
+        if by != Some(user(reader)) && !self.could_see(reader, &recall.uuid)? {
+            return Ok(None);
+        }
+        let own = self.recalls.own(recall)?;
+        let receipt = |hub: HubReceipt| Receipt {
+            country: hub.country,
+            domain: hub.domain,
+            is_recipient: hub.recipient,
+            copy: copy(hub.copy),
+            reported: hub.reported.map(UnixSeconds),
+        };
+        Ok(Some(OwnWithdrawal {
+            object: own.object,
+            class: own.class,
+            reason: own.reason,
+            by: by.map_or(own.by, |user| user_name(&self.accounts, user)),
+            at: recall.at,
+            here: own.here.map(copy),
+            receipts: own.hubs.into_iter().map(receipt).collect(),
+        }))
+    }
+
+    /// Whether policy showed the newest version to the reader. Once that is destroyed nothing says so, and it takes the clearance for
+    /// TLP:RED.
+    fn could_see(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
+        let Some(newest) = reader.versions(object)?.pop() else { return Ok(false) };
+        if reader.superseded_grant(&newest)?.is_some() {
+            return Ok(true);
+        }
+        let cases = self.withdrawals.cases_of(object)?;
+        let is_destroyed = cases.iter().any(|case| case.object == Some(newest.object) && case.destroyed.is_some());
+        Ok(is_destroyed && reader.principal().client.cleared)
+    }
+}
+
+fn copy(status: CopyStatus) -> CopyState {
+    CopyState { state: status.state, destruction: status.destruction.map(UnixSeconds), ground: status.ground }
+}
