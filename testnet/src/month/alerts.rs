@@ -37,7 +37,7 @@ const PLAN: [Planned; 9] = [
         "--severity medium --label clear --kind threat --sector banking --country LU,BE --aware-at 95m"),
     alert(17, 0, "Ransomware in two hospital networks", "Both were entered through the same remote access tool.",
         "--severity high --label green --kind incident --sector health --country AT --aware-at 40m"),
-    alert(22, 1, "Exercise: outage of a payment network", "Communication check. Acknowledge and do nothing else.",
+    alert(22, 1, "Outage of a payment network", "Communication check. Acknowledge and do nothing else.",
         "--severity high --label green --kind incident --sector banking --country LU --exercise"),
     alert(27, 0, "Exposed pump controllers are being scanned", "The scans try default passwords. Take the web interface offline.",
         "--severity medium --label green --kind vulnerability --sector drinking-water --country AT,SI,CZ --aware-at 2h"),

@@ -13,12 +13,13 @@ mod tally;
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::{AccountId, Principal, Reader};
 use cresset_hub::error::ServiceError;
-use cresset_policy::{Client, Surface};
+use cresset_policy::{Client, ClientKind, Surface};
 use parking_lot::Mutex;
 
 pub(crate) use counts::{Counted, DailyCount, format_title};
@@ -26,14 +27,17 @@ use tally::{Sources, Tally};
 
 /// How long a page waits for the changes since the last count.
 const UPDATE_WAIT: Duration = Duration::from_millis(120);
-/// Keeps that wait short, and takes erased names out of memory.
-const UPDATE_INTERVAL: Duration = Duration::from_secs(60);
+/// The pause between updates in the background is this many times as long as the last one took, within these bounds.
+const PAUSE_FACTOR: u32 = 10;
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Kinds of viewer whose tally is kept. The one that was used longest ago makes room.
 const VIEWERS_MAX: usize = 8;
 
 /// The tallies of all viewers.
 pub(crate) struct Activity {
     sources: Sources,
+    accounts: Arc<Accounts>,
     /// The most recently used last.
     viewers: Mutex<Vec<Arc<Viewer>>>,
     /// Counting stops when this is dropped.
@@ -47,9 +51,14 @@ struct Viewer {
 }
 
 impl Activity {
-    /// Nothing is counted until somebody looks.
+    /// Nothing is counted yet.
     pub(crate) fn new(context: &GatewayContext) -> Self {
-        Self { sources: Sources::new(context), viewers: Mutex::default(), alive: Arc::new(()) }
+        Self {
+            sources: Sources::new(context),
+            accounts: context.accounts.clone(),
+            viewers: Mutex::default(),
+            alive: Arc::new(()),
+        }
     }
 
     /// The latest count for a principal. `None` while the first one under the policy in force is under way.
@@ -63,16 +72,22 @@ impl Activity {
         Ok(now.has_basis_of(&latest.checkpoint).then_some(latest))
     }
 
-    /// Keeps the tallies up to date until it is dropped.
+    /// Keeps a tally for every person up to date, so that the first page of the morning has figures. Runs until it is dropped.
     pub(crate) async fn run(&self) {
         loop {
-            tokio::time::sleep(UPDATE_INTERVAL).await;
+            let (began, accounts) = (Instant::now(), self.accounts.snapshot());
+            for person in accounts.all().filter(|account| account.kind == ClientKind::Person && account.is_enabled()) {
+                if self.viewers.lock().len() < VIEWERS_MAX {
+                    self.viewer(person.principal());
+                }
+            }
             let viewers = self.viewers.lock().clone();
             for viewer in viewers {
                 if let Err(error) = self.update(viewer).await {
                     tracing::warn!(%error, "cannot count the activity for the console; trying again");
                 }
             }
+            tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 

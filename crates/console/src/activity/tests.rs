@@ -1,5 +1,3 @@
-use std::time::Instant;
-
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{Right, TestGateway};
 use cresset_hub::withdrawal::{Class, Order};
