@@ -39,7 +39,7 @@ fn table(timeline: &Timeline) -> String {
     let headings = COLUMNS.map(|column| format!("<th scope=\"col\">{column}</th>")).concat();
     let (name, id) = (if timeline.exercise { "Exercise" } else { "Alert" }, &timeline.alert);
     format!(
-        "<h3>{name} <code>{id}</code></h3>\n<table class=\"list\">\n<thead><tr>{headings}</tr></thead>\n<tbody>\n{rows}</tbody></table>\n"
+        "<h3 class=\"steps\">{name} <code>{id}</code></h3>\n<table class=\"list steps\">\n<thead><tr>{headings}</tr></thead>\n<tbody>\n{rows}</tbody></table>\n"
     )
 }
 

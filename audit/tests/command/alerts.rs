@@ -55,8 +55,9 @@ fn the_report_shows_how_long_a_warning_took() {
         "Austria delivers the early warning to `<cnw>`",
         "1 steps of alerts that are older or unreadable",
     ];
-    let text = months.run("replay ALL --html page.html").expect(0, &lines).stdout;
+    let text = months.run("replay ALL").expect(0, &lines).stdout;
     assert!(!text.contains("receives the acknowledgement"), "{text}");
+    months.run("replay ALL --html page.html").expect(0, &[]);
     let html = std::fs::read_to_string(months.path("page.html")).unwrap();
     assert!(html.contains("12 min 5 s") && html.contains("&lt;cnw&gt;") && !html.contains("<cnw>"), "{html}");
     let json = months.run("replay ALL --json").json();

@@ -61,7 +61,7 @@ impl Alerts {
             kind,
             tlp: row.tlp,
             exercise: row.exercise,
-            at: self.now(),
+            at: if kind == MessageKind::Receipt { row.handle.stored.0 } else { self.now() },
             about: Some(row.id().hyphenated()),
             about_version: Some(row.handle.object.version.0),
             deadline: row.acknowledge_by.filter(|_| kind == MessageKind::Acknowledgement),

@@ -30,7 +30,7 @@ pub(crate) struct ListArguments {
     /// Only objects with this tag, on the object or on anything in it. Case is ignored.
     #[arg(long)]
     tag: Option<String>,
-    /// Only objects of this format: `misp`, `sightings` or a media type.
+    /// Only objects of this format: `misp`, `alert`, `sightings` or a media type. Messages are listed only with `message`.
     #[arg(long)]
     format: Option<String>,
     /// Objects on a page.

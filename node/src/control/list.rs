@@ -10,6 +10,7 @@ use axum::{Json, Router};
 use cresset_hub::catalog::{Catalog, Change, ChangeKind, Current, Cursor, Term};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
+use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
 use cresset_interop::short_name;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
@@ -330,7 +331,11 @@ impl Filter {
         };
         record.stored.0 >= self.since
             && self.origins.as_ref().is_none_or(is_from)
-            && self.media_type.as_ref().is_none_or(|media_type| record.format.eq_ignore_ascii_case(media_type))
+            && match &self.media_type {
+                Some(media_type) => record.format.eq_ignore_ascii_case(media_type),
+                // Every hub answers an alert twice, which would bury everything else.
+                None => record.format != MESSAGE_MEDIA_TYPE,
+            }
     }
 }
 
