@@ -8,6 +8,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use crate::console;
 use crate::founding;
+use crate::full_size;
 use crate::hub::Hub;
 use crate::load;
 use crate::month;
@@ -126,6 +127,17 @@ enum Command {
         /// Write the figures as JSON into a file.
         #[arg(long, value_name = "FILE")]
         figures: Option<PathBuf>,
+        /// Directory of the network; a new temporary one if absent.
+        #[arg(long, value_name = "DIRECTORY")]
+        dir: Option<PathBuf>,
+        /// Keep the files.
+        #[arg(long)]
+        keep: bool,
+    },
+    /// Run real hubs in network namespaces with delay, loss and partitions, while one floods. Needs root.
+    FullSize {
+        #[command(flatten)]
+        options: full_size::Options,
         /// Directory of the network; a new temporary one if absent.
         #[arg(long, value_name = "DIRECTORY")]
         dir: Option<PathBuf>,
@@ -262,6 +274,9 @@ fn run(command: Command) -> Result<()> {
             let json = serde_json::to_vec_pretty(&measured)?;
             std::fs::write(&file, json).with_context(|| format!("cannot write `{}`", file.display()))
         }),
+        Command::FullSize { options, dir, keep } => {
+            in_directory(dir, "full-size", keep, |directory| full_size::run(directory, &options))
+        }
         Command::Simulate(arguments) => simulate::run(&arguments),
         Command::Release(command) => in_directory(None, "release", false, |scratch| release::run(&command, scratch)),
     }

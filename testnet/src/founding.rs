@@ -235,7 +235,7 @@ impl Office<'_> {
         let mut command = hub.command(&["enrol", "request", "--country", &site.country, "--domain", &site.domain]);
         let own = (site.port, site.network.clone());
         for (port, network) in std::iter::once(&own).chain(&site.elsewhere) {
-            command.args(["--endpoint", &format!("127.0.0.1:{port}@{network}")]);
+            command.args(["--endpoint", &format!("{}:{port}@{network}", site.address())]);
         }
         command.arg("--evidence").arg(&act);
         command.arg("--recovery-key-out").arg(site.directory.join("recovery.key"));

@@ -14,6 +14,7 @@ mod eventually;
 mod figures;
 mod fixture;
 mod founding;
+mod full_size;
 mod hub;
 mod load;
 mod logged;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::eventually::eventually;
 use crate::hub::Hub;
-use crate::process::{Daemon, Lifetime, Programs};
+use crate::process::{Daemon, Lifetime, Programs, in_namespace};
 use crate::topology::{HubSite, Topology};
 
 /// How long a hub may take to open its database, check itself and answer.
@@ -186,6 +186,9 @@ impl<'a> Network<'a> {
     fn launch(&mut self, n: usize) -> Result<()> {
         let hub = self.hub(n);
         let mut command = hub.prepare(hub.programs.daemon_command("cresset", self.lifetime), &["run"]);
+        if let Some(namespace) = hub.site.namespace {
+            command = in_namespace(namespace.holder, &command);
+        }
         let daemon = Daemon::start(&mut command, &hub.site.log());
         self.daemons[n] = Some(daemon.with_context(|| explain(hub.site, "does not start"))?);
         Ok(())

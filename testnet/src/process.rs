@@ -127,6 +127,14 @@ pub(crate) fn mortal_command(program: &Path) -> Command {
     command
 }
 
+/// The same command in the network namespace of another process.
+pub(crate) fn in_namespace(holder: u32, command: &Command) -> Command {
+    let mut entered = Command::new("nsenter");
+    entered.arg(format!("--net=/proc/{holder}/ns/net")).arg("--").arg(command.get_program()).args(command.get_args());
+    entered.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?)))).stdin(Stdio::null());
+    entered
+}
+
 /// Runs a command to its end and insists on one of the given exit codes.
 pub(crate) fn run(command: &mut Command, accepted: &[i32]) -> Result<Output> {
     let line = describe(command);

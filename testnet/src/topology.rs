@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 /// Countries that demonstrations use, in the order in which hubs are numbered.
-pub(crate) const COUNTRIES: [(&str, &str); 12] = [
+pub(crate) const COUNTRIES: [(&str, &str); 27] = [
     ("AT", "Austria"),
     ("LU", "Luxembourg"),
     ("EE", "Estonia"),
@@ -25,6 +25,21 @@ pub(crate) const COUNTRIES: [(&str, &str); 12] = [
     ("SI", "Slovenia"),
     ("CZ", "Czechia"),
     ("GR", "Greece"),
+    ("DE", "Germany"),
+    ("IT", "Italy"),
+    ("PL", "Poland"),
+    ("RO", "Romania"),
+    ("BE", "Belgium"),
+    ("SE", "Sweden"),
+    ("HU", "Hungary"),
+    ("BG", "Bulgaria"),
+    ("DK", "Denmark"),
+    ("SK", "Slovakia"),
+    ("HR", "Croatia"),
+    ("LT", "Lithuania"),
+    ("LV", "Latvia"),
+    ("CY", "Cyprus"),
+    ("MT", "Malta"),
 ];
 /// Hubs that one test network may have.
 pub(crate) const HUBS_MAX: usize = COUNTRIES.len();
@@ -78,6 +93,18 @@ pub(crate) struct HubSite {
     pub(crate) postgres: Vec<String>,
     /// Process id, where it was left running.
     pub(crate) pid: Option<u32>,
+    /// Where it runs, if not on this machine's loopback interface.
+    #[serde(skip)]
+    pub(crate) namespace: Option<Namespace>,
+}
+
+/// A network namespace for one hub.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Namespace {
+    /// A process in it.
+    pub(crate) holder: u32,
+    /// The hub's address.
+    pub(crate) address: Ipv4Addr,
 }
 
 impl Topology {
@@ -143,7 +170,13 @@ impl HubSite {
                 .map(str::to_owned)
                 .collect(),
             pid: None,
+            namespace: None,
         })
+    }
+
+    /// Where the other hubs reach it.
+    pub(crate) fn address(&self) -> Ipv4Addr {
+        self.namespace.map_or(Ipv4Addr::LOCALHOST, |namespace| namespace.address)
     }
 
     /// The hub's configuration file.
@@ -182,11 +215,12 @@ impl HubSite {
     pub(crate) fn write_config(&self, softtoken: &Option<PathBuf>) -> Result<()> {
         let directory = self.directory.display();
         let text = format!(
-            "data_dir = \"{directory}/data\"\n\n[keys]\n{keys}\n[network]\nlisten = [\"127.0.0.1:{port}\"]\n\
+            "data_dir = \"{directory}/data\"\n\n[keys]\n{keys}\n[network]\nlisten = [\"{address}:{port}\"]\n\
              networks = [\"{network}\"]\n\n[api]\nsocket = \"{socket}\"\n\n[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n\n\
              [log]\ngate_wait_s = 20\n\n{storage}[national]\nlisten = \"127.0.0.1:{national}\"\n",
             keys = keystore_toml(&self.directory, softtoken, &self.domain),
             storage = self.storage_toml(),
+            address = self.address(),
             port = self.port,
             network = self.network,
             socket = self.socket().display(),

@@ -1,0 +1,27 @@
+//! Whether memory stays flat.
+
+/// By how much a hub's peak in the last quarter of a run may exceed its peak in the first half.
+pub(super) const GROWTH_MAX: f64 = 1.25;
+/// In a shorter run the caches and write buffers are still filling.
+pub(super) const JUDGED_FROM_MINUTES: u64 = 30;
+
+/// The highest such ratio among the hubs. Each sample has the resident memory of every hub.
+pub(super) fn growth(samples: &[Vec<u64>]) -> Option<f64> {
+    let (early, late) = (&samples[..samples.len() / 2], &samples[samples.len() * 3 / 4..]);
+    let peak = |part: &[Vec<u64>], hub: usize| part.iter().map(|sample| sample[hub]).max().map(|mib| mib as f64);
+    (0..samples.first()?.len()).filter_map(|hub| Some(peak(late, hub)? / peak(early, hub)?)).reduce(f64::max)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_leaking_hub_shows_and_warming_up_does_not() {
+        let warming = Vec::from_iter([50, 100, 80, 100].map(|mib| vec![mib, mib]));
+        assert_eq!(growth(&warming), Some(1.0));
+        let leaking = Vec::from_iter([100, 120, 150, 180].map(|mib| vec![500, mib]));
+        assert_eq!(growth(&leaking), Some(1.5));
+        assert_eq!(growth(&warming[..1]), None);
+    }
+}

@@ -1,0 +1,287 @@
+//! A consortium at full size: real hubs over a network with delay, loss and partitions, while one member floods it.
+
+mod memory;
+mod traffic;
+mod wan;
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, value_parser};
+use tokio::runtime::Runtime;
+
+use self::traffic::{DELIVERY_DEADLINE, Role, Traffic};
+use self::wan::Wan;
+use crate::answers::Log;
+use crate::control::Control;
+use crate::eventually::eventually;
+use crate::load::percentile;
+use crate::network::{Network, explain};
+use crate::process::{Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::{HubSite, Topology};
+use crate::{figures, founding};
+
+const OFFICERS: usize = 3;
+const DELIVERED_PERCENT_MIN: f64 = 99.0;
+/// The network is partitioned once in each cycle, during its second quarter. Figures are printed at the end of each quarter.
+const CYCLE_MAX: Duration = Duration::from_secs(120);
+const CONVERGENCE_DEADLINE: Duration = Duration::from_secs(900);
+
+/// The size of the consortium, its load and its network.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// Hubs; the last one floods.
+    #[arg(long, default_value_t = 27, value_parser = value_parser!(u8).range(3..=27))]
+    hubs: u8,
+    /// Minutes of load.
+    #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..=1_440))]
+    minutes: u64,
+    /// Seconds between two events of an honest hub.
+    #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = value_parser!(u64).range(1..=60))]
+    every: u64,
+    /// Events a second of the flooding hub.
+    #[arg(long, value_name = "EVENTS", default_value_t = 10, value_parser = value_parser!(u16).range(1..=2_000))]
+    flood: u16,
+    /// Events that measure the capacity afterwards.
+    #[arg(long, value_name = "EVENTS", default_value_t = 1_000, value_parser = value_parser!(u16).range(1..=10_000))]
+    burst: u16,
+    /// Mean delay in one direction, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t = 25)]
+    delay: u16,
+    /// Packets that are lost, in percent.
+    #[arg(long, value_name = "PERCENT", default_value_t = 1, value_parser = value_parser!(u8).range(..=50))]
+    loss: u8,
+}
+
+/// Runs in a new directory, prints the figures, and fails if one misses its bound.
+pub(crate) fn run(directory: &Path, options: &Options) -> Result<()> {
+    let (story, programs, hubs) = (Story::new(), Programs::with_keys_in_files()?, usize::from(options.hubs));
+    let mut topology = Topology::create(directory, hubs, OFFICERS)?;
+    let wan = story
+        .step("Make a network namespace for each hub", || Wan::create(directory, hubs, options.delay, options.loss))?;
+    topology.hubs.iter_mut().enumerate().for_each(|(n, site)| site.namespace = Some(wan.host(n)));
+    founding::found(&story, &programs, &topology, None)?;
+    let mut network = story.step("Start the hubs", || {
+        let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+        network.wait_until_connected().map(|()| network)
+    })?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let run =
+        Run { options, sites: &topology.hubs, network: &network, wan: &wan, runtime, traffic: Traffic::default() };
+
+    let title = format!("Publish for {} min while {} floods", options.minutes, topology.hubs[hubs - 1].name);
+    let samples = story.step(&title, || run.load(&story))?;
+    let converged =
+        story.step("Wait until every hub has every object, and every log with the same root", || run.converge());
+    let capacity = converged
+        .as_ref()
+        .ok()
+        .map(|_| story.step(&format!("Send {} events to all hubs", options.burst), || run.burst()));
+    // The figures of a run that failed are still worth their table.
+    let capacity_per_s = capacity.as_ref().and_then(|measured| measured.as_ref().ok().copied());
+    let judged = run.report(&story, &samples, converged.as_ref().ok().copied(), capacity_per_s);
+    converged?;
+    capacity.transpose()?;
+    drop(run);
+    judged.and(network.stop_all())
+}
+
+struct Run<'a> {
+    options: &'a Options,
+    sites: &'a [HubSite],
+    network: &'a Network<'a>,
+    wan: &'a Wan,
+    runtime: Runtime,
+    traffic: Traffic,
+}
+
+impl Run<'_> {
+    /// Publishes and partitions; returns the samples of memory.
+    fn load(&self, story: &Story) -> Result<Vec<Vec<u64>>> {
+        let Options { minutes, every, flood, delay, loss, .. } = *self.options;
+        let (began, length, period) = (Instant::now(), Duration::from_secs(minutes * 60), Duration::from_secs(every));
+        let (end, quarter) = (began + length, length.min(CYCLE_MAX) / 4);
+        story.say(&format!(
+            "Each honest hub publishes an event every {every} s, the flooder {flood} a second. Packets take {delay} ms ({}), {loss} % \
+             are lost, and a third of the hubs is cut off for {} s in every {}.",
+            self.wan.delays_with(),
+            quarter.as_secs(),
+            quarter.as_secs() * 4
+        ));
+        let (flooder, honest) = self.sites.split_last().context("there are no hubs")?;
+        let mut publishers = vec![self.runtime.spawn(self.traffic.clone().flood(flooder.clone(), flood.into(), end))];
+        self.runtime.spawn(self.traffic.clone().observe(flooder.clone(), Role::Flooder));
+        for (site, n) in honest.iter().zip(0..) {
+            let first = began + period * n / honest.len() as u32;
+            self.runtime.spawn(self.traffic.clone().observe(site.clone(), Role::Honest));
+            publishers.push(self.runtime.spawn(self.traffic.clone().publish_honestly(
+                site.clone(),
+                first,
+                period,
+                end,
+            )));
+        }
+        println!("    minute  network  honest  flood  arrived/owed    ping ms  MiB median/max  cores");
+        let (mut samples, mut cpu_before) = (Vec::new(), self.cpu_seconds());
+        for step in 0..(length.as_secs() / quarter.as_secs()) as usize {
+            let third = self.sites.len().div_ceil(3);
+            let apart = (0..third).map(|n| (step / 4 * (third + 1) + n) % self.sites.len());
+            let apart: Vec<usize> = apart.filter(|_| step % 4 == 1).collect();
+            self.wan.partition(&apart)?;
+            std::thread::sleep((began + quarter * (step as u32 + 1)).saturating_duration_since(Instant::now()));
+            let (sample, cpu) = (self.resident_mib()?, self.cpu_seconds());
+            self.print_progress(began, &apart, &sample, (cpu - cpu_before) / quarter.as_secs_f64());
+            samples.push(sample);
+            cpu_before = cpu;
+        }
+        self.wan.partition(&[])?;
+        let finished =
+            async { tokio::time::timeout(CONVERGENCE_DEADLINE, futures::future::try_join_all(publishers)).await };
+        self.runtime.block_on(finished).context("a hub does not answer a publish")??;
+        Ok(samples)
+    }
+
+    fn print_progress(&self, began: Instant, apart: &[usize], sample: &[u64], cores: f64) {
+        let (minute, state) = (began.elapsed().as_secs_f64() / 60.0, if apart.is_empty() { "whole" } else { "split" });
+        let ping = apart
+            .is_empty()
+            .then(|| self.wan.round_trip_ms())
+            .flatten()
+            .map_or("-".to_owned(), |ms| format!("{ms:.0}"));
+        let tally = self.traffic.tally();
+        let (honest, flooded) = (tally.honest, tally.flooded);
+        let arrived = format!("{}/{}", tally.arrivals.len(), tally.owed(self.sites.len() - 1));
+        println!(
+            "    {minute:>6.1}  {state:<7}  {honest:>6}  {flooded:>5}  {arrived:<14}  {ping:>7}  {:<14}  {cores:>5.2}",
+            spread(sample)
+        );
+    }
+
+    /// Returns how long it took.
+    fn converge(&self) -> Result<Duration> {
+        let (began, tally) = (Instant::now(), self.traffic.tally());
+        let objects = tally.honest + tally.flooded;
+        drop(tally);
+        self.wait_for_objects(objects)?;
+        for owner in self.sites {
+            let target = format!("/v1/log?origin={}&limit=1", owner.country);
+            for site in self.sites {
+                eventually(&format!("{} to hold the log of {}", site.name, owner.name), CONVERGENCE_DEADLINE, || {
+                    let (own, held): (Log, Log) = (self.get(owner, &target)?, self.get(site, &target)?);
+                    ensure!(
+                        (held.size, &held.root) == (own.size, &own.root),
+                        "it holds {} of {} leaves",
+                        held.size,
+                        own.size
+                    );
+                    Ok(Some(()))
+                })?;
+            }
+        }
+        Ok(began.elapsed())
+    }
+
+    /// Events a second, from the publish until the last hub has stored the last one.
+    fn burst(&self) -> Result<f64> {
+        let (site, document) = (&self.sites[0], traffic::feed("burst", self.options.burst.into()));
+        let (before, began) = (self.held(site), Instant::now());
+        let published = self.runtime.block_on(traffic::publish(site, &document))?;
+        self.wait_for_objects(before + published)?;
+        Ok(published as f64 / began.elapsed().as_secs_f64())
+    }
+
+    fn wait_for_objects(&self, objects: u64) -> Result<()> {
+        self.sites.iter().try_for_each(|site| {
+            eventually(&format!("{} to hold {objects} objects", site.name), CONVERGENCE_DEADLINE, || {
+                let held = self.held(site);
+                ensure!(held >= objects, "it holds {held}");
+                Ok(Some(()))
+            })
+        })
+    }
+
+    fn report(
+        &self,
+        story: &Story,
+        samples: &[Vec<u64>],
+        converged: Option<Duration>,
+        capacity_per_s: Option<f64>,
+    ) -> Result<()> {
+        let ([stopped, lost, passed], growth) = (self.wan.packets()?, memory::growth(samples).unwrap_or(1.0));
+        let is_memory_judged = self.options.minutes >= memory::JUDGED_FROM_MINUTES;
+        let (mut tally, others) = (self.traffic.tally(), self.sites.len() - 1);
+        let (in_time, owed) = (tally.in_time(), tally.owed(others));
+        let percent = 100.0 * in_time as f64 / owed as f64;
+        let [median, p99] = [50, 99].map(|rank| percentile(&mut tally.arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
+        let [first, middle, last] = [0, samples.len() / 2, samples.len() - 1].map(|at| spread(&samples[at]));
+        let rows = [
+            (
+                "published",
+                format!(
+                    "{} honest events, {} of the flooder; {} publishes failed",
+                    tally.honest, tally.flooded, tally.failures
+                ),
+            ),
+            ("packets", format!("{passed} passed, {lost} lost, {stopped} stopped by partitions")),
+            (
+                "honest delivery",
+                format!("{percent:.2} % within {} s ({in_time} of {owed})", DELIVERY_DEADLINE.as_secs()),
+            ),
+            ("latency", format!("median {median:.2} s, p99 {p99:.1} s, partitions included")),
+            (
+                "converged",
+                converged.map_or("no".to_owned(), |took| format!("{:.1} s after the last publish", took.as_secs_f64())),
+            ),
+            ("MiB, median/max", format!("{first} at first, {middle} halfway, {last} at the end")),
+            (
+                "memory growth",
+                format!("{growth:.2} at most{}", if is_memory_judged { "" } else { "; the run is too short to judge" }),
+            ),
+            (
+                "capacity",
+                capacity_per_s.map_or("-".to_owned(), |rate| {
+                    format!("{rate:.0} events/s to all hubs, {:.0} deliveries/s on this machine", rate * others as f64)
+                }),
+            ),
+        ];
+        println!("\nFigures of {} hubs in {} min", self.sites.len(), self.options.minutes);
+        story.table(&rows.map(|(what, figure)| vec![what.to_owned(), figure]));
+        tally.last_failure.iter().for_each(|failure| story.say(&format!("The last failed publish: {failure}")));
+        ensure!(stopped > 0 && (lost > 0 || self.options.loss == 0), "the faults did not reach the hubs' traffic");
+        ensure!(percent >= DELIVERED_PERCENT_MIN, "honest delivery is below {DELIVERED_PERCENT_MIN} %");
+        ensure!(
+            !is_memory_judged || growth <= memory::GROWTH_MAX,
+            "a hub's memory grew more than {} times",
+            memory::GROWTH_MAX
+        );
+        Ok(())
+    }
+
+    fn held(&self, site: &HubSite) -> u64 {
+        self.traffic.tally().held.get(&site.country).copied().unwrap_or(0)
+    }
+
+    fn get<T: serde::de::DeserializeOwned>(&self, site: &HubSite, target: &str) -> Result<T> {
+        let call = async { Control::connect(site).await?.get(target).await };
+        self.runtime.block_on(async { tokio::time::timeout(CONVERGENCE_DEADLINE, call).await })?
+    }
+
+    fn resident_mib(&self) -> Result<Vec<u64>> {
+        let of =
+            |(n, site)| self.network.pid(n).and_then(figures::resident_mib).with_context(|| explain(site, "has ended"));
+        self.sites.iter().enumerate().map(of).collect()
+    }
+
+    fn cpu_seconds(&self) -> f64 {
+        (0..self.sites.len()).filter_map(|n| figures::cpu_seconds(self.network.pid(n)?)).sum()
+    }
+}
+
+/// The median and the maximum.
+fn spread(sample: &[u64]) -> String {
+    let mut sorted = sample.to_vec();
+    sorted.sort_unstable();
+    format!("{}/{}", sorted[sorted.len() / 2], sorted[sorted.len() - 1])
+}

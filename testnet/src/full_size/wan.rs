@@ -1,0 +1,142 @@
+//! A bad network: one namespace for each hub, around a router that delays, loses and partitions.
+//!
+//! The namespaces have no names and no link to the machine's network. Each lives as long as a child process, so none outlives this one.
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::eventually::eventually;
+use crate::process::{Daemon, in_namespace, mortal_command, run};
+use crate::topology::Namespace;
+
+const DELAY_LINE: &str = include_str!("delay_line.py");
+const START_DEADLINE: Duration = Duration::from_secs(30);
+
+/// The router and the hosts. Dropping it removes them.
+pub(super) struct Wan {
+    router: Daemon,
+    hosts: Vec<Daemon>,
+    /// `None` where the kernel has netem.
+    delay_line: Option<Daemon>,
+    directory: PathBuf,
+}
+
+impl Wan {
+    /// Packets towards a host take between half and one and a half times `delay_ms`, by its number.
+    pub(super) fn create(directory: &Path, hosts: usize, delay_ms: u16, loss_percent: u8) -> Result<Self> {
+        ensure!(rustix::process::geteuid().is_root(), "network namespaces need root");
+        let log = directory.join("network.log");
+        let hosts = (0..hosts).map(|_| namespace(&log)).collect::<Result<_>>()?;
+        let mut wan = Self { router: namespace(&log)?, hosts, delay_line: None, directory: directory.to_owned() };
+        // Delayed packets come back through another device than the one that leads to their sender.
+        let settings = "cd /proc/sys/net/ipv4 && echo 1 >ip_forward && echo 0 >conf/all/rp_filter && echo 0 >conf/default/rp_filter";
+        wan.at_router("sh", &["-c", settings])?;
+        wan.link()?;
+        let delay = |n: usize| f64::from(delay_ms) * (0.5 + (n as f64 + 0.5) / wan.hosts.len() as f64);
+        let delays: Vec<String> = (0..wan.hosts.len()).map(|n| format!("{:.1}", delay(n))).collect();
+        let netem = delays
+            .iter()
+            .enumerate()
+            .map(|(n, ms)| format!("qdisc add dev hub{n} root netem delay {ms}ms limit 100000\n"));
+        if wan.batch(&wan.router, "tc", &netem.collect::<String>()).is_err() {
+            wan.delay_line = Some(wan.start_delay_line(&delays, &log)?);
+        }
+        let rules = format!(
+            "table ip faults {{\nset apart {{ type ipv4_addr; }}\nchain forward {{\ntype filter hook forward priority 0;\n\
+             iifname \"delay\" accept\n\
+             ip saddr @apart ip daddr != @apart counter drop\nip saddr != @apart ip daddr @apart counter drop\n\
+             numgen random mod 100 < {loss_percent} counter drop\ncounter\n}}\n}}\n"
+        );
+        wan.at_router("nft", &[&rules])?;
+        Ok(wan)
+    }
+
+    pub(super) fn host(&self, n: usize) -> Namespace {
+        Namespace { holder: self.hosts[n].pid(), address: address(n, 2) }
+    }
+
+    pub(super) fn delays_with(&self) -> &'static str {
+        if self.delay_line.is_some() { "a delay line in user space" } else { "netem" }
+    }
+
+    /// Separates these hosts from the others; none heals the network.
+    pub(super) fn partition(&self, apart: &[usize]) -> Result<()> {
+        let add = apart.iter().map(|n| format!("; add element ip faults apart {{ {} }}", address(*n, 2)));
+        self.at_router("nft", &[&format!("flush set ip faults apart{}", add.collect::<String>())]).map(drop)
+    }
+
+    /// Packets that partitions stopped, that were lost, and that passed.
+    pub(super) fn packets(&self) -> Result<[u64; 3]> {
+        let rules = self.at_router("nft", &["list chain ip faults forward"])?;
+        let counts = rules.split("counter packets ").skip(1).filter_map(|rest| rest.split(' ').next()?.parse().ok());
+        let [out, back, lost, passed]: [u64; 4] =
+            counts.collect::<Vec<_>>().try_into().ok().context("nft lists other counters")?;
+        Ok([out + back, lost, passed])
+    }
+
+    /// Milliseconds between the first and the last host and back; `None` while they are apart.
+    pub(super) fn round_trip_ms(&self) -> Option<f64> {
+        let mut ping = in_namespace(self.hosts.first()?.pid(), &mortal_command(Path::new("ping")));
+        ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"]).arg(address(self.hosts.len() - 1, 2).to_string());
+        let summary = String::from_utf8(run(&mut ping, &[0]).ok()?.stdout).ok()?;
+        summary.rsplit_once(" = ")?.1.split('/').nth(1)?.parse().ok()
+    }
+
+    fn link(&self) -> Result<()> {
+        let pair = |(n, host): (usize, &Daemon)| {
+            let (pid, router) = (host.pid(), address(n, 1));
+            format!(
+                "link add hub{n} type veth peer name eth0 netns {pid}\naddress add {router}/24 dev hub{n}\nlink set hub{n} up\n"
+            )
+        };
+        self.batch(&self.router, "ip", &self.hosts.iter().enumerate().map(pair).collect::<String>())?;
+        self.hosts.iter().enumerate().try_for_each(|(n, host)| {
+            // Without segmentation offload, loss hits single packets.
+            let (router, own) = (address(n, 1), address(n, 2));
+            let commands =
+                format!("link set lo up\naddress add {own}/24 dev eth0\nlink set eth0 gso_max_segs 1 up\nroute add default via {router}\n");
+            self.batch(host, "ip", &commands)
+        })
+    }
+
+    /// One process for the whole network, which each packet passes once.
+    fn start_delay_line(&self, delays: &[String], log: &Path) -> Result<Daemon> {
+        let mut python = in_namespace(self.router.pid(), &mortal_command(Path::new("python3")));
+        let line = Daemon::start(python.args(["-c", DELAY_LINE]).args(delays), log)?;
+        eventually("the delay line", START_DEADLINE, || self.at_router("ip", &["link", "show", "delay"]).map(Some))?;
+        let routes = "link set delay txqueuelen 10000 up\nroute add default dev delay table 100\n\
+                      rule add pref 10 iif delay lookup main\nrule add pref 20 lookup 100\n";
+        self.batch(&self.router, "ip", routes)?;
+        Ok(line)
+    }
+
+    fn batch(&self, holder: &Daemon, program: &str, commands: &str) -> Result<()> {
+        let file = self.directory.join("network.batch");
+        std::fs::write(&file, commands)?;
+        run(in_namespace(holder.pid(), &mortal_command(Path::new(program))).arg("-batch").arg(file), &[0]).map(drop)
+    }
+
+    fn at_router(&self, program: &str, arguments: &[&str]) -> Result<String> {
+        let output = run(in_namespace(self.router.pid(), &mortal_command(Path::new(program))).args(arguments), &[0])?;
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+}
+
+/// A process that holds a new namespace.
+fn namespace(log: &Path) -> Result<Daemon> {
+    let holder = Daemon::start(mortal_command(Path::new("unshare")).args(["--net", "sleep", "infinity"]), log)?;
+    // Until then, whatever enters its namespace would change the machine's network.
+    let own = std::fs::read_link("/proc/self/ns/net")?;
+    eventually("a network namespace", START_DEADLINE, || {
+        Ok((std::fs::read_link(format!("/proc/{}/ns/net", holder.pid()))? != own).then_some(()))
+    })?;
+    Ok(holder)
+}
+
+/// In the range for benchmarks (RFC 2544). Each host has a /24 of its own, as hubs limit connections by network.
+fn address(host: usize, last: u8) -> Ipv4Addr {
+    Ipv4Addr::new(198, 18, host as u8, last)
+}
