@@ -55,6 +55,8 @@ pub(crate) struct Config {
     pub(crate) csaf_provider: ProviderConfig,
     /// CSAF providers whose advisories this hub publishes.
     pub(crate) csaf: Vec<SourceConfig>,
+    /// Search engines and syslog servers that get indicators.
+    pub(crate) siem: Vec<cresset_siem::SiemConfig>,
 }
 
 /// The file as it is written. `serde(flatten)` would lose unknown keys and the positions of errors.
@@ -96,6 +98,8 @@ struct File {
     #[serde(default)]
     csaf: Vec<SourceConfig>,
     #[serde(default)]
+    siem: Vec<cresset_siem::SiemConfig>,
+    #[serde(default)]
     publish: Publish,
     #[serde(default)]
     review: Review,
@@ -126,6 +130,7 @@ impl From<File> for Config {
             notify,
             csaf_provider,
             csaf,
+            siem,
             publish,
             review,
             withdrawal,
@@ -156,6 +161,7 @@ impl From<File> for Config {
             notify,
             csaf_provider,
             csaf,
+            siem,
         }
     }
 }
@@ -220,6 +226,7 @@ impl Config {
         if let Some(source) = config.taxii.iter().find(|source| !names.insert(source.name.clone())) {
             return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name: source.name.clone() });
         }
+        cresset_siem::check_distinct(&config.siem).map_err(|(name, source)| ConfigError::Siem { name, source })?;
         match &config.hub.former_keys {
             Some(former) if former.overlaps(&config.hub.keys) => Err(ConfigError::SameKeys { path: path.to_owned() }),
             _ => Ok(config),
@@ -249,6 +256,13 @@ impl Config {
     /// A client of the time-stamp authority, if there is one.
     pub(crate) fn timestamp_authority(&self) -> Result<Option<Authority>, ConfigError> {
         self.timestamps.as_ref().map(TimestampConfig::authority).transpose().map_err(ConfigError::Timestamps)
+    }
+
+    /// Validates the settings of the SIEM streams and reads their files.
+    pub(crate) fn check_siem(&self) -> Result<(), ConfigError> {
+        self.siem.iter().try_for_each(|siem| {
+            cresset_siem::check(siem).map_err(|source| ConfigError::Siem { name: siem.name.clone(), source })
+        })
     }
 
     /// Accounts, certificate and local tags of the gateways.
@@ -290,6 +304,14 @@ pub(crate) enum ConfigError {
     /// The time-stamp authority.
     #[error("[timestamps] cannot be used")]
     Timestamps(#[source] cresset_gateway::outbound::OutboundError),
+    /// A SIEM stream.
+    #[error("[[siem]] `{name}` cannot be used")]
+    Siem {
+        /// Its name.
+        name: String,
+        /// Why.
+        source: cresset_siem::SiemError,
+    },
     /// The file cannot be read.
     #[error("cannot read `{}`", path.display())]
     Read {

@@ -1,1 +1,32 @@
 //! Indicator streams to OpenSearch, Elasticsearch and syslog.
+//!
+//! A stream keeps a target equal to what one account may use for detection. It stores no queue and no content, only how many records the
+//! target has of each object. Every attempt reads the objects anew, so a withdrawal also reaches what waited for a target that was away.
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod cef;
+mod config;
+mod ecs;
+mod error;
+mod gateway;
+mod ledger;
+mod record;
+mod search;
+mod sink;
+mod source;
+mod status;
+mod stream;
+mod sweep;
+mod syslog;
+#[cfg(test)]
+mod tests;
+
+pub use config::{SiemConfig, check_distinct};
+pub use error::SiemError;
+pub use gateway::SiemGateway;
+pub use sink::{check, probe};
+pub use status::{StreamList, StreamStatus};

@@ -30,6 +30,7 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
     let detectors = config.detectors()?;
     config.checks()?;
     cresset_notify::check_files(&config.notify).map_err(crate::config::ConfigError::from)?;
+    config.check_siem()?;
     let mut settings = settings(&config, &detectors);
     match crate::storage::check(&config.hub)?.as_slice() {
         [] => settings.push(("storage.backend", "embedded".to_owned())),

@@ -3,6 +3,7 @@
 mod environment;
 mod links;
 mod membership;
+mod siem;
 mod storage;
 mod targets;
 mod token;
@@ -96,6 +97,7 @@ pub(crate) fn run(path: &Path, output: Output) -> Outcome {
         checks.extend(environment::ports(&config, running));
     }
     checks.extend(daemon.iter().flat_map(|status| &status.targets).map(targets::check));
+    checks.extend(config.siem.iter().filter(|_| !running).map(siem::check));
     if running {
         checks.extend(links::check(&client));
     }

@@ -43,6 +43,7 @@ mod review;
 mod roster;
 mod run;
 mod search;
+mod siem;
 mod signer;
 mod static_log;
 mod subject;
@@ -224,6 +225,9 @@ pub(crate) enum Command {
     /// Poll the TAXII collections in the configuration.
     #[command(subcommand)]
     Taxii(taxii::TaxiiCommand),
+    /// Watch the streams of indicators to OpenSearch, Elasticsearch and syslog.
+    #[command(subcommand)]
+    Siem(siem::SiemCommand),
     /// Publish or refuse events that accounts submitted.
     #[command(subcommand)]
     Contribution(ContributionCommand),
@@ -307,6 +311,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Console(command) => console::run(&client(config)?, command, output),
         Command::Contribution(command) => contribution::run(&client(config)?, command, output),
         Command::Notify(command) => notify::run(&client(config)?, command, output),
+        Command::Siem(command) => siem::run(&client(config)?, command, output),
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => {

@@ -305,6 +305,7 @@ fn open_gateways(
         config.connectors(),
     )?
     .with_taxii(&config.taxii)
+    .with_siem(&config.siem)
     .with_csaf(config.csaf_provider.clone(), config.csaf.clone());
     let conditions = HubConditions {
         status: node.control.status.clone(),

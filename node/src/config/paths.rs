@@ -67,6 +67,12 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     optional.extend(config.timestamps.iter_mut().map(|authority| &mut authority.ca));
     optional.extend(config.csaf.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));
     optional.extend(config.taxii.iter_mut().flat_map(|source| [&mut source.key_file, &mut source.ca]));
+    optional.extend(
+        config
+            .siem
+            .iter_mut()
+            .flat_map(|siem| [&mut siem.key_file, &mut siem.ca, &mut siem.certificate, &mut siem.key]),
+    );
     for server in &mut config.misp {
         paths.push(&mut server.key_file);
         optional.push(&mut server.ca);

@@ -32,6 +32,7 @@ pub(crate) mod renewal;
 pub(crate) mod review;
 pub(crate) mod roster;
 pub(crate) mod search;
+mod siem;
 pub(crate) mod socket;
 pub(crate) mod status;
 pub(crate) mod subject;
@@ -325,6 +326,7 @@ impl Control {
             .merge(accounts::routes(Arc::new(admin)))
             .merge(alerts::routes(gateways.alerts.clone()))
             .merge(notify::routes(gateways.notify.clone()))
+            .merge(siem::routes(gateways.siem.clone()))
             .merge(taxii::routes(gateways.taxii.clone()))
             .merge(connectors::routes(gateways.misp.clone()))
             .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })

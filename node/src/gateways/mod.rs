@@ -24,6 +24,7 @@ use cresset_misp::contributions::Contributions;
 use cresset_misp::{MispGateway, OpenError};
 use cresset_notify::{ChannelConfig, Conditions, Notifier};
 use cresset_provenance::StoreError;
+use cresset_siem::{SiemConfig, SiemGateway};
 use cresset_taxii::TaxiiGateway;
 use utoipa::openapi::OpenApi;
 
@@ -39,6 +40,7 @@ pub(crate) struct Gateways {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) notify: Option<Arc<Notifier>>,
     pub(crate) csaf: Arc<CsafGateway>,
+    pub(crate) siem: Arc<SiemGateway>,
     intelmq: Arc<IntelMqGateway>,
 }
 
@@ -61,7 +63,8 @@ impl Gateways {
         let intelmq = Arc::new(IntelMqGateway::new(&context));
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
         let alerts = Arc::new(Alerts::new(&context));
-        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, csaf, intelmq })
+        let siem = Arc::new(SiemGateway::new(&context, &[]));
+        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, siem, csaf, intelmq })
     }
 
     /// Those of a gateway process: the routes, without the connections to other servers, which only the writer makes.
@@ -100,10 +103,16 @@ impl Gateways {
         Ok(Self { notify: Some(Arc::new(notifier)), ..self })
     }
 
+    /// With the SIEMs that the operator feeds.
+    pub(crate) fn with_siem(self, streams: &[SiemConfig]) -> Self {
+        Self { siem: Arc::new(SiemGateway::new(&self.context, streams)), ..self }
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<dyn Gateway>> {
         let mut all: Vec<Arc<dyn Gateway>> = vec![
             self.misp.clone(),
             self.taxii.clone(),
+            self.siem.clone(),
             self.csaf.clone(),
             self.intelmq.clone(),
             self.alerts.clone(),
@@ -115,7 +124,7 @@ impl Gateways {
 
     /// Those that keep content beside the stored objects, or know who got one.
     pub(crate) fn data(&self) -> Vec<Arc<dyn GatewayData>> {
-        vec![self.misp.clone(), self.context.submissions.clone(), self.intelmq.clone()]
+        vec![self.misp.clone(), self.context.submissions.clone(), self.intelmq.clone(), self.siem.clone()]
     }
 
     /// Everything that the HTTPS listener serves.

@@ -1,0 +1,83 @@
+//! Records in ArcSight's Common Event Format.
+
+use std::net::IpAddr;
+
+use cresset_interop::observable::{Host, Observable};
+
+use crate::record::{Content, Record, Stamp};
+
+/// One line. The header has no text from outside.
+pub(crate) fn line(record: &Record, stamp: Stamp) -> String {
+    let (name, severity) = if record.content.is_some() { ("Threat indicator", 5) } else { ("Indicator withdrawn", 1) };
+    let mut extension = Extension::default();
+    extension.add("rt", milliseconds(stamp.time));
+    extension.add("act", record.action());
+    // `externalId` is too short for it.
+    extension.add_labelled("cs1", "id", record.id());
+    extension.add_labelled("cn1", "revision", stamp.revision);
+    if let Some(content) = &record.content {
+        extension.add_content(content);
+    }
+    let (version, action) = (env!("CARGO_PKG_VERSION"), record.action());
+    format!("CEF:0|Cresset|Hub|{version}|{action}|{name}|{severity}|{}", extension.0.join(" "))
+}
+
+#[derive(Default)]
+struct Extension(Vec<String>);
+
+impl Extension {
+    fn add_content(&mut self, content: &Content) {
+        self.add_labelled("cs2", "value", &content.value);
+        self.add_labelled("cs3", "type", &content.type_name);
+        self.add_labelled("cs4", "tlp", content.tlp);
+        content.provider.iter().for_each(|provider| self.add_labelled("cs5", "provider", provider));
+        match &content.value {
+            Observable::Address(address) => self.add_host(&Host::Address(*address)),
+            Observable::Service(host, port) => {
+                self.add_host(host);
+                self.add("dpt", port);
+            }
+            Observable::Domain(name) => self.add("dhost", name),
+            Observable::Url(url) => self.add("request", url),
+            Observable::Mailbox(mailbox) => self.add("suser", mailbox),
+            Observable::FileName(name) => self.add("fname", name),
+            value if content.file_hash().is_some() => self.add("fileHash", value),
+            _ => {}
+        }
+        content.first_seen.iter().for_each(|time| self.add("start", milliseconds(*time)));
+        content.last_seen.iter().for_each(|time| self.add("end", milliseconds(*time)));
+        content.comment.iter().for_each(|comment| self.add("msg", comment));
+    }
+
+    fn add_host(&mut self, host: &Host) {
+        match host {
+            Host::Address(IpAddr::V4(address)) => self.add("dst", address),
+            Host::Address(IpAddr::V6(address)) => self.add_labelled("c6a3", "Destination IPv6 Address", address),
+            Host::Domain(name) => self.add("dhost", name),
+        }
+    }
+
+    fn add_labelled(&mut self, key: &str, label: &str, value: impl ToString) {
+        self.add(&format!("{key}Label"), label);
+        self.add(key, value);
+    }
+
+    /// In an extension, `\`, `=` and line ends are escaped, and `|` is not. Other control characters have no escape.
+    fn add(&mut self, key: &str, value: impl ToString) {
+        let mut pair = format!("{key}=");
+        for character in value.to_string().chars() {
+            match character {
+                '\\' | '=' => pair.extend(['\\', character]),
+                '\n' => pair.push_str("\\n"),
+                '\r' => pair.push_str("\\r"),
+                _ if character.is_control() => pair.push(' '),
+                _ => pair.push(character),
+            }
+        }
+        self.0.push(pair);
+    }
+}
+
+const fn milliseconds(seconds: u64) -> u64 {
+    seconds.saturating_mul(1_000)
+}

@@ -1,0 +1,116 @@
+//! The `[[siem]]` sections of the configuration.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use cresset_gateway::outbound::{Egress, IpNet};
+use cresset_protocol::object::marking::Tlp;
+use serde::{Deserialize, Deserializer};
+
+use crate::error::SiemError;
+
+const DEFAULT_INDEX: &str = "cresset-indicators";
+const NAME_BYTES_MAX: usize = 64;
+
+/// A search engine or syslog server that gets indicators.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SiemConfig {
+    /// Its name in the status, and under which its progress is stored.
+    pub name: String,
+    /// Name or id of the account whose indicators it gets.
+    pub account: String,
+    /// `https://` for OpenSearch or Elasticsearch, `tls://HOST:PORT` for syslog.
+    pub url: String,
+    /// The strictest label that is sent.
+    #[serde(default = "strictest_exported", deserialize_with = "label")]
+    pub(crate) tlp: Tlp,
+    /// The index of a search engine.
+    #[serde(default)]
+    pub(crate) index: Option<String>,
+    /// User name for HTTP Basic authentication.
+    #[serde(default)]
+    pub(crate) user: Option<String>,
+    /// File with that user's password; without a user, with an API key or the whole `Authorization` value.
+    #[serde(default)]
+    pub key_file: Option<PathBuf>,
+    /// How syslog messages are written.
+    #[serde(default)]
+    pub(crate) format: Option<MessageFormat>,
+    /// Client certificate for a syslog server, in PEM.
+    #[serde(default)]
+    pub certificate: Option<PathBuf>,
+    /// Its key, in PEM.
+    #[serde(default)]
+    pub key: Option<PathBuf>,
+    /// The server's certificate or authority in PEM; the system's authorities if absent.
+    #[serde(default)]
+    pub ca: Option<PathBuf>,
+    /// Non-public networks that it may be in.
+    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
+    pub(crate) networks: Vec<IpNet>,
+    /// HTTP proxy to use for a search engine.
+    #[serde(default)]
+    pub(crate) proxy: Option<String>,
+}
+
+/// The body of a syslog message.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum MessageFormat {
+    /// The same document that a search engine gets.
+    #[default]
+    Json,
+    /// Common Event Format.
+    Cef,
+}
+
+impl SiemConfig {
+    pub(crate) fn egress(&self) -> Egress {
+        Egress::new(self.ca.as_deref(), &self.networks, self.proxy.as_deref())
+    }
+
+    pub(crate) fn index(&self) -> &str {
+        self.index.as_deref().unwrap_or(DEFAULT_INDEX)
+    }
+
+    pub(crate) fn is_syslog(&self) -> bool {
+        self.url.starts_with("tls://")
+    }
+
+    /// The URL for people, without a password that was wrongly written into it.
+    pub fn destination(&self) -> String {
+        let url = self.url.trim_end_matches('/');
+        let url = url.rsplit_once('@').map_or(url, |(_, host)| host);
+        if self.is_syslog() { url.to_owned() } else { format!("{url}/{}", self.index()) }
+    }
+}
+
+/// Checks that the entries keep apart in the database and at their servers. An error comes with the name of its entry.
+pub fn check_distinct(configs: &[SiemConfig]) -> Result<(), (String, SiemError)> {
+    let (mut names, mut indices) = (BTreeSet::new(), BTreeSet::new());
+    for config in configs {
+        let is_plain = config.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        let error = if !is_plain || !(1..=NAME_BYTES_MAX).contains(&config.name.len()) {
+            SiemError::Setting("`name` must have 1 to 64 letters, digits, `-`, `_` or `.`")
+        } else if !names.insert(&config.name) {
+            SiemError::Duplicate("`name`")
+        } else if !config.is_syslog() && !indices.insert(config.destination()) {
+            SiemError::Duplicate("`url` and `index`")
+        } else {
+            continue;
+        };
+        return Err((config.name.clone(), error));
+    }
+    Ok(())
+}
+
+const fn strictest_exported() -> Tlp {
+    Tlp::AmberStrict
+}
+
+fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
+    let options = cresset_hub::publish::submit::options(Some(&String::deserialize(deserializer)?), None);
+    let label = options.map_err(serde::de::Error::custom)?.label.filter(|label| *label != Tlp::Red);
+    label.ok_or_else(|| serde::de::Error::custom("TLP:RED is never sent to a SIEM"))
+}

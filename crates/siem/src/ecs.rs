@@ -1,0 +1,111 @@
+//! Records as documents of the Elastic Common Schema, in its `threat.indicator` field set.
+
+use std::net::IpAddr;
+
+use cresset_hub::text::time;
+use cresset_interop::observable::{Host, Observable};
+use serde_json::{Map, Value, json};
+
+use crate::record::{Content, Record, Stamp};
+
+/// The first version with `threat.indicator.name`.
+const ECS_VERSION: &str = "8.9.0";
+
+/// A withdrawal has no `threat` fields, so that no detection rule matches it.
+pub(crate) fn document(record: &Record, stamp: Stamp) -> Value {
+    let mut fields = vec![
+        ("@timestamp", json!(time(stamp.time))),
+        ("ecs.version", json!(ECS_VERSION)),
+        ("event.id", json!(record.id())),
+        ("event.sequence", json!(stamp.revision)),
+        ("event.action", json!(record.action())),
+        ("event.dataset", json!("cresset.indicator")),
+        ("cresset.object", json!(record.object.hyphenated())),
+    ];
+    let mut document = Value::Null;
+    if let Some(content) = &record.content {
+        fields.extend([
+            ("event.kind", json!("enrichment")),
+            ("event.category", json!(["threat"])),
+            ("event.type", json!(["indicator"])),
+            ("threat.feed.name", json!("Cresset")),
+            ("threat.indicator", indicator(content)),
+            ("cresset.type", json!(content.type_name)),
+            ("cresset.valid_until", json!(content.valid_until.map(time))),
+        ]);
+        // ECS has no field for a range.
+        if let Observable::Network(network) = &content.value {
+            fields.push(("cresset.network", json!(network.trunc().to_string())));
+        }
+    }
+    fields.into_iter().for_each(|(path, value)| insert(&mut document, path, value));
+    document
+}
+
+fn indicator(content: &Content) -> Value {
+    let text = content.value.to_string();
+    let mut fields = vec![
+        ("name", json!(text)),
+        ("type", json!(stix_type(content))),
+        ("marking.tlp", json!(content.tlp.label().trim_start_matches("TLP:"))),
+        ("marking.tlp_version", json!("2.0")),
+        ("provider", json!(content.provider.as_deref())),
+        ("description", json!(content.comment)),
+        ("modified_at", json!(content.modified.map(time))),
+        ("first_seen", json!(content.first_seen.map(time))),
+        ("last_seen", json!(content.last_seen.map(time))),
+    ];
+    let hash_field = content.file_hash().map(|algorithm| format!("file.hash.{algorithm}"));
+    match &content.value {
+        Observable::Address(_) => fields.push(("ip", json!(text))),
+        Observable::Service(host, port) => {
+            let field = if matches!(host, Host::Address(_)) { "ip" } else { "url.domain" };
+            fields.extend([(field, json!(host.to_string())), ("port", json!(port))]);
+        }
+        Observable::Domain(_) => fields.push(("url.domain", json!(text))),
+        // No `url.domain`: rules would match everything on a shared host.
+        Observable::Url(_) => fields.extend([("url.full", json!(text)), ("url.original", json!(text))]),
+        Observable::Digest(_) | Observable::FuzzyHash(_) => {
+            fields.extend(hash_field.as_deref().map(|field| (field, json!(text))))
+        }
+        Observable::Mailbox(_) => fields.push(("email.address", json!(text))),
+        Observable::FileName(_) => fields.push(("file.name", json!(text))),
+        Observable::AutonomousSystem(number) => fields.push(("as.number", json!(number))),
+        _ => {}
+    }
+    let mut indicator = Value::Null;
+    fields.into_iter().for_each(|(path, value)| insert(&mut indicator, path, value));
+    indicator
+}
+
+/// ECS names the types as STIX names its observables.
+fn stix_type(content: &Content) -> Option<&'static str> {
+    let of_address = |address: IpAddr| if address.is_ipv4() { "ipv4-addr" } else { "ipv6-addr" };
+    Some(match &content.value {
+        Observable::Address(address) | Observable::Service(Host::Address(address), _) => of_address(*address),
+        Observable::Network(network) => of_address(network.addr()),
+        Observable::Domain(_) | Observable::Service(..) => "domain-name",
+        Observable::Url(_) => "url",
+        Observable::Mailbox(_) => "email-addr",
+        Observable::AutonomousSystem(_) => "autonomous-system",
+        Observable::FileName(_) => "file",
+        _ if content.file_hash().is_some() => "file",
+        _ if content.type_name.starts_with("x509-") => "x509-certificate",
+        _ => return None,
+    })
+}
+
+/// Sets a dotted path, unless the value is null.
+fn insert(document: &mut Value, path: &str, value: Value) {
+    if value.is_null() {
+        return;
+    }
+    if document.is_null() {
+        *document = Value::Object(Map::new());
+    }
+    let Value::Object(fields) = document else { return };
+    match path.split_once('.') {
+        Some((first, rest)) => insert(fields.entry(first).or_insert(Value::Null), rest, value),
+        None => drop(fields.insert(path.to_owned(), value)),
+    }
+}

@@ -1,0 +1,60 @@
+//! Why a stream does not deliver.
+
+use cresset_gateway::outbound::{OutboundError, SecretError};
+use cresset_provenance::StoreError;
+use reqwest::StatusCode;
+use thiserror::Error;
+
+/// Why a stream does not deliver. It never quotes an indicator.
+#[derive(Debug, Error)]
+pub enum SiemError {
+    /// A setting is invalid.
+    #[error("{0}")]
+    Setting(&'static str),
+    /// Two entries would share their state or their index.
+    #[error("another entry has the same {0}")]
+    Duplicate(&'static str),
+    /// The password or key cannot be read.
+    #[error(transparent)]
+    Secret(#[from] SecretError),
+    /// The server cannot be reached.
+    #[error(transparent)]
+    Outbound(#[from] OutboundError),
+    /// The hub's database failed.
+    #[error("the hub's database failed: {0}")]
+    Store(#[from] StoreError),
+    /// The account is unknown, disabled or ambiguous.
+    #[error(
+        "`{0}` does not name exactly one enabled account, so all indicators are withdrawn\n\
+         hint: set `account` to a name or id from `cresset account list`"
+    )]
+    Account(String),
+    /// The search engine refused a request.
+    #[error("cannot {action}: HTTP {status}{}{}", .kind.as_ref().map(|kind| format!(", {kind}")).unwrap_or_default(), hint(*.status))]
+    Refused {
+        /// What was tried.
+        action: &'static str,
+        /// The status of the response, or of one item in it.
+        status: StatusCode,
+        /// The server's type of error. Its reason is left out, because that quotes documents.
+        kind: Option<String>,
+    },
+    /// The response is not one of OpenSearch or Elasticsearch.
+    #[error("invalid response\nhint: `url` must be the REST API of OpenSearch or Elasticsearch, usually port 9200")]
+    Response,
+    /// The syslog server did not read to the end.
+    #[error("the syslog server ended the connection early: {0}\nhint: it may want a client `certificate`")]
+    Interrupted(String),
+}
+
+fn hint(status: StatusCode) -> &'static str {
+    match status {
+        StatusCode::UNAUTHORIZED => "\nhint: check `user` and `key_file`",
+        StatusCode::FORBIDDEN => {
+            "\nhint: the user must be allowed to write and manage the index, and to add its template"
+        }
+        StatusCode::CONFLICT => "\nhint: only one stream may write to an index, and the hub's clock must be right",
+        StatusCode::TOO_MANY_REQUESTS => "\nhint: the server is overloaded, or its disk is full",
+        _ => "",
+    }
+}

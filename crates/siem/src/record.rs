@@ -1,0 +1,99 @@
+//! What a target gets: one record for each value of an indicator.
+
+use std::sync::Arc;
+
+use cresset_interop::indicator::Indicator;
+use cresset_interop::observable::Observable;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+
+/// Longer values are no use for matching, and would exceed the limits of index terms and syslog messages.
+const VALUE_BYTES_MAX: usize = 8 << 10;
+const COMMENT_CHARS_MAX: usize = 500;
+/// The end of the year 9999: later times have no RFC 3339 form.
+const TIME_MAX: u64 = 253_402_000_000;
+
+/// The new state of one id at a target.
+pub(crate) struct Record {
+    pub(crate) object: ObjectUuid,
+    /// Its position among the records of the object.
+    pub(crate) slot: u64,
+    /// `None` withdraws what the id had.
+    pub(crate) content: Option<Content>,
+}
+
+/// One value with its context.
+pub(crate) struct Content {
+    pub(crate) value: Observable,
+    /// The MISP attribute type.
+    pub(crate) type_name: String,
+    pub(crate) tlp: Tlp,
+    /// The hub that published it, unless that must not be named.
+    pub(crate) provider: Option<Arc<str>>,
+    pub(crate) comment: Option<String>,
+    pub(crate) modified: Option<u64>,
+    pub(crate) first_seen: Option<u64>,
+    pub(crate) last_seen: Option<u64>,
+    pub(crate) valid_until: Option<u64>,
+}
+
+/// When records are sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stamp {
+    /// POSIX seconds.
+    pub(crate) time: u64,
+    /// Grows with every attempt. Of two records with one id, the one with the higher revision counts.
+    pub(crate) revision: u64,
+}
+
+impl Record {
+    /// The id is positional. One that was derived from the value would outlive an erasure, and confirm a guess of that value.
+    pub(crate) fn id(&self) -> String {
+        format!("{}_{}", self.object.hyphenated(), self.slot)
+    }
+
+    /// The record that withdraws this one.
+    pub(crate) const fn withdrawn(&self) -> Self {
+        Self { object: self.object, slot: self.slot, content: None }
+    }
+
+    pub(crate) const fn action(&self) -> &'static str {
+        if self.content.is_some() { "indicator" } else { "withdrawal" }
+    }
+}
+
+impl Content {
+    /// The values of an indicator that can be matched.
+    pub(crate) fn of(indicator: &Indicator, tlp: Tlp, provider: Option<&Arc<str>>) -> impl Iterator<Item = Self> {
+        let has_port = indicator.observables.iter().any(|value| matches!(value, Observable::Service(..)));
+        let is_matchable = move |value: &&Observable| match value {
+            // The host is stated beside its service, whose record has both.
+            Observable::Address(_) | Observable::Domain(_) if has_port => false,
+            // In `filename|sha256` the name is often that of a harmless program.
+            Observable::FileName(_) if indicator.observables.len() > 1 => false,
+            Observable::Vulnerability(_) | Observable::Text(_) => false,
+            value => value.to_string().len() <= VALUE_BYTES_MAX,
+        };
+        let time = |time: Option<u64>| time.filter(|time| *time <= TIME_MAX);
+        indicator.observables.iter().filter(is_matchable).map(move |value| Self {
+            value: value.clone(),
+            type_name: indicator.type_name.clone(),
+            tlp,
+            provider: provider.cloned(),
+            comment: indicator.comment.as_ref().map(|comment| comment.chars().take(COMMENT_CHARS_MAX).collect()),
+            modified: time(Some(indicator.modified)),
+            first_seen: time(indicator.first_seen),
+            last_seen: time(indicator.last_seen),
+            valid_until: time(indicator.valid_until),
+        })
+    }
+
+    /// The algorithm, if the value is the digest of a file's content. JA3 and certificate fingerprints look the same, but are not.
+    pub(crate) fn file_hash(&self) -> Option<&str> {
+        match self.type_name.trim_start_matches("filename|") {
+            "malware-sample" => Some("md5"),
+            name @ ("md5" | "sha1" | "sha256" | "sha384" | "sha512" | "ssdeep") => Some(name),
+            _ => None,
+        }
+    }
+}

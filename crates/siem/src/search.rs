@@ -1,0 +1,235 @@
+//! OpenSearch and Elasticsearch.
+//!
+//! A withdrawal empties a document and does not delete it: the server forgets the version of a deleted document after a minute, and a
+//! delayed request would then bring it back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cresset_gateway::outbound::{OutboundError, Remote, Response, read_secret};
+use data_encoding::BASE64;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use reqwest::{Method, RequestBuilder, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::config::SiemConfig;
+use crate::ecs;
+use crate::error::SiemError;
+use crate::record::{Record, Stamp};
+
+/// Settings and mappings of the index.
+const TEMPLATE: &str = include_str!("template.json");
+/// Above the templates that the servers ship.
+const TEMPLATE_PRIORITY: u32 = 500;
+const INDEX_BYTES_MAX: usize = 200;
+/// A request is full at this size, which stays below the 1 MiB that proxies commonly allow.
+const BULK_BYTES: usize = 900 << 10;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
+/// A merge goes on at the server when nobody waits for it.
+const MERGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often items are sent again at once that a busy server turned away, and the pause before.
+const BUSY_RETRIES_MAX: usize = 2;
+const BUSY_PAUSE: Duration = Duration::from_millis(500);
+/// Errors that are the fault of one document, so that sending it again is useless.
+const DOCUMENT_ERRORS: [&str; 4] = [
+    "mapper_parsing_exception",
+    "document_parsing_exception",
+    "strict_dynamic_mapping_exception",
+    "illegal_argument_exception",
+];
+const ERROR_TYPE_CHARS_MAX: usize = 80;
+
+/// One index of one server.
+pub(crate) struct SearchEngine {
+    remote: Remote,
+    index: String,
+    authorization: Option<HeaderValue>,
+}
+
+#[derive(Deserialize)]
+struct BulkResponse {
+    items: Vec<BulkItem>,
+}
+
+#[derive(Deserialize)]
+struct BulkItem {
+    index: Outcome,
+}
+
+#[derive(Deserialize)]
+struct Outcome {
+    status: u16,
+    #[serde(default)]
+    error: Value,
+}
+
+impl SearchEngine {
+    /// Validates the settings and reads the key. Nothing is sent yet.
+    pub(crate) fn new(config: &SiemConfig) -> Result<Self, SiemError> {
+        if config.format.is_some() || config.certificate.is_some() || config.key.is_some() {
+            return Err(SiemError::Setting(
+                "`format`, `certificate` and `key` are for syslog, whose `url` begins with tls://",
+            ));
+        }
+        let index = config.index();
+        let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+        let is_valid = index.bytes().next().is_some_and(is_plain)
+            && index.bytes().all(|byte| is_plain(byte) || b"-_.".contains(&byte));
+        if !is_valid || index.len() > INDEX_BYTES_MAX {
+            return Err(SiemError::Setting(
+                "`index` must begin with a lower-case letter or digit, and have at most 200 of those, `-`, `_` or `.`",
+            ));
+        }
+        let remote = Remote::with_plain_loopback(&config.url, &config.egress()).map_err(|error| match error {
+            OutboundError::Address(_) => SiemError::Setting(
+                "`url` must be like https://opensearch.example:9200 or tls://syslog.example:6514, without a password",
+            ),
+            error => error.into(),
+        })?;
+        Ok(Self { remote, index: index.to_owned(), authorization: authorization(config)? })
+    }
+
+    /// The server's id of the index, which is new when somebody has deleted it; `None` if there is no index.
+    pub(crate) async fn index_id(&self) -> Result<Option<String>, SiemError> {
+        let request = self.request(Method::GET, &format!("{}/_settings/index.uuid", self.index), None);
+        let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
+        if response.status == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        let indices: BTreeMap<String, Value> = parse("read the settings of the index", &response)?;
+        if indices.len() > 1 {
+            return Err(SiemError::Setting(
+                "`index` is an alias of several indices, in which documents cannot be replaced",
+            ));
+        }
+        let id = indices.values().find_map(|index| index.pointer("/settings/index/uuid")?.as_str());
+        id.map(|id| Some(id.to_owned())).ok_or(SiemError::Response)
+    }
+
+    /// Creates the index if it is missing, and returns its id. The template also covers an index that the server creates by itself.
+    pub(crate) async fn prepare(&self) -> Result<String, SiemError> {
+        if let Some(id) = self.index_id().await? {
+            return Ok(id);
+        }
+        let patterns = json!([self.index]);
+        let template =
+            format!(r#"{{"index_patterns":{patterns},"priority":{TEMPLATE_PRIORITY},"template":{TEMPLATE}}}"#);
+        let request = self.request(Method::PUT, &format!("_index_template/{}", self.index), None);
+        self.call("add the index template", request.header(CONTENT_TYPE, "application/json").body(template)).await?;
+        self.call("create the index", self.request(Method::PUT, &self.index, None)).await?;
+        self.index_id().await?.ok_or(SiemError::Response)
+    }
+
+    /// Indexes records, and returns those that the mapping rejects. Their ids are emptied, since they may hold an older value.
+    pub(crate) async fn send<'r>(&self, records: &'r [Record], stamp: Stamp) -> Result<Vec<&'r Record>, SiemError> {
+        let mut rejected = Vec::new();
+        let mut records = records.iter().peekable();
+        while records.peek().is_some() {
+            let (mut items, mut bytes) = (Vec::new(), 0);
+            while let Some(record) = records.next_if(|_| bytes < BULK_BYTES) {
+                let lines = lines(record, stamp);
+                bytes += lines.len();
+                items.push((record, lines));
+            }
+            let refused = self.bulk(items).await?;
+            if !refused.is_empty() {
+                let emptied: Vec<Record> = refused.iter().map(|record| record.withdrawn()).collect();
+                self.bulk(emptied.iter().map(|record| (record, lines(record, stamp))).collect()).await?;
+                rejected.extend(refused);
+            }
+        }
+        Ok(rejected)
+    }
+
+    /// Drops replaced documents from the segments of the index. Until then, aggregations can still list their values.
+    pub(crate) async fn purge(&self) -> Result<(), SiemError> {
+        self.call("flush the index", self.request(Method::POST, &format!("{}/_flush", self.index), None)).await?;
+        let request =
+            self.request(Method::POST, &format!("{}/_forcemerge", self.index), Some("only_expunge_deletes=true"));
+        match self.call("merge the index", request.timeout(MERGE_TIMEOUT)).await {
+            Err(SiemError::Outbound(OutboundError::Timeout)) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// One request, repeated for the items that a busy server turns away. Returns the indicators that the mapping rejects.
+    async fn bulk<'r>(&self, mut items: Vec<(&'r Record, String)>) -> Result<Vec<&'r Record>, SiemError> {
+        const ACTION: &str = "index documents";
+        let (mut rejected, mut retries) = (Vec::new(), 0);
+        loop {
+            let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
+            let query = "filter_path=error.type,items.*.status,items.*.error.type";
+            let request = self.request(Method::POST, &format!("{}/_bulk", self.index), Some(query));
+            let request = request.header(CONTENT_TYPE, "application/x-ndjson").body(body);
+            let response: BulkResponse = parse(ACTION, &self.remote.send(request, RESPONSE_BYTES_MAX).await?)?;
+            if response.items.len() != items.len() {
+                return Err(SiemError::Response);
+            }
+            let mut busy = Vec::new();
+            for ((record, lines), BulkItem { index: outcome }) in items.into_iter().zip(response.items) {
+                let status = StatusCode::from_u16(outcome.status).map_err(|_| SiemError::Response)?;
+                let kind = error_type(&outcome.error);
+                let is_rejected = kind.as_deref().is_some_and(|kind| DOCUMENT_ERRORS.contains(&kind));
+                match status {
+                    _ if status.is_success() => {}
+                    StatusCode::BAD_REQUEST if is_rejected && record.content.is_some() => rejected.push(record),
+                    StatusCode::TOO_MANY_REQUESTS if retries < BUSY_RETRIES_MAX => busy.push((record, lines)),
+                    // Also a version conflict: to accept it might lose a withdrawal.
+                    _ => return Err(SiemError::Refused { action: ACTION, status, kind }),
+                }
+            }
+            if busy.is_empty() {
+                return Ok(rejected);
+            }
+            (items, retries) = (busy, retries + 1);
+            tokio::time::sleep(BUSY_PAUSE).await;
+        }
+    }
+
+    async fn call(&self, action: &'static str, request: RequestBuilder) -> Result<(), SiemError> {
+        parse::<Value>(action, &self.remote.send(request, RESPONSE_BYTES_MAX).await?).map(drop)
+    }
+
+    fn request(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
+        let request = self.remote.request_with_query(method, path, query).timeout(REQUEST_TIMEOUT);
+        self.authorization.iter().fold(request, |request, value| request.header(AUTHORIZATION, value))
+    }
+}
+
+/// The two lines of a record in a bulk request.
+fn lines(record: &Record, stamp: Stamp) -> String {
+    let action = json!({ "index": { "_id": record.id(), "version": stamp.revision, "version_type": "external_gte" } });
+    format!("{action}\n{}\n", ecs::document(record, stamp))
+}
+
+fn parse<'a, T: Deserialize<'a>>(action: &'static str, response: &'a Response) -> Result<T, SiemError> {
+    if response.status.is_success() {
+        return serde_json::from_slice(&response.body).map_err(|_| SiemError::Response);
+    }
+    let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    Err(SiemError::Refused { action, status: response.status, kind: body.get("error").and_then(error_type) })
+}
+
+fn error_type(error: &Value) -> Option<String> {
+    let name = error.get("type")?.as_str()?.chars();
+    Some(
+        name.take_while(|character| character.is_ascii_alphanumeric() || *character == '_')
+            .take(ERROR_TYPE_CHARS_MAX)
+            .collect(),
+    )
+}
+
+fn authorization(config: &SiemConfig) -> Result<Option<HeaderValue>, SiemError> {
+    let value = match (&config.user, config.key_file.as_deref().map(read_secret).transpose()?) {
+        (None, None) => return Ok(None),
+        (Some(_), None) => return Err(SiemError::Setting("`user` needs a `key_file` with its password")),
+        (Some(user), Some(password)) => format!("Basic {}", BASE64.encode(format!("{user}:{}", *password).as_bytes())),
+        (None, Some(whole)) if whole.contains(' ') => whole.to_string(),
+        (None, Some(key)) => format!("ApiKey {}", *key),
+    };
+    let mut value = HeaderValue::try_from(value).map_err(|_| SiemError::Setting("`key_file` holds an invalid key"))?;
+    value.set_sensitive(true);
+    Ok(Some(value))
+}

@@ -1,0 +1,111 @@
+//! Syslog (RFC 5424) over TLS (RFC 5425).
+//!
+//! Syslog has no acknowledgements. The nearest thing is the orderly end of a connection, which the server answers only after it has read
+//! everything (RFC 5425 section 4.4), so each batch has a connection of its own.
+
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use cresset_gateway::outbound::{OutboundError, TlsEndpoint};
+use cresset_hub::text::time;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+use url::Url;
+
+use crate::config::{MessageFormat, SiemConfig};
+use crate::error::SiemError;
+use crate::record::{Record, Stamp};
+use crate::{cef, ecs};
+
+const DEFAULT_PORT: u16 = 6514;
+/// Facility `local0`, severity `notice`.
+const PRIORITY: u8 = 16 * 8 + 5;
+const MESSAGES_PER_WRITE: usize = 100;
+/// For each write, and for the server's end of the connection.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// With TLS 1.3 a server rejects a client after the handshake. That must not be mistaken for its answer to our end of the connection.
+const REJECTION_WAIT: Duration = Duration::from_millis(300);
+
+/// One server.
+pub(crate) struct Syslog {
+    endpoint: TlsEndpoint,
+    format: MessageFormat,
+    hostname: String,
+}
+
+impl Syslog {
+    /// Validates the settings. Nothing is sent yet.
+    pub(crate) fn new(config: &SiemConfig, hostname: Option<String>) -> Result<Self, SiemError> {
+        if config.index.is_some() || config.user.is_some() || config.key_file.is_some() {
+            return Err(SiemError::Setting(
+                "`index`, `user` and `key_file` are for a search engine, whose `url` begins with https://",
+            ));
+        }
+        let is_bare = |url: &Url| url.path().len() <= 1 && !url.as_str().contains(['@', '?', '#']);
+        let url = Url::parse(&config.url).ok().filter(is_bare);
+        let address = url.as_ref().and_then(|url| Some((url.host_str()?, url.port().unwrap_or(DEFAULT_PORT))));
+        let (host, port) = address.ok_or(SiemError::Setting("`url` must be like tls://syslog.example:6514"))?;
+        let endpoint = match (&config.certificate, &config.key) {
+            (None, None) => TlsEndpoint::new(host, port, &config.egress())?,
+            (Some(certificate), Some(key)) => {
+                TlsEndpoint::with_identity(host, port, &config.egress(), certificate, key)?
+            }
+            _ => return Err(SiemError::Setting("`certificate` and `key` need each other")),
+        };
+        Ok(Self {
+            endpoint,
+            format: config.format.unwrap_or_default(),
+            hostname: hostname.unwrap_or_else(|| "-".to_owned()),
+        })
+    }
+
+    /// Checks that the server accepts this client.
+    pub(crate) async fn probe(&self) -> Result<(), SiemError> {
+        self.transfer(std::iter::empty()).await
+    }
+
+    pub(crate) async fn send(&self, records: &[Record], stamp: Stamp) -> Result<(), SiemError> {
+        self.transfer(records.chunks(MESSAGES_PER_WRITE).map(|chunk| self.frames(chunk, stamp))).await
+    }
+
+    async fn transfer(&self, writes: impl Iterator<Item = String>) -> Result<(), SiemError> {
+        let mut stream = self.endpoint.connect().await?;
+        for frames in writes {
+            within_timeout(stream.write_all(frames.as_bytes())).await?;
+        }
+        within_timeout(stream.flush()).await?;
+        if let Ok(early) = timeout(REJECTION_WAIT, stream.read(&mut [0])).await {
+            return Err(SiemError::Interrupted(early.map_or_else(|error| error.to_string(), |_| "closed".to_owned())));
+        }
+        within_timeout(stream.shutdown()).await?;
+        within_timeout(async {
+            match stream.read(&mut [0]).await {
+                Ok(0) => Ok(()),
+                Ok(_) => Err(io::Error::other("it answers in another protocol")),
+                // Many servers close without a TLS alert. With unread data they would reset the connection.
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
+                Err(error) => Err(error),
+            }
+        })
+        .await
+    }
+
+    /// Each message begins with its length in bytes, so that no content can end it.
+    fn frames(&self, records: &[Record], stamp: Stamp) -> String {
+        let frame = |record: &Record| {
+            let body = match self.format {
+                MessageFormat::Json => ecs::document(record, stamp).to_string(),
+                MessageFormat::Cef => cef::line(record, stamp),
+            };
+            let message =
+                format!("<{PRIORITY}>1 {} {} cresset - {} - {body}", time(stamp.time), self.hostname, record.action());
+            format!("{} {message}", message.len())
+        };
+        records.iter().map(frame).collect()
+    }
+}
+
+async fn within_timeout(step: impl Future<Output = io::Result<()>>) -> Result<(), SiemError> {
+    let outcome = timeout(STALL_TIMEOUT, step).await.map_err(|_| OutboundError::Timeout)?;
+    outcome.map_err(|error| SiemError::Interrupted(error.to_string()))
+}

@@ -1,0 +1,229 @@
+use cresset_gateway::Gateway;
+use cresset_hub::log::two_person::OperatorApproval;
+use cresset_hub::policy::national;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::subject::GatewayData;
+use cresset_hub::text::time;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::object::marking::Tlp;
+
+use super::mock_search::MockSearch;
+use super::*;
+
+async fn start() -> (TestGateway, MockSearch, Driven) {
+    let (hub, server) = (start_hub().await, MockSearch::start());
+    let driven = Driven::new(&hub, &server.config());
+    (hub, server, driven)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_what_the_account_may_detect_is_sent_and_only_once() {
+    let (hub, server, mut driven) = start().await;
+    let mut mixed = event(1, 1, &["green.example", "red.example", "context.example", "x"], &OPEN);
+    mixed["Event"]["Attribute"][1]["Tag"] = json!([{ "name": "tlp:red" }]);
+    mixed["Event"]["Attribute"][2]["to_ids"] = json!(false);
+    mixed["Event"]["Attribute"][3] = json!({ "type": "ip-dst", "value": "127.0.0.1", "to_ids": true });
+    publish(&hub, mixed).await;
+    publish(&hub, event(2, 1, &["amber.example"], &["tlp:amber", "PAP:GREEN"])).await;
+    publish(&hub, event(3, 1, &["passive.example"], &["tlp:green", "PAP:AMBER"])).await;
+    publish(&hub, event(4, 1, &["drill.example"], &["tlp:green", "PAP:GREEN", "exercise:cyber-europe"])).await;
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["amber.example", "green.example"]);
+    let recipients =
+        |number| driven.gateway.recipients(&ObjectUuid::parse_hyphenated(&uuid(number)).unwrap()).unwrap().len();
+    assert_eq!((recipients(1), recipients(3)), (1, 0));
+
+    let mut restarted = Driven::new(&hub, &server.config());
+    restarted.settle().await.unwrap();
+    assert_eq!((server.engine.lock().received.len(), restarted.status().indicators), (2, 2));
+
+    // The first event keeps its selection, so only the second is touched.
+    Driven::new(&hub, &SiemConfig { tlp: Tlp::Green, ..server.config() }).settle().await.unwrap();
+    assert_eq!(server.values(), ["green.example"]);
+    assert_eq!(server.engine.lock().received.len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_changes_during_an_outage_and_a_restart_arrives_afterwards() {
+    let (hub, server, mut driven) = start().await;
+    publish(&hub, event(1, 1, &["kept.example", "dropped.example"], &OPEN)).await;
+    publish(&hub, event(2, 1, &["withdrawn.example"], &OPEN)).await;
+    publish(&hub, event(3, 1, &["restricted.example"], &OPEN)).await;
+    driven.settle().await.unwrap();
+
+    server.engine.lock().is_away = true;
+    publish(&hub, event(1, 2, &["kept.example"], &OPEN)).await;
+    withdraw(&hub, 2, Class::Error);
+    publish(&hub, event(3, 2, &["restricted.example"], &["tlp:red", "PAP:GREEN"])).await;
+    publish(&hub, event(4, 1, &["new.example"], &OPEN)).await;
+    publish(&hub, event(5, 1, &["never.example"], &OPEN)).await;
+    withdraw(&hub, 5, Class::PersonalData);
+    driven.settle().await.unwrap_err();
+    let target = driven.gateway.targets().remove(0);
+    assert!(target.backlog >= 6 && target.error.as_ref().unwrap().contains("503"), "{target:?}");
+
+    server.engine.lock().is_away = false;
+    let mut driven = Driven::new(&hub, &server.config());
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["kept.example", "new.example"]);
+    assert!(!server.engine.lock().received.concat().contains("never"));
+    let status = driven.status();
+    assert_eq!((status.backlog, status.indicators, status.error), (0, 2, None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unconfirmed_delivery_is_withdrawn_and_purged_too() {
+    let (hub, server, mut driven) = start().await;
+    server.engine.lock().loses_responses = true;
+    publish(&hub, event(1, 1, &["erased.example"], &OPEN)).await;
+    driven.settle().await.unwrap_err();
+    assert_eq!(server.values(), ["erased.example"]);
+    let rows = || hub.context.storage.key_values("siem/").range("", "", 10).unwrap();
+    assert!(rows().len() == 2 && rows().iter().all(|(_, row)| !String::from_utf8_lossy(row).contains("erased")));
+
+    withdraw(&hub, 1, Class::PersonalData);
+    server.engine.lock().loses_responses = false;
+    let mut driven = Driven::new(&hub, &server.config());
+    driven.settle().await.unwrap();
+    assert!(!format!("{:?}", server.engine.lock().documents).contains("erased"));
+    assert_eq!((rows().len(), server.engine.lock().merges), (1, 0));
+    hub.hub.pass(100);
+    driven.settle().await.unwrap();
+    driven.settle().await.unwrap();
+    assert_eq!(server.engine.lock().merges, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
+    let (hub, server, mut driven) = start().await;
+    publish(&hub, event(1, 1, &["green.example"], &OPEN)).await;
+    publish(&hub, event(2, 1, &["amber.example"], &["tlp:amber", "PAP:GREEN"])).await;
+    driven.settle().await.unwrap();
+    let policies = r#"@id("no-amber-rules") @words("no TLP:AMBER in detection")
+        forbid (principal, action == Action::"export", resource) when { resource.tlp == "AMBER" };"#;
+    let proposal = national::Proposal { name: "law".into(), version: None, policies: policies.into() };
+    let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "a test".into(), at: hub.context.hub.now() };
+    tokio::task::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["green.example"]);
+
+    // Another account with the same name changes nothing.
+    let id = hub.context.accounts.snapshot().all().next().unwrap().id;
+    hub.account_of("Grid", AccountKind::Constituent, &[]);
+    driven.settle().await.unwrap();
+    hub.context.accounts.change(&id, |account| account.disabled = Some(hub.context.hub.now())).unwrap();
+    while {
+        assert!(matches!(driven.settle().await, Err(SiemError::Account(_))));
+        driven.status().comparing
+    } {}
+    assert!(server.values().is_empty());
+    hub.context.accounts.change(&id, |account| account.disabled = None).unwrap();
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["green.example"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expiry_and_retention_withdraw_indicators() {
+    let (hub, server, mut driven) = start().await;
+    let (created, now) = ("2020-01-01T00:00:00.000Z", hub.context.hub.now().0);
+    let indicator = json!({
+        "type": "indicator", "spec_version": "2.1", "id": format!("indicator--{}", uuid(1)), "labels": OPEN,
+        "created": created, "modified": created, "valid_from": created, "valid_until": time(now + 3_600),
+        "pattern_type": "stix", "pattern": "[domain-name:value = 'expires.example']",
+    });
+    hub.publish(STIX_MEDIA_TYPE, indicator.to_string()).await;
+    let query = PublishQuery { destroy_by: Some(time(now + 7_200)), hold_s: Some(0), ..PublishQuery::default() };
+    hub.publish_with(event(2, 1, &["retained.example"], &OPEN).to_string(), query).await.unwrap();
+    for expected in [&["expires.example", "retained.example"][..], &["retained.example"], &[]] {
+        driven.settle().await.unwrap();
+        assert_eq!(server.values(), expected);
+        hub.hub.pass(3_700);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn item_errors_lose_nothing_and_a_new_index_is_filled() {
+    let (hub, server, mut driven) = start().await;
+    publish(&hub, event(1, 1, &["a.example", "old.example"], &OPEN)).await;
+    server.engine.lock().busy_items = usize::MAX;
+    let full = driven.settle().await.unwrap_err().to_string();
+    assert!(full.contains("429") && full.contains("cluster_block_exception") && !full.contains("example"), "{full}");
+    server.engine.lock().busy_items = 1;
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["a.example", "old.example"]);
+
+    server.engine.lock().rejects = Some("odd.example");
+    publish(&hub, event(1, 2, &["a.example", "odd.example"], &OPEN)).await;
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["a.example"]);
+    assert!(driven.gateway.targets()[0].error.as_ref().unwrap().contains("rejects 1 indicators"));
+
+    *server.engine.lock() = mock_search::Engine { created: 1, ..Default::default() };
+    hub.hub.pass(60);
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["a.example", "odd.example"]);
+    assert_eq!((driven.status().indicators, driven.status().problem()), (2, None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_objects_than_one_page_are_swept() {
+    let (hub, server, mut driven) = start().await;
+    driven.settle().await.unwrap();
+    // Entries of objects that the store lacks, as after a repair.
+    let entry = crate::ledger::Entry { slots: 1, ..Default::default() };
+    let entries = (0..1_100_u128).map(|number| (ObjectUuid((u128::MAX - number).to_be_bytes()), Some(entry)));
+    let ledger = crate::ledger::Ledger::new(&hub.context.storage, "soc");
+    ledger.write(&ledger.progress().unwrap(), entries).unwrap();
+    Driven::new(&hub, &server.config()).settle().await.unwrap();
+    assert_eq!(server.engine.lock().documents.len(), 1_100);
+    assert!(ledger.objects(&ObjectUuid([0; 16]), 1).unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_probe_names_wrong_credentials() {
+    let (server, folder) = (MockSearch::start(), tempfile::tempdir().unwrap());
+    let key_file = folder.path().join("key");
+    std::fs::write(&key_file, "secret\n").unwrap();
+    let by_key = SiemConfig { key_file: Some(key_file), ..server.config() };
+    let by_password = SiemConfig { user: Some("hub".into()), ..by_key.clone() };
+    server.engine.lock().authorization = Some("Basic aHViOnNlY3JldA==");
+    crate::probe(&by_password).await.unwrap();
+    let wrong = crate::probe(&by_key).await.unwrap_err().to_string();
+    assert!(wrong.contains("401") && wrong.contains("`key_file`") && !wrong.contains("secret"), "{wrong}");
+    server.engine.lock().authorization = Some("ApiKey secret");
+    crate::probe(&by_key).await.unwrap();
+    assert!(!server.engine.lock().exists);
+}
+
+#[tokio::test]
+async fn invalid_settings_are_named() {
+    let server = MockSearch::start();
+    let problem = |mut settings: Value| {
+        settings["ca"] = json!(server.config().ca);
+        crate::check(&config(settings)).unwrap_err().to_string()
+    };
+    let (search, syslog) = ("https://search.example", "tls://syslog.example");
+    for (settings, named) in [
+        (json!({ "url": "http://search.example" }), "`url`"),
+        (json!({ "url": "https://hub:secret@search.example" }), "without a password"),
+        (json!({ "url": search, "index": "a,*" }), "`index`"),
+        (json!({ "url": search, "user": "hub" }), "`key_file`"),
+        (json!({ "url": search, "format": "cef" }), "`format`"),
+        (json!({ "url": search, "networks": [], "key_file": "no-such-file" }), "no-such-file"),
+        (json!({ "url": "tls://syslog.example/path" }), "`url`"),
+        (json!({ "url": "tls://127.0.0.1", "networks": [] }), "`networks`"),
+        (json!({ "url": syslog, "index": "ti" }), "`index`"),
+        (json!({ "url": syslog, "key": "key.pem" }), "`certificate`"),
+        (json!({ "url": syslog, "proxy": "http://proxy.example" }), "`proxy`"),
+    ] {
+        let problem = problem(settings);
+        assert!(problem.contains(named) && !problem.contains("secret"), "{problem}");
+    }
+    let red = json!({ "name": "soc", "account": "a", "url": search, "tlp": "red" });
+    assert!(serde_json::from_value::<SiemConfig>(red).unwrap_err().to_string().contains("TLP:RED"));
+    let named = |name: &str| SiemConfig { name: name.into(), ..server.config() };
+    for entries in [[named("a"), named("a")], [named("a"), named("b")], [named("a/b"), named("c")]] {
+        assert!(crate::check_distinct(&entries).is_err());
+    }
+    crate::check_distinct(&[named("a"), SiemConfig { index: None, ..named("b") }]).unwrap();
+}
