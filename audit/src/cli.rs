@@ -2,13 +2,15 @@
 
 mod questions;
 mod replay;
+mod rosters;
+mod static_log;
 mod streams;
 mod terms;
 mod timestamps;
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 use cresset_audit::evidence;
 use cresset_audit::flip::{POSITIONS_PER_FILE, Plan, flip_test};
@@ -18,21 +20,20 @@ use cresset_audit::report::Report;
 use cresset_audit::source::Source;
 use cresset_cli::{FileKind, Help};
 use cresset_protocol::ids::ConsortiumId;
-use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
 
 use self::questions::{Journey, Members, Policies, Releases};
 use self::replay::Replay;
+use self::rosters::{DOES_NOT_VERIFY, Rosters};
+use self::static_log::Tiles;
 use self::streams::{print, read};
 use self::terms::{Terms, parse_consortium};
 use self::timestamps::Timestamps;
 use crate::locate::locate;
 
-/// "Something does not verify" in the table of exit codes that all programs share.
-const DOES_NOT_VERIFY: u8 = 9;
-
 pub(crate) const HELP: Help = Help {
     groups: &[
-        ("Audit a hub", &["replay", "timestamps", "keys"]),
+        ("Audit a hub", &["replay", "timestamps", "tiles", "keys"]),
         ("Ask a question", &["releases", "journey", "members", "policies"]),
         ("Check an accusation", &["evidence"]),
     ],
@@ -45,6 +46,7 @@ pub(crate) const HELP: Help = Help {
         "cresset-audit members at.tar --consortium $ID",
         "cresset-audit policies at.tar --consortium $ID --hub AT --rules",
         "cresset-audit timestamps at.tar --authority tsa-root.pem",
+        "cresset-audit tiles copy/hub-at.example/prov/1 --consortium $ID --roster roster.cbor",
         "cresset-audit keys bundle-at --consortium $ID > witnesses.policy",
         "cresset-audit evidence verify fork.evidence --consortium $ID --roster roster.cbor",
     ],
@@ -85,6 +87,10 @@ enum Command {
     ///
     /// Exit codes: 0 if every leaf was stamped in time, 12 for gaps, 40 for a time stamp that is damaged or is over other leaves.
     Timestamps(Timestamps),
+    /// Verify a static log: the signatures of its checkpoint, every leaf and every tile.
+    ///
+    /// Exit codes: 0 if it verifies, 9 if it does not.
+    Tiles(Tiles),
     /// Print the hubs' log keys, as lines for a witness policy file.
     Keys(Keys),
     /// Verify proof that a hub signed two different histories of its log.
@@ -116,15 +122,8 @@ enum Evidence {
 struct EvidenceVerify {
     /// Evidence file.
     file: PathBuf,
-    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
-    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
-    consortium: ConsortiumId,
-    /// Take the roster from this bundle.
-    #[arg(long, value_name = "BUNDLE", required_unless_present = "roster", conflicts_with = "roster")]
-    bundle: Option<PathBuf>,
-    /// Take the roster from this file.
-    #[arg(long, value_name = "FILE")]
-    roster: Option<PathBuf>,
+    #[command(flatten)]
+    rosters: Rosters,
 }
 
 #[derive(Args)]
@@ -157,6 +156,7 @@ impl Cli {
             Command::Members(args) => args.run(self.json),
             Command::Policies(args) => args.run(self.json),
             Command::Timestamps(args) => args.run(self.json),
+            Command::Tiles(args) => args.run(self.json),
             Command::Keys(args) => {
                 let text = policy_lines(&*locate(&args.bundle)?, &args.consortium).map_err(anyhow::Error::msg)?;
                 print(&if self.json { format!("{:#}\n", serde_json::json!({ "policy": text })) } else { text })?;
@@ -170,18 +170,7 @@ impl Cli {
 
 impl EvidenceVerify {
     fn run(self, json: bool) -> Result<u8> {
-        let chain = match (&self.bundle, &self.roster) {
-            (Some(bundle), _) => evidence::chain_of_bundle(&*locate(bundle)?, &self.consortium),
-            (None, Some(file)) => {
-                let bytes = read(file, ROSTER_CHAIN_BYTES_MAX)?;
-                if let Some(kind) = FileKind::of(&bytes).filter(|kind| *kind != FileKind::Roster) {
-                    bail!("`{}` is {}; --roster needs {}", file.display(), kind.name(), FileKind::Roster.name());
-                }
-                evidence::chain_of_file(&bytes, &self.consortium)
-            }
-            (None, None) => bail!("name the rosters with --bundle or --roster"),
-        };
-        let chain = chain.map_err(anyhow::Error::msg).context("the roster does not verify")?;
+        let chain = self.rosters.chain()?;
         let bytes = read(&self.file, SHARE_BYTES_MAX)?;
         let report = evidence::verify(&bytes, &chain);
         if let Some(kind) = FileKind::of(&bytes).filter(|_| !report.proven) {

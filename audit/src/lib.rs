@@ -45,6 +45,7 @@ mod request;
 mod scope;
 pub mod signature;
 pub mod source;
+pub mod static_log;
 pub mod suspensions;
 mod terms;
 mod tiles;

@@ -57,6 +57,8 @@ pub(crate) struct Config {
     pub(crate) csaf: Vec<SourceConfig>,
     /// Search engines and syslog servers that get indicators.
     pub(crate) siem: Vec<cresset_siem::SiemConfig>,
+    /// Directories and buckets that hold tables or the log.
+    pub(crate) lake: Vec<cresset_lake::LakeConfig>,
 }
 
 /// The file as it is written. `serde(flatten)` would lose unknown keys and the positions of errors.
@@ -100,6 +102,8 @@ struct File {
     #[serde(default)]
     siem: Vec<cresset_siem::SiemConfig>,
     #[serde(default)]
+    lake: Vec<cresset_lake::LakeConfig>,
+    #[serde(default)]
     publish: Publish,
     #[serde(default)]
     review: Review,
@@ -131,6 +135,7 @@ impl From<File> for Config {
             csaf_provider,
             csaf,
             siem,
+            lake,
             publish,
             review,
             withdrawal,
@@ -162,6 +167,7 @@ impl From<File> for Config {
             csaf_provider,
             csaf,
             siem,
+            lake,
         }
     }
 }
@@ -312,6 +318,9 @@ pub(crate) enum ConfigError {
         /// Why.
         source: cresset_siem::SiemError,
     },
+    /// A lake.
+    #[error(transparent)]
+    Lake(#[from] cresset_lake::ConfigError),
     /// The file cannot be read.
     #[error("cannot read `{}`", path.display())]
     Read {

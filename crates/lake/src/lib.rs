@@ -1,1 +1,25 @@
-//! Parquet tables and the static log, in a directory or on S3.
+//! The data lake: what one account may see as Parquet tables, and the hub's log as static tiles, in a directory or on S3.
+//!
+//! The hub is the only source of truth. A lake is compared with it again and again, so a target that is away or full loses nothing, and
+//! nothing waits for one. Engines that exist answer the queries: there is no table format, catalogue or query code here.
+//!
+//! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod config;
+mod error;
+mod export;
+mod job;
+mod service;
+mod static_log;
+mod tables;
+mod target;
+#[cfg(test)]
+mod tests;
+
+pub use config::{ConfigError, Content, LakeConfig, check_config};
+pub use export::Summary;
+pub use job::LakeStatus;
+pub use service::{ExportRequest, Lakes};

@@ -39,6 +39,8 @@ pub(crate) fn check(path: &Path, output: Output) -> Outcome {
             settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases.iter().cloned()));
         }
     }
+    cresset_lake::check_config(&config.lake).map_err(crate::config::ConfigError::from)?;
+    settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
     let checked = Checked { config: path.display().to_string(), settings };
     output.print(&checked, |checked| {
         let mut table = Table::new(2);

@@ -24,6 +24,7 @@ mod generation;
 mod help;
 mod impact;
 mod init;
+mod lake;
 mod leaving;
 mod legal_hold;
 mod list;
@@ -228,6 +229,9 @@ pub(crate) enum Command {
     /// Watch the streams of indicators to OpenSearch, Elasticsearch and syslog.
     #[command(subcommand)]
     Siem(siem::SiemCommand),
+    /// Write what an account may see as Parquet tables.
+    #[command(subcommand)]
+    Lake(lake::LakeCommand),
     /// Publish or refuse events that accounts submitted.
     #[command(subcommand)]
     Contribution(ContributionCommand),
@@ -312,6 +316,7 @@ fn run(command: &Command, config: &Path, output: Output) -> Outcome {
         Command::Contribution(command) => contribution::run(&client(config)?, command, output),
         Command::Notify(command) => notify::run(&client(config)?, command, output),
         Command::Siem(command) => siem::run(&client(config)?, command, output),
+        Command::Lake(command) => lake::run(&client(config)?, command, output),
         Command::Taxii(command) => taxii::run(&client(config)?, command, output),
         Command::Misp(command) => misp::run(&client(config)?, command, output),
         Command::Openapi => {

@@ -304,6 +304,7 @@ fn open_gateways(
         &config.national,
         config.connectors(),
     )?
+    .with_lakes(&node.services, &config.lake)
     .with_taxii(&config.taxii)
     .with_siem(&config.siem)
     .with_csaf(config.csaf_provider.clone(), config.csaf.clone());

@@ -73,6 +73,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
             .iter_mut()
             .flat_map(|siem| [&mut siem.key_file, &mut siem.ca, &mut siem.certificate, &mut siem.key]),
     );
+    optional.extend(config.lake.iter_mut().flat_map(|lake| [&mut lake.directory, &mut lake.key_file, &mut lake.ca]));
     for server in &mut config.misp {
         paths.push(&mut server.key_file);
         optional.push(&mut server.ca);

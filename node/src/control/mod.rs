@@ -16,6 +16,7 @@ pub(crate) mod export;
 pub(crate) mod holds;
 pub(crate) mod http;
 pub(crate) mod impact;
+pub(crate) mod lake;
 pub(crate) mod leaving;
 pub(crate) mod legal_holds;
 pub(crate) mod list;
@@ -327,6 +328,7 @@ impl Control {
             .merge(alerts::routes(gateways.alerts.clone()))
             .merge(notify::routes(gateways.notify.clone()))
             .merge(siem::routes(gateways.siem.clone()))
+            .merge(lake::routes(gateways.lakes.clone()))
             .merge(taxii::routes(gateways.taxii.clone()))
             .merge(connectors::routes(gateways.misp.clone()))
             .fallback(|| async { Refusal::from(ServiceError::not_found("that route")) })

@@ -19,6 +19,7 @@ use cresset_hub::startup::Services;
 use cresset_hub::state::folder::Folder;
 use cresset_hub::subject::GatewayData;
 use cresset_intelmq::IntelMqGateway;
+use cresset_lake::{LakeConfig, Lakes};
 use cresset_misp::connector::ConnectorConfig;
 use cresset_misp::contributions::Contributions;
 use cresset_misp::{MispGateway, OpenError};
@@ -40,6 +41,7 @@ pub(crate) struct Gateways {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) notify: Option<Arc<Notifier>>,
     pub(crate) csaf: Arc<CsafGateway>,
+    pub(crate) lakes: Arc<Lakes>,
     pub(crate) siem: Arc<SiemGateway>,
     intelmq: Arc<IntelMqGateway>,
 }
@@ -64,7 +66,8 @@ impl Gateways {
         let taxii = Arc::new(TaxiiGateway::new(&context, &[]));
         let alerts = Arc::new(Alerts::new(&context));
         let siem = Arc::new(SiemGateway::new(&context, &[]));
-        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, siem, csaf, intelmq })
+        let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
+        Ok(Self { context, console: None, misp, taxii, alerts, notify: None, lakes, siem, csaf, intelmq })
     }
 
     /// Those of a gateway process: the routes, without the connections to other servers, which only the writer makes.
@@ -86,6 +89,11 @@ impl Gateways {
     /// With the operator's CSAF settings in place of the defaults.
     pub(crate) fn with_csaf(self, provider: ProviderConfig, sources: Vec<SourceConfig>) -> Self {
         Self { csaf: Arc::new(CsafGateway::new(&self.context, provider, sources)), ..self }
+    }
+
+    /// With the lakes that the operator keeps.
+    pub(crate) fn with_lakes(self, services: &Services, lakes: &[LakeConfig]) -> Self {
+        Self { lakes: Arc::new(Lakes::new(&self.context, &services.log, lakes)), ..self }
     }
 
     /// With the TAXII collections that the operator polls.
@@ -114,6 +122,7 @@ impl Gateways {
             self.taxii.clone(),
             self.siem.clone(),
             self.csaf.clone(),
+            self.lakes.clone(),
             self.intelmq.clone(),
             self.alerts.clone(),
             Arc::new(FeedsGateway::new(&self.context)),

@@ -7,6 +7,7 @@ mod console;
 mod events;
 mod hostile;
 mod intelmq;
+mod lake;
 mod large;
 mod latency;
 mod limits;
@@ -72,6 +73,9 @@ pub(crate) struct Options {
     /// Servers for the part `postgres`, as HOST:PORT separated by commas; user cresset, database postgres.
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', required_if_eq("only", "postgres"))]
     postgres: Vec<String>,
+    /// Observables of the first export to a lake; the second has ten times as many.
+    #[arg(long, default_value_t = 200_000)]
+    observables: usize,
 }
 
 /// A part that can run alone.
@@ -91,6 +95,8 @@ enum Part {
     Intelmq,
     /// Searches at two sizes; memory and start time.
     Reads,
+    /// Exports to a lake at two sizes, beside the MISP API; memory.
+    Lake,
     /// Withdrawals one by one, until ten hubs have stopped serving.
     Withdrawal,
     /// Alerts one by one, until the webhooks and consoles of nine other hubs have them; also during an import.
@@ -117,6 +123,7 @@ pub(crate) struct Figures {
     large: Option<large::Large>,
     intelmq: Option<intelmq::IntelMq>,
     reads: Vec<reads::Reads>,
+    lake: Vec<lake::Lake>,
     withdrawal: Option<withdrawal::Withdrawal>,
     alerts: Option<alerts::Alerts>,
     postgres: Option<postgres::Comparison>,
@@ -139,6 +146,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
         large: None,
         intelmq: None,
         reads: vec![],
+        lake: vec![],
         withdrawal: None,
         alerts: None,
         postgres: None,
@@ -148,7 +156,7 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
     let mut measure = || {
         if options.only.is_empty()
             || options.only.iter().any(|part| {
-                ![Part::Reads, Part::Withdrawal, Part::Postgres, Part::Alerts, Part::Console].contains(part)
+                ![Part::Reads, Part::Lake, Part::Withdrawal, Part::Postgres, Part::Alerts, Part::Console].contains(part)
             })
         {
             let mut network = start(&story, &programs, &topology)?;
@@ -161,6 +169,14 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<Figures> {
             let mut network = start(&story, &programs, &topology)?;
             let load = ([options.baseline, options.events], usize::from(options.attributes));
             figures.reads = reads::measure(&story, &runtime, &mut network, (PUBLISHER, AWAY), load)?;
+            network.stop_all()?;
+        }
+        if options.wants(Part::Lake) {
+            let directory = directory.join("lake");
+            let topology = Topology::create(&directory, 2, OFFICERS)?;
+            let mut network = start(&story, &programs, &topology)?;
+            let hubs = (PUBLISHER, AWAY);
+            figures.lake = lake::measure(&story, &runtime, &mut network, hubs, &directory, options.observables)?;
             network.stop_all()?;
         }
         if options.wants(Part::Withdrawal) {

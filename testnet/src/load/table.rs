@@ -4,6 +4,7 @@ use super::Figures;
 use super::alerts::{self, Alerts, Phase};
 use super::console::Pages;
 use super::intelmq::IntelMq;
+use super::lake::Lake;
 use super::large::Large;
 use super::latency::Latency;
 use super::limits::Limits;
@@ -28,6 +29,7 @@ pub(super) fn rows(figures: &Figures) -> Vec<Row> {
     rows.extend(figures.transfer.iter().flat_map(transfer));
     rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
     rows.extend(figures.intelmq.iter().flat_map(intelmq));
+    rows.extend(figures.lake.iter().flat_map(lake));
     rows.extend(figures.large.iter().map(large));
     rows.extend(figures.latency.iter().flat_map(latency));
     rows.extend(figures.national.iter().flat_map(national));
@@ -154,6 +156,16 @@ fn intelmq(measured: &IntelMq) -> [Row; 4] {
         row(&format!("  published, as {} objects", measured.objects), measured.published_per_s),
         row("  collected", measured.collected_per_s),
         row("  acknowledged one by one", measured.single_per_s),
+    ]
+}
+
+fn lake(measured: &Lake) -> [Row; 4] {
+    let what = format!("lake: {} observables exported", measured.observables);
+    [
+        beside(&what, measured.exported_per_s, "/s", measured.searched_per_s, "restSearch"),
+        alone("  peak memory", measured.peak_mib as f64, " MiB", "of the whole hub, from its start"),
+        alone("  size", measured.bytes_per_row, " B", &format!("per observable, in {} files", measured.files)),
+        alone("  export again after a withdrawal", measured.withdrawal_s, " s", "scans everything, writes one part"),
     ]
 }
 

@@ -1,0 +1,48 @@
+//! The options of commands that verify something under the consortium's rosters alone.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use cresset_audit::evidence;
+use cresset_cli::FileKind;
+use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::membership::chain::RosterChain;
+
+use super::streams::read;
+use super::terms::parse_consortium;
+use crate::locate::locate;
+
+/// "Something does not verify" in the table of exit codes that all programs share.
+pub(super) const DOES_NOT_VERIFY: u8 = 9;
+
+#[derive(Args)]
+pub(super) struct Rosters {
+    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
+    #[arg(long, value_name = "ID", value_parser = parse_consortium)]
+    consortium: ConsortiumId,
+    /// Take the roster from this bundle.
+    #[arg(long, value_name = "BUNDLE", required_unless_present = "roster", conflicts_with = "roster")]
+    bundle: Option<PathBuf>,
+    /// Take the roster from this file.
+    #[arg(long, value_name = "FILE")]
+    roster: Option<PathBuf>,
+}
+
+impl Rosters {
+    pub(super) fn chain(&self) -> Result<RosterChain> {
+        let chain = match (&self.bundle, &self.roster) {
+            (Some(bundle), _) => evidence::chain_of_bundle(&*locate(bundle)?, &self.consortium),
+            (None, Some(file)) => {
+                let bytes = read(file, ROSTER_CHAIN_BYTES_MAX)?;
+                if let Some(kind) = FileKind::of(&bytes).filter(|kind| *kind != FileKind::Roster) {
+                    bail!("`{}` is {}; --roster needs {}", file.display(), kind.name(), FileKind::Roster.name());
+                }
+                evidence::chain_of_file(&bytes, &self.consortium)
+            }
+            (None, None) => bail!("name the rosters with --bundle or --roster"),
+        };
+        chain.map_err(anyhow::Error::msg).context("the roster does not verify")
+    }
+}

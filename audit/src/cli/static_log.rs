@@ -1,0 +1,44 @@
+//! `cresset-audit tiles`.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Args;
+use cresset_audit::source::Directory;
+use cresset_audit::static_log;
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::rosters::{DOES_NOT_VERIFY, Rosters};
+use super::streams::print;
+use crate::locate::Misuse;
+
+#[derive(Args)]
+pub(super) struct Tiles {
+    /// The directory with `checkpoint` and `tile`, from `cresset log export-tiles` or a copy of a bucket.
+    directory: PathBuf,
+    #[command(flatten)]
+    rosters: Rosters,
+}
+
+impl Tiles {
+    pub(super) fn run(self, json: bool) -> Result<u8> {
+        if !self.directory.join("checkpoint").is_file() {
+            let cause = format!("`{}` holds no checkpoint", self.directory.display());
+            return Err(Misuse::usage(&cause, "in a copy of a bucket, name the folder DOMAIN/prov/GENERATION").into());
+        }
+        let result = static_log::verify(&Directory::new(&self.directory), &self.rosters.chain()?);
+        print(&match &result {
+            _ if json => {
+                let (log, reason) = (result.as_ref().ok(), result.as_ref().err());
+                format!("{:#}\n", json!({ "verified": result.is_ok(), "log": log, "reason": reason }))
+            }
+            Ok(log) => {
+                let time = Timestamp::from_second(log.time.cast_signed()).unwrap_or(Timestamp::MAX);
+                format!("VERIFIED: {}\n  {} leaves, root {}\n  signed {time}\n", log.origin, log.size, log.root)
+            }
+            Err(reason) => format!("NOT VERIFIED: {reason}\n"),
+        })?;
+        Ok(if result.is_ok() { 0 } else { DOES_NOT_VERIFY })
+    }
+}

@@ -1,0 +1,87 @@
+//! A static log by itself: whether its files are the tree under a checkpoint that the hub signed.
+
+use cresset_crypto::Verifier;
+use cresset_protocol::ids::NodeHash;
+use cresset_protocol::log::bundle::{decode_leaves, leaf_bundles};
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::leaf::LEAF_BYTES;
+use cresset_protocol::log::merkle::{Frontier, root_over};
+use cresset_protocol::log::tile::{TILE_WIDTH, TileId, number_path};
+use cresset_protocol::membership::chain::RosterChain;
+use serde::Serialize;
+
+use crate::source::Source;
+use crate::words::chain as words;
+
+/// Largest checkpoint, tile or entry bundle.
+const FILE_BYTES_MAX: usize = 64 << 10;
+
+/// A static log that verifies. It says nothing about what other hubs have confirmed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct StaticLog {
+    /// Origin of the log.
+    pub origin: String,
+    /// Leaves under the checkpoint.
+    pub size: u64,
+    /// Hexadecimal root.
+    pub root: String,
+    /// When the checkpoint was signed, in POSIX seconds.
+    pub time: u64,
+}
+
+/// Verifies files in the layout of C2SP tlog-tiles under a roster chain.
+///
+/// # Errors
+/// In words: the first file that is missing or wrong.
+pub fn verify(source: &dyn Source, chain: &RosterChain) -> Result<StaticLog, String> {
+    let note = source.read("checkpoint", FILE_BYTES_MAX).map_err(|error| words(&error))?;
+    let note = String::from_utf8_lossy(&note);
+    let invalid = |error| format!("invalid checkpoint: {}", words(&error));
+    let (claimed, time) = SignedCheckpoint::claims(&note).map_err(invalid)?;
+    let rosters = chain.in_force();
+    let mut logs = rosters.iter().rev().flat_map(|roster| &roster.body().hubs).flat_map(|hub| &hub.logs);
+    let keys = logs.find(|log| log.origin == claimed.origin.as_str()).and_then(|log| log.keys_at(time));
+    let keys = keys.ok_or_else(|| format!("no roster lists keys of {} for the checkpoint's time", claimed.origin))?;
+    let checkpoint = SignedCheckpoint::open(&note, &claimed.origin, keys, &Verifier).map_err(invalid)?.checkpoint;
+
+    let (mut tree, mut roots) = (Frontier::new(), Vec::new());
+    for (index, width) in leaf_bundles(checkpoint.size) {
+        let path = |width| format!("tile/entries/{}", number_path(index, width));
+        let leaves = decode_leaves(&read(source, path, width, 2 + LEAF_BYTES)?).map_err(|error| words(&error))?;
+        let hashes: Vec<NodeHash> = leaves.iter().map(|leaf| leaf.hash()).collect();
+        hashes.iter().for_each(|hash| tree.append(*hash));
+        roots.extend(compare(source, TileId { level: 0, index }, &hashes)?);
+    }
+    if (tree.size(), tree.root()) != (checkpoint.size, checkpoint.root) {
+        return Err("the leaves are not those under the checkpoint".to_owned());
+    }
+    let mut level = 0;
+    while !roots.is_empty() {
+        level += 1;
+        for (index, hashes) in (0..).zip(std::mem::take(&mut roots).chunks(TILE_WIDTH as usize)) {
+            roots.extend(compare(source, TileId { level, index }, hashes)?);
+        }
+    }
+    let (origin, root) = (checkpoint.origin.to_string(), checkpoint.root.to_string());
+    Ok(StaticLog { origin, size: checkpoint.size.0, root, time: time.0 })
+}
+
+/// Compares a tile with the hashes that it must hold; returns its root if it is full.
+fn compare(source: &dyn Source, tile: TileId, hashes: &[NodeHash]) -> Result<Option<NodeHash>, String> {
+    let width = hashes.len() as u64;
+    let found = read(source, |width| tile.path(width), width, NodeHash::LEN)?;
+    if !found.into_iter().eq(hashes.iter().flat_map(|hash| hash.0)) {
+        return Err(format!("tile `{}` does not match the leaves", tile.path(width)));
+    }
+    Ok((width == TILE_WIDTH).then(|| root_over(hashes)))
+}
+
+/// A partial tile may have been replaced by the full one while the log was copied.
+fn read(source: &dyn Source, path: impl Fn(u64) -> String, width: u64, item_bytes: usize) -> Result<Vec<u8>, String> {
+    source.read(&path(width), FILE_BYTES_MAX).or_else(|error| {
+        let mut full = source.read(&path(TILE_WIDTH), FILE_BYTES_MAX).map_err(|_| words(&error))?;
+        full.truncate(width as usize * item_bytes);
+        Ok(full)
+    })
+}

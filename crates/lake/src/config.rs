@@ -1,0 +1,185 @@
+//! The `[[lake]]` sections of the configuration.
+
+use std::path::PathBuf;
+
+use cresset_gateway::outbound::{Egress, IpNet};
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use tokio_util::sync::CancellationToken;
+
+use crate::error::LakeError;
+use crate::target::{Bucket, Directory, Target};
+
+/// Default seconds between updates.
+const EVERY_S: u64 = 30;
+/// Self-hosted servers accept this region unless they are configured otherwise.
+const REGION: &str = "us-east-1";
+
+/// A place that the hub keeps up to date.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LakeConfig {
+    /// Its name in status and metrics.
+    pub name: String,
+    /// What it holds.
+    #[serde(default)]
+    pub content: Content,
+    /// Name or id of the account whose view the tables hold.
+    pub account: Option<String>,
+    /// A directory, in place of `url`.
+    pub directory: Option<PathBuf>,
+    /// The URL of an S3 bucket.
+    pub url: Option<String>,
+    /// A folder in the bucket.
+    pub prefix: Option<String>,
+    /// The bucket's region.
+    pub region: Option<String>,
+    /// The id of the S3 access key.
+    pub access_key: Option<String>,
+    /// File with the secret of that key.
+    pub key_file: Option<PathBuf>,
+    /// The server's certificate or authority in PEM; the system's authorities if absent.
+    pub ca: Option<PathBuf>,
+    /// Non-public networks that the server may be in.
+    #[serde(default, deserialize_with = "cresset_gateway::outbound::networks")]
+    pub networks: Vec<IpNet>,
+    /// HTTP proxy to use.
+    pub proxy: Option<String>,
+    /// Seconds between updates.
+    #[serde(default = "every", deserialize_with = "cresset_hub::duration::deserialize")]
+    pub every: u64,
+}
+
+/// What a lake holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Content {
+    /// What the account may export.
+    #[default]
+    Tables,
+    /// The part of that which a model may learn from.
+    Training,
+    /// The hub's own log, which holds no content.
+    Log,
+}
+
+/// A section that cannot be used.
+#[derive(Debug, Error)]
+#[error("[[lake]] `{name}`: {problem}")]
+pub struct ConfigError {
+    name: String,
+    problem: String,
+}
+
+/// Checks the sections, and reads the files that they name. Nothing is sent.
+pub fn check_config(lakes: &[LakeConfig]) -> Result<(), ConfigError> {
+    for (position, lake) in lakes.iter().enumerate() {
+        let invalid = |problem: String| ConfigError { name: lake.name.clone(), problem };
+        lake.check(lakes.get(..position).unwrap_or_default()).map_err(|error| invalid(error.to_string()))?;
+        lake.open(&CancellationToken::new()).map_err(|error| invalid(error.to_string()))?;
+    }
+    Ok(())
+}
+
+impl LakeConfig {
+    /// The directory, or the URL with the prefix.
+    pub fn location(&self) -> String {
+        match (&self.directory, &self.url) {
+            (Some(directory), _) => directory.components().collect::<PathBuf>().display().to_string(),
+            (None, url) => {
+                let url = url.as_deref().unwrap_or_default().trim_end_matches('/');
+                format!("{url}/{}", self.prefix()).trim_end_matches('/').to_owned()
+            }
+        }
+    }
+
+    /// Whether the settings make sense, also beside those of other lakes.
+    pub(crate) fn check(&self, others: &[Self]) -> Result<(), LakeError> {
+        let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        let is_folder = |name: &str| is_plain(name) && !["", ".", ".."].contains(&name);
+        let s3_keys = [&self.url, &self.prefix, &self.region, &self.access_key, &self.proxy];
+        let has_s3_keys = s3_keys.iter().any(|key| key.is_some()) || self.key_file.is_some() || self.ca.is_some();
+        let problems = [
+            (self.name.is_empty() || !is_plain(&self.name), "`name` takes letters, digits, `.`, `_` and `-`"),
+            (others.iter().any(|other| other.name == self.name), "another [[lake]] has this name"),
+            (self.content != Content::Log && self.account.is_none(), "`account` is missing"),
+            (self.content == Content::Log && self.account.is_some(), "the log is public and takes no `account`"),
+            (self.directory.is_none() && self.url.is_none(), "`directory` or `url` is missing"),
+            (self.directory.is_some() && has_s3_keys, "`directory` cannot be combined with the settings of S3"),
+            (
+                !self.prefix().is_empty() && !self.prefix().split('/').all(is_folder),
+                "`prefix` takes folder names of letters, digits, `.`, `_` and `-`",
+            ),
+            (self.every == 0, "`every` must be at least 1s"),
+            (others.iter().any(|other| other.overlaps(&self.location())), "its location overlaps another [[lake]]"),
+        ];
+        problems.iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, problem)| Err(LakeError::Setting(problem)))
+    }
+
+    /// Whether one of the two locations contains the other: whoever reads the outer one would read both.
+    pub(crate) fn overlaps(&self, location: &str) -> bool {
+        let (one, other) = (format!("{}/", self.location()), format!("{location}/"));
+        one.starts_with(&other) || other.starts_with(&one)
+    }
+
+    /// Reads the secret anew, so that it can be replaced while the hub runs. Requests end when `stop` is cancelled.
+    pub(crate) fn open(&self, stop: &CancellationToken) -> Result<Target, LakeError> {
+        match (&self.directory, &self.url, &self.access_key, &self.key_file) {
+            (Some(directory), ..) => Ok(Target::Directory(Directory::new(directory))),
+            (None, Some(url), Some(access_key), Some(key_file)) => {
+                let egress = Egress::new(self.ca.as_deref(), &self.networks, self.proxy.as_deref());
+                let region = self.region.as_deref().unwrap_or(REGION);
+                let bucket = Bucket::new(url, self.prefix(), region, (access_key, key_file), &egress, stop)?;
+                Ok(Target::Bucket(Box::new(bucket)))
+            }
+            _ => Err(LakeError::Setting("`url` needs `access_key` and `key_file`")),
+        }
+    }
+
+    fn prefix(&self) -> &str {
+        self.prefix.as_deref().unwrap_or_default().trim_matches('/')
+    }
+}
+
+const fn every() -> u64 {
+    EVERY_S
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn check(sections: Value) -> String {
+        let lakes: Vec<LakeConfig> = serde_json::from_value(sections).unwrap();
+        check_config(&lakes).err().map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    #[test]
+    fn each_bad_setting_is_named() {
+        let url = "https://s3.example/bucket";
+        for (section, expected) in [
+            (json!({ "name": "a b", "account": "x", "directory": "/a" }), "`name` takes"),
+            (json!({ "name": "a", "directory": "/a" }), "[[lake]] `a`: `account` is missing"),
+            (json!({ "name": "a", "account": "x", "content": "log", "directory": "/a" }), "takes no `account`"),
+            (json!({ "name": "a", "account": "x" }), "`directory` or `url`"),
+            (json!({ "name": "a", "account": "x", "directory": "/a", "url": url }), "cannot be combined"),
+            (json!({ "name": "a", "account": "x", "url": url, "prefix": "a/../b" }), "`prefix` takes"),
+            (json!({ "name": "a", "account": "x", "directory": "/a", "every": "0" }), "`every`"),
+            (json!({ "name": "a", "account": "x", "url": url }), "needs `access_key` and `key_file`"),
+            (json!({ "name": "a", "account": "x", "url": url, "access_key": "k", "key_file": "/none" }), "`/none`"),
+        ] {
+            let error = check(json!([section]));
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn lakes_have_names_and_locations_of_their_own() {
+        let lake = |name: &str, directory: &str| json!({ "name": name, "account": "x", "directory": directory });
+        assert_eq!(check(json!([lake("a", "/lake/a"), lake("b", "/lake/ab")])), "");
+        assert!(check(json!([lake("a", "/lake/a"), lake("a", "/lake/b")])).contains("has this name"));
+        assert!(check(json!([lake("a", "/lake/a/b"), lake("b", "/lake/./a/")])).contains("overlaps"));
+    }
+}

@@ -1,0 +1,222 @@
+//! Brings the tables of a lake up to date.
+//!
+//! The change feed is cut into parts, and an object is in the part in which its current version was stored. An update compares
+//! fingerprints of what the account may see with those in the manifest, and replaces the files of the parts that differ. So a new
+//! version, a withdrawal, an expiry and a new policy are all one case, whenever they happened. Files are deleted first and then replaced
+//! in the order of the feed: a query during an update can miss a row, but the files never hold one twice.
+
+mod manifest;
+mod plan;
+mod render;
+mod scan;
+mod state;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::{Checkpoint, Reader};
+use cresset_policy::Surface;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::Store;
+use cresset_provenance::catalog::Cursor;
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::CancellationToken;
+
+use self::manifest::{EMPTY, MANIFEST, Manifest, Written};
+use self::plan::{PART_WEIGHT, Part};
+use self::render::{Renderer, Scope};
+use self::scan::{Scanner, short_hash};
+use self::state::State;
+pub use self::state::Summary;
+use crate::config::Content;
+use crate::error::LakeError;
+use crate::target::Target;
+
+/// How often a long update records its progress.
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Who asked for an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The configuration decides whose lake a location is. Without its account, the lake is emptied.
+    Configuration,
+    /// A command may have a typing error, and changes no other account's lake.
+    Command,
+}
+
+/// Writes the tables of one account. Every call blocks.
+pub(crate) struct Exporter<'a> {
+    pub(crate) context: &'a GatewayContext,
+    pub(crate) store: &'a Store,
+    pub(crate) target: &'a Target,
+    /// Its name or id.
+    pub(crate) account: &'a str,
+    pub(crate) content: Content,
+    pub(crate) origin: Origin,
+    pub(crate) stop: &'a CancellationToken,
+}
+
+/// What an update leaves for the next one, which then scans only the parts that changed.
+#[derive(Default)]
+pub(crate) struct Memory(Option<(State, Checkpoint)>);
+
+/// One update, under one policy.
+struct Update<'a> {
+    exporter: &'a Exporter<'a>,
+    account: &'a Account,
+    scanner: Scanner<'a>,
+    checkpoint: &'a Checkpoint,
+}
+
+impl Exporter<'_> {
+    /// Exports the changes up to `head`, which must have been read before this call.
+    pub(crate) fn update(&self, memory: &mut Memory, head: Cursor) -> Result<Summary, LakeError> {
+        let (access, remembered) = (&self.context.access, memory.0.take());
+        self.target.check_unversioned()?;
+        let stored = self.target.get(MANIFEST)?;
+        let (manifest, account) = self.claim(stored.as_deref())?;
+        let account = match account {
+            Ok(account) => account,
+            Err(error) => return self.empty(manifest, stored).and(Err(error)),
+        };
+        let request = Arc::new(());
+        let reader = self.reader(&account, &request);
+        // Another manifest means that somebody emptied, restored or remounted the lake.
+        let remembered = remembered.filter(|(state, _)| state.stored == stored && state.is_of(&manifest));
+        let (checkpoint, changed) = reader.changed_since(remembered.as_ref().map(|(_, checkpoint)| checkpoint))?;
+        let mut state = match remembered.filter(|_| changed.is_some()) {
+            Some((state, _)) => state,
+            None => State::load(self.target, access, manifest)?,
+        };
+        (state.stored, state.files_written) = (stored, 0);
+        let scanner = Scanner { context: self.context, reader: &reader };
+        Update { exporter: self, account: &account, scanner, checkpoint: &checkpoint }
+            .run(&mut state, changed, head)?;
+        let summary = state.summary();
+        memory.0 = Some((state, checkpoint));
+        Ok(summary)
+    }
+
+    /// The manifest with this hub and account in it, and the account or why it has no view.
+    fn claim(&self, stored: Option<&[u8]>) -> Result<(Manifest, Result<Arc<Account>, LakeError>), LakeError> {
+        let mut manifest: Manifest = stored.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
+        let hub = self.context.hub.id().to_string();
+        if !manifest.hub.is_empty() && manifest.hub != hub {
+            return Err(LakeError::Foreign("the lake of another hub"));
+        }
+        let snapshot = self.context.accounts.snapshot();
+        let is_named = |account: &&Arc<Account>| account.name == self.account || account.id.to_string() == self.account;
+        let named: Vec<_> = snapshot.all().filter(is_named).collect();
+        // Constituents name their own accounts: one that takes this name later does not displace the first.
+        let owner = named.iter().find(|account| manifest.account == Some(account.id.to_string()));
+        let account = match (owner, named.as_slice()) {
+            (Some(account), _) | (None, [account]) => Ok(Arc::clone(account)),
+            (None, []) => Err(LakeError::NoAccount(self.account.to_owned())),
+            (None, _) => Err(LakeError::AmbiguousAccount(self.account.to_owned())),
+        };
+        let account = match account {
+            Err(error) if self.origin == Origin::Command => return Err(error),
+            Ok(_) if self.origin == Origin::Command && owner.is_none() && manifest.account.is_some() => {
+                return Err(LakeError::Foreign("the lake of another account"));
+            }
+            account => account,
+        };
+        (manifest.hub, manifest.account) = (hub, account.as_ref().ok().map(|account| account.id.to_string()));
+        let disabled = || LakeError::NoAccount(self.account.to_owned());
+        Ok((manifest, account.and_then(|account| account.is_enabled().then_some(account).ok_or_else(disabled))))
+    }
+
+    /// Leaves the tables of a lake without rows.
+    fn empty(&self, manifest: Manifest, stored: Option<Vec<u8>>) -> Result<(), LakeError> {
+        let mut state = State::load(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
+        state.retain_files(self.target, |_| false)?;
+        if stored.is_none() {
+            return Ok(());
+        }
+        state.stored = stored;
+        state.save(self.target, &self.context.access)?;
+        state.create_tables(self.target)
+    }
+
+    /// Files are an export like CSV: policy keeps TLP:RED out of them, whoever reads.
+    fn reader(&self, account: &Account, request: &Arc<()>) -> Reader<'_> {
+        let reader = self.context.access.reader(account.principal(), Surface::Csv, Arc::downgrade(request));
+        if self.content == Content::Training { reader.for_training() } else { reader }
+    }
+}
+
+impl Update<'_> {
+    /// `changed` is `None` if any object may have changed.
+    fn run(&self, state: &mut State, changed: Option<BTreeSet<ObjectUuid>>, head: Cursor) -> Result<(), LakeError> {
+        let target = self.exporter.target;
+        state.retain_files(target, |_| true)?;
+        let changed: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
+        for part in state.parts.iter_mut().filter(|part| changed.as_ref().is_none_or(|changed| part.holds_any(changed)))
+        {
+            self.scan(part, u64::MAX)?;
+        }
+        let (mut after, mut number) =
+            state.parts.last().map_or((Cursor::START, EMPTY), |it| (it.until, it.written.number));
+        while after < head {
+            number += 1;
+            let written = Written { number, objects: Some(0), sightings: Some(0), ..Written::default() };
+            let mut part = Part::new(after, head, written);
+            self.scan(&mut part, PART_WEIGHT)?;
+            after = part.until;
+            state.parts.push(part);
+        }
+        state.parts = plan::merge(std::mem::take(&mut state.parts));
+        let result = state.retain_files(target, |_| true).and_then(|()| self.write(state));
+        if result.as_ref().is_err_and(|error| !matches!(error, LakeError::Interrupted | LakeError::Outdated)) {
+            // A full target takes no replacement, but what was withdrawn must go. The first error is the one to report.
+            let _ = state.retain_files(target, |part| !part.is_stale);
+        }
+        result
+    }
+
+    fn scan(&self, part: &mut Part, weight_max: u64) -> Result<(), LakeError> {
+        let _permit = self.permit()?;
+        Ok(part.scan(&self.scanner, weight_max)?)
+    }
+
+    fn write(&self, state: &mut State) -> Result<(), LakeError> {
+        let Exporter { context, store, target, stop, .. } = *self.exporter;
+        let mut pending = Vec::new();
+        for (position, part) in state.parts.iter_mut().enumerate().filter(|(_, part)| !part.is_current()) {
+            part.written.objects = part.written.objects.filter(|written| *written == part.objects);
+            part.written.sightings = None;
+            let scope = if part.written.objects.is_some() { Scope::Sightings } else { Scope::All };
+            pending.push((position, scope, part.after, part.until));
+        }
+        state.save(target, &context.access)?;
+        state.create_tables(target)?;
+        let mut saved = Instant::now();
+        for (position, scope, after, until) in pending {
+            // Not held while a slow target is written.
+            let permit = self.permit()?;
+            let members = self.scanner.scan(after, until, u64::MAX)?.members;
+            let rendered = Renderer { scanner: &self.scanner, store, scope, stop }.render(&members)?;
+            drop((permit, members));
+            state.replace(target, position, scope, rendered)?;
+            if saved.elapsed() >= SAVE_INTERVAL {
+                state.save(target, &context.access)?;
+                saved = Instant::now();
+            }
+        }
+        state.save(target, &context.access)
+    }
+
+    /// Waits for a turn to read one part, unless the update is to end.
+    fn permit(&self) -> Result<OwnedSemaphorePermit, LakeError> {
+        let Exporter { context, stop, .. } = *self.exporter;
+        let permit = Handle::current().block_on(stop.run_until_cancelled(context.access.permit()));
+        let permit = permit.and_then(Result::ok).ok_or(LakeError::Interrupted)?;
+        let account = context.accounts.snapshot().get(&self.account.id).filter(|it| it.is_enabled()).cloned();
+        let now = account.map(|account| self.exporter.reader(&account, &Arc::new(())).checkpoint()).transpose()?;
+        now.filter(|now| now.has_basis_of(self.checkpoint)).map(|_| permit).ok_or(LakeError::Outdated)
+    }
+}

@@ -1,0 +1,83 @@
+//! Cuts the change feed into parts, and finds those whose files differ from what the account may see.
+
+use cresset_provenance::StoreError;
+use cresset_provenance::catalog::Cursor;
+
+use super::manifest::Written;
+use super::scan::{Scanner, short_hash};
+
+/// Units at which a part is full. It bounds memory, and the cost of a withdrawal or a new object: about a second.
+pub(super) const PART_WEIGHT: u64 = if cfg!(test) { 100 } else { 100_000 };
+
+/// The objects whose current version was stored in one range of the feed. It has at most one file in each table.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) after: Cursor,
+    pub(super) until: Cursor,
+    pub(super) written: Written,
+    /// Fingerprints of what the files should hold.
+    pub(super) objects: u64,
+    pub(super) sightings: u64,
+    /// Whether the files may hold rows that must go.
+    pub(super) is_stale: bool,
+    weight: u64,
+    /// [`short_hash`] of each visible object, sorted.
+    hashes: Vec<u32>,
+}
+
+impl Part {
+    /// Not scanned yet.
+    pub(super) fn new(after: Cursor, until: Cursor, written: Written) -> Self {
+        Self { after, until, written, objects: 0, sightings: 0, is_stale: false, weight: 0, hashes: Vec::new() }
+    }
+
+    /// Scans its range, which ends early at `weight_max`.
+    pub(super) fn scan(&mut self, scanner: &Scanner<'_>, weight_max: u64) -> Result<(), StoreError> {
+        let scanned = scanner.scan(self.after, self.until, weight_max)?;
+        (self.until, self.weight, self.objects, self.sightings) = (scanned.until, scanned.weight, 0, 0);
+        for member in &scanned.members {
+            self.objects = self.objects.wrapping_add(member.fingerprint);
+            self.sightings = self.sightings.wrapping_add(scanner.sightings(member)?.1);
+        }
+        self.hashes = scanned.members.iter().map(|member| short_hash(&member.current.handle.object.uuid)).collect();
+        self.hashes.sort_unstable();
+        self.is_stale = !self.is_current();
+        Ok(())
+    }
+
+    /// Whether it may hold an object with any of these [`short_hash`]es.
+    pub(super) fn holds_any(&self, hashes: &[u32]) -> bool {
+        hashes.iter().any(|hash| self.hashes.binary_search(hash).is_ok())
+    }
+
+    /// Whether its files hold what they should.
+    pub(super) fn is_current(&self) -> bool {
+        (self.written.objects, self.written.sightings) == (Some(self.objects), Some(self.sightings))
+    }
+
+    /// Takes in the part that follows it. Only the files of one stay, and need no change if the other was empty.
+    fn absorb(&mut self, next: Self) {
+        if self.hashes.is_empty() {
+            (self.written, self.is_stale) = (next.written, next.is_stale);
+        }
+        (self.until, self.weight) = (next.until, self.weight + next.weight);
+        self.objects = self.objects.wrapping_add(next.objects);
+        self.sightings = self.sightings.wrapping_add(next.sightings);
+        self.hashes.extend(next.hashes);
+        self.hashes.sort_unstable();
+    }
+}
+
+/// Joins neighbours that fit into one part. Any two that remain are more than one full part, so small files do not pile up.
+pub(super) fn merge(parts: Vec<Part>) -> Vec<Part> {
+    let mut merged: Vec<Part> = Vec::new();
+    for part in parts {
+        match merged.last_mut() {
+            Some(last) if last.weight + part.weight <= PART_WEIGHT || last.weight.min(part.weight) == 0 => {
+                last.absorb(part)
+            }
+            _ => merged.push(part),
+        }
+    }
+    merged
+}

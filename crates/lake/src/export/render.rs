@@ -1,0 +1,129 @@
+//! Opens the objects of a part, and encodes its files.
+
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use cresset_hub::access::READERS_MAX;
+use cresset_hub::sightings::{Reporter, VisibleSighting};
+use cresset_provenance::{Store, StoreError};
+use tokio_util::sync::CancellationToken;
+
+use super::scan::{Member, Scanner, Visible};
+use crate::error::LakeError;
+use crate::tables::{Batch, Files, Leaf, Object, Table, Version};
+
+/// Which files of a part are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    All,
+    /// Sightings arrive for old objects, too, and must not rewrite them.
+    Sightings,
+}
+
+/// The files of a part.
+pub(super) struct Rendered {
+    /// With their numbers of rows.
+    pub(super) files: BTreeMap<Table, (Vec<u8>, u64)>,
+    /// Fingerprints of exactly what they hold.
+    pub(super) objects: u64,
+    pub(super) sightings: u64,
+}
+
+pub(super) struct Renderer<'a> {
+    pub(super) scanner: &'a Scanner<'a>,
+    /// For leaves, which hold no content.
+    pub(super) store: &'a Store,
+    pub(super) scope: Scope,
+    pub(super) stop: &'a CancellationToken,
+}
+
+impl Renderer<'_> {
+    /// Decrypting and verifying is most of the work, so the objects are spread over threads.
+    pub(super) fn render(&self, members: &[Member]) -> Result<Rendered, LakeError> {
+        let (files, next) = (Files::default(), AtomicUsize::new(0));
+        let work = || -> Result<(u64, u64), LakeError> {
+            let (mut batch, mut sums) = (files.batch(), (0, 0));
+            while let Some(member) = members.get(next.fetch_add(1, Ordering::Relaxed)) {
+                sums = add(sums, self.add_member(&mut batch, member)?);
+            }
+            batch.finish()?;
+            Ok(sums)
+        };
+        let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(READERS_MAX).min(members.len());
+        let (objects, sightings) = std::thread::scope(|scope| {
+            let spawn = |_| std::thread::Builder::new().name("lake".to_owned()).spawn_scoped(scope, work).ok();
+            let helpers: Vec<_> = (1..threads).filter_map(spawn).collect();
+            let own = work()?;
+            helpers.into_iter().try_fold(own, |sums, helper| {
+                Ok::<_, LakeError>(add(sums, helper.join().map_err(|_| LakeError::Interrupted)??))
+            })
+        })?;
+        Ok(Rendered { files: files.finish()?, objects, sightings })
+    }
+
+    /// Returns the fingerprints of the rows that were added.
+    fn add_member(&self, batch: &mut Batch<'_>, member: &Member) -> Result<(u64, u64), LakeError> {
+        if self.stop.is_cancelled() {
+            return Err(LakeError::Interrupted);
+        }
+        let (sightings, fingerprint) = self.scanner.sightings(member)?;
+        if self.scope == Scope::Sightings && sightings.is_empty() {
+            return Ok((0, 0));
+        }
+        // An embargo or a retention limit may have ended since the scan; the next update then finds the difference.
+        let opened = self.scanner.reader.open_uncached(&member.current.handle)?;
+        let Some(opened) = opened.filter(|it| it.grant().digest() == member.current.grant) else { return Ok((0, 0)) };
+        let current = self.version(&member.current)?;
+        let earlier = member.earlier.iter().map(|version| self.version(version)).collect::<Result<Vec<_>, _>>()?;
+        let mut object = Object::new(self.scanner.context.access.formats(), opened.view(), &current, &earlier);
+        if self.scope == Scope::All {
+            object.add_content(batch)?;
+        }
+        if !sightings.is_empty() {
+            self.add_sightings(batch, &mut object, &sightings)?;
+        }
+        Ok((member.fingerprint, fingerprint))
+    }
+
+    fn add_sightings(
+        &self,
+        batch: &mut Batch<'_>,
+        object: &mut Object<'_>,
+        sightings: &[VisibleSighting],
+    ) -> Result<(), LakeError> {
+        let info = &self.scanner.context.hub;
+        let membership = info.membership();
+        let sightings = sightings.iter().map(|sighting| {
+            let (hub, marking) = match &sighting.reported.reporter {
+                Reporter::Account { .. } => (Some(info.id()), None),
+                Reporter::Hub { hub, marking, is_passed_on } => (Some(*hub).filter(|_| !is_passed_on), Some(marking)),
+            };
+            let hub = hub.filter(|_| sighting.is_attributable).and_then(|hub| membership.roster.hub(&hub));
+            (sighting, hub.map(|hub| hub.domain.as_str()), marking)
+        });
+        Ok(object.add_sightings(batch, sightings)?)
+    }
+
+    fn version(&self, visible: &Visible) -> Result<Version, StoreError> {
+        let (object, membership) = (visible.handle.object, self.scanner.context.hub.membership());
+        let mut version = Version { number: object.version, stored: visible.handle.stored, leaf: None };
+        let Some((hub, log)) = membership.roster.log(&object.log).filter(|_| !visible.is_anonymous) else {
+            return Ok(version);
+        };
+        let index = object.index.0;
+        version.leaf = self.store.entries(&object.log, index..index + 1)?.first().map(|entry| Leaf {
+            hub: hub.domain.clone(),
+            country: hub.country.to_string(),
+            log: log.origin.clone(),
+            index,
+            time: entry.leaf.time,
+            hash: entry.leaf.hash().to_string(),
+        });
+        Ok(version)
+    }
+}
+
+fn add(one: (u64, u64), other: (u64, u64)) -> (u64, u64) {
+    (one.0.wrapping_add(other.0), one.1.wrapping_add(other.1))
+}

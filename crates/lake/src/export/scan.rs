@@ -1,0 +1,156 @@
+//! What an account sees in a range of the change feed, decided without opening the objects.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::sightings::VisibleSighting;
+use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
+use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
+use cresset_provenance::catalog::Cursor;
+
+/// Rows of the feed that are read at a time.
+const FEED_PAGE: usize = 256;
+/// The weight of an object beside its units.
+const OBJECT_WEIGHT: u64 = 8;
+/// Earlier versions of an object that are listed: the first ones, and as many of the last.
+const EARLIER_VERSIONS_MAX: usize = 64;
+
+/// The objects whose current version was stored in a range.
+pub(super) struct Scanned {
+    pub(super) members: Vec<Member>,
+    /// Where the scan ended.
+    pub(super) until: Cursor,
+    /// The size in units. Hidden objects count, because a change of policy can show them.
+    pub(super) weight: u64,
+}
+
+/// A visible object.
+pub(super) struct Member {
+    pub(super) current: Visible,
+    /// Oldest first.
+    pub(super) earlier: Vec<Visible>,
+    /// Changes with anything that its rows depend on. Those of several objects are added.
+    pub(super) fingerprint: u64,
+}
+
+/// A visible version.
+pub(super) struct Visible {
+    pub(super) handle: ObjectHandle,
+    pub(super) is_anonymous: bool,
+    /// Changes when policy shows more or less of it.
+    pub(super) grant: u64,
+}
+
+/// Scans for one account.
+pub(super) struct Scanner<'a> {
+    pub(super) context: &'a GatewayContext,
+    pub(super) reader: &'a Reader<'a>,
+}
+
+impl Scanner<'_> {
+    /// Scans up to `until`, or until `weight_max` is reached.
+    pub(super) fn scan(&self, after: Cursor, until: Cursor, weight_max: u64) -> Result<Scanned, StoreError> {
+        let (mut scanned, mut seen) = (Scanned { members: Vec::new(), until: after, weight: 0 }, BTreeSet::new());
+        'feed: while scanned.until < until {
+            let page = self.context.access.feed(scanned.until, FEED_PAGE)?;
+            for (cursor, stored) in page.items.into_iter().take_while(|(cursor, _)| *cursor <= until) {
+                scanned.until = cursor;
+                let Some(handle) = stored else { continue };
+                let Some(earlier) = self.earlier_versions(&handle)?.filter(|_| seen.insert(handle.object.uuid)) else {
+                    continue;
+                };
+                scanned.weight += handle.units + OBJECT_WEIGHT + earlier.len() as u64;
+                scanned.members.extend(self.member(handle, earlier)?);
+                if scanned.weight >= weight_max {
+                    break 'feed;
+                }
+            }
+            scanned.until = if page.more { page.next.min(until) } else { until };
+        }
+        self.drop_repaired(&mut scanned)?;
+        Ok(scanned)
+    }
+
+    /// The visible sightings of an object, and their fingerprint.
+    pub(super) fn sightings(&self, member: &Member) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
+        let sightings = self.context.sightings.visible(self.reader, &member.current.handle)?;
+        let facts: Vec<_> = sightings.iter().map(|it| (it.reported.sighting.uuid, it.is_attributable)).collect();
+        let fingerprint = if facts.is_empty() { 0 } else { fingerprint(&codec::encode(&facts)) };
+        Ok((sightings, fingerprint))
+    }
+
+    /// The versions before one that belongs into the lake; `None` if it does not.
+    fn earlier_versions(&self, handle: &ObjectHandle) -> Result<Option<Vec<ObjectHandle>>, StoreError> {
+        // These objects only carry sightings and acknowledgements between hubs.
+        if handle.is_withdrawn || matches!(handle.media_type(), Some(SIGHTINGS_MEDIA_TYPE | MESSAGE_MEDIA_TYPE)) {
+            return Ok(None);
+        }
+        let mut versions = self.reader.versions(&handle.object.uuid)?;
+        if !versions.pop().is_some_and(|newest| newest.object == handle.object && !newest.is_withdrawn) {
+            return Ok(None);
+        }
+        versions.retain(|version| !version.is_withdrawn);
+        if versions.len() > 2 * EARLIER_VERSIONS_MAX {
+            versions.drain(EARLIER_VERSIONS_MAX..versions.len() - EARLIER_VERSIONS_MAX);
+        }
+        Ok(Some(versions))
+    }
+
+    fn member(&self, handle: ObjectHandle, versions: Vec<ObjectHandle>) -> Result<Option<Member>, StoreError> {
+        let Some(current) = self.visible(handle)? else { return Ok(None) };
+        let mut earlier = Vec::new();
+        for version in versions {
+            // The leaf of one version would name the origin of all.
+            earlier.extend(
+                self.visible(version)?
+                    .map(|it| Visible { is_anonymous: it.is_anonymous || current.is_anonymous, ..it }),
+            );
+        }
+        let membership = self.context.hub.membership();
+        let facts = |visible: &Visible| {
+            let ObjectHandle { object, origin, stored, units, .. } = &visible.handle;
+            // Fingerprints are in the manifest, where an anonymous origin could be guessed from them.
+            let hub = membership.roster.hub(origin).filter(|_| !visible.is_anonymous);
+            let origin = hub.map(|hub| (hub.domain.clone(), object.log, object.index));
+            (object.uuid, object.version, *stored, *units, visible.grant, origin)
+        };
+        let facts: Vec<_> = earlier.iter().chain([&current]).map(facts).collect();
+        Ok(Some(Member { current, earlier, fingerprint: fingerprint(&codec::encode(&facts)) }))
+    }
+
+    /// Past the cache, which a scan of everything would fill.
+    fn visible(&self, handle: ObjectHandle) -> Result<Option<Visible>, StoreError> {
+        let grant = self.reader.superseded_grant(&handle)?;
+        Ok(grant.map(|grant| Visible { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
+    }
+
+    /// A version that is stored again after damage has two rows in the feed. It belongs to the range of the later one.
+    fn drop_repaired(&self, scanned: &mut Scanned) -> Result<(), StoreError> {
+        let access = &self.context.access;
+        let is_later = |stored: UnixSeconds| {
+            Ok::<_, StoreError>(access.decode_cursor(&access.cursor_at(stored)?)?.is_some_and(|it| it >= scanned.until))
+        };
+        while let Some(latest) = scanned.members.iter().map(|member| member.current.handle.stored).max()
+            && is_later(latest)?
+        {
+            scanned.members.retain(|member| member.current.handle.stored != latest);
+        }
+        Ok(())
+    }
+}
+
+/// A short hash by which a part remembers its objects. A collision costs one scan.
+pub(super) fn short_hash(uuid: &ObjectUuid) -> u32 {
+    let mut hasher = DefaultHasher::new();
+    uuid.0.hash(&mut hasher);
+    hasher.finish() as u32
+}
+
+fn fingerprint(facts: &[u8]) -> u64 {
+    domain::NATIVE.digest(&[facts]).first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
+}

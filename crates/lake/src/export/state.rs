@@ -1,0 +1,158 @@
+//! The files of a lake and its manifest, kept in step.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_hub::access::Access;
+use cresset_provenance::catalog::Cursor;
+use serde::{Deserialize, Serialize};
+
+use super::manifest::{EMPTY, FORMAT, MANIFEST, Manifest, file_path, part_number};
+use super::plan::Part;
+use super::render::{Rendered, Scope};
+use crate::error::LakeError;
+use crate::tables::{Table, empty_file};
+use crate::target::Target;
+
+/// What a lake holds after an update.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// Rows by table; for a log, its leaves.
+    pub rows: BTreeMap<String, u64>,
+    /// Files that this update wrote.
+    pub files_written: u64,
+}
+
+/// What is known of a lake.
+pub(super) struct State {
+    hub: String,
+    account: Option<String>,
+    pub(super) parts: Vec<Part>,
+    files: BTreeSet<(Table, u64)>,
+    /// The manifest as it is stored.
+    pub(super) stored: Option<Vec<u8>>,
+    pub(super) files_written: u64,
+}
+
+impl State {
+    /// Compares a manifest with the files. Parts from before a restore of the hub are dropped, and so are those of another format.
+    pub(super) fn load(target: &Target, access: &Access, manifest: Manifest) -> Result<Self, LakeError> {
+        let mut files = BTreeSet::new();
+        for table in Table::ALL {
+            files.extend(target.list(table.name())?.iter().filter_map(|path| Some((table, part_number(table, path)?))));
+        }
+        let (mut parts, mut after, mut number) = (Vec::new(), Cursor::START, EMPTY);
+        if manifest.format != FORMAT {
+            files.iter().try_for_each(|(table, number)| target.delete(&file_path(*table, *number)))?;
+            files.clear();
+        }
+        for mut written in manifest.parts.into_iter().filter(|_| manifest.format == FORMAT) {
+            let is_in_order = (number + 1..u64::from(u32::MAX)).contains(&written.number);
+            let until = access.decode_cursor(&written.until)?.filter(|until| *until > after && is_in_order);
+            let Some(until) = until else { break };
+            let present = Table::ALL.into_iter().filter(|table| files.contains(&(*table, written.number)));
+            if !present.eq(written.rows.keys().copied()) {
+                written.objects = None;
+            }
+            number = written.number;
+            parts.push(Part::new(std::mem::replace(&mut after, until), until, written));
+        }
+        Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, stored: None, files_written: 0 })
+    }
+
+    /// Whether it is of the manifest's account.
+    pub(super) fn is_of(&self, manifest: &Manifest) -> bool {
+        self.account == manifest.account
+    }
+
+    /// Writes the manifest if it has changed.
+    pub(super) fn save(&mut self, target: &Target, access: &Access) -> Result<(), LakeError> {
+        let mut parts = Vec::new();
+        for part in &mut self.parts {
+            part.written.until = access.encode_cursor(part.until)?;
+            parts.push(part.written.clone());
+        }
+        let manifest = Manifest { format: FORMAT, hub: self.hub.clone(), account: self.account.clone(), parts };
+        let bytes = serde_json::to_vec(&manifest).unwrap_or_default();
+        if self.stored.as_ref() != Some(&bytes) {
+            target.put(MANIFEST, bytes.clone())?;
+            self.stored = Some(bytes);
+        }
+        Ok(())
+    }
+
+    /// Deletes the files of all parts but those that `keep` accepts. It needs no manifest, and so no space: [`Self::load`] misses them.
+    pub(super) fn retain_files(&mut self, target: &Target, keep: impl Fn(&Part) -> bool) -> Result<(), LakeError> {
+        let kept: BTreeSet<u64> = self.parts.iter().filter(|part| keep(part)).map(|part| part.written.number).collect();
+        let others = self.files.iter().filter(|(_, number)| *number != EMPTY && !kept.contains(number));
+        others.copied().collect::<Vec<_>>().into_iter().try_for_each(|file| self.delete(target, file))
+    }
+
+    /// Gives each table its file without rows.
+    pub(super) fn create_tables(&mut self, target: &Target) -> Result<(), LakeError> {
+        for table in Table::ALL {
+            if !self.files.contains(&(table, EMPTY)) {
+                self.put(target, (table, EMPTY), empty_file(table)?)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces files of the part at a position.
+    pub(super) fn replace(
+        &mut self,
+        target: &Target,
+        position: usize,
+        scope: Scope,
+        mut rendered: Rendered,
+    ) -> Result<(), LakeError> {
+        let Some(mut written) = self.parts.get(position).map(|part| part.written.clone()) else { return Ok(()) };
+        for table in Table::ALL.into_iter().filter(|table| scope == Scope::All || *table == Table::Sightings) {
+            match rendered.files.remove(&table) {
+                Some((content, rows)) => {
+                    self.put(target, (table, written.number), content)?;
+                    written.rows.insert(table, rows);
+                }
+                None => {
+                    self.delete(target, (table, written.number))?;
+                    written.rows.remove(&table);
+                }
+            }
+        }
+        written.sightings = Some(rendered.sightings);
+        if scope == Scope::All {
+            written.objects = Some(rendered.objects);
+        }
+        if let Some(part) = self.parts.get_mut(position) {
+            // An object that could not be opened is tried again with the part's next scan, not with every update.
+            (part.objects, part.sightings) = (written.objects.unwrap_or_default(), rendered.sightings);
+            (part.written, part.is_stale) = (written, false);
+        }
+        Ok(())
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let rows = |table| {
+            self.parts
+                .iter()
+                .filter_map(|part| part.written.rows.get(&table))
+                .fold(0, |sum: u64, rows| sum.saturating_add(*rows))
+        };
+        let rows = Table::ALL.into_iter().map(|table| (table.name().to_owned(), rows(table))).collect();
+        Summary { rows, files_written: self.files_written }
+    }
+
+    fn put(&mut self, target: &Target, file: (Table, u64), content: Vec<u8>) -> Result<(), LakeError> {
+        // First, because a request that fails may still have been carried out.
+        self.files.insert(file);
+        self.files_written += 1;
+        target.put(&file_path(file.0, file.1), content)
+    }
+
+    fn delete(&mut self, target: &Target, file: (Table, u64)) -> Result<(), LakeError> {
+        if self.files.contains(&file) {
+            target.delete(&file_path(file.0, file.1))?;
+            self.files.remove(&file);
+        }
+        Ok(())
+    }
+}

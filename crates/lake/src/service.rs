@@ -1,0 +1,106 @@
+//! The lakes of a hub: those in its configuration, and exports by command.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cresset_gateway::{Gateway, GatewayContext, TargetStatus};
+use cresset_hub::error::ServiceError;
+use cresset_hub::log::LocalLog;
+use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::config::{Content, LakeConfig};
+use crate::export::{Exporter, Memory, Origin, Summary};
+use crate::job::{Job, LakeStatus};
+use crate::target::{Directory, Target};
+
+/// Writes lakes. It has no HTTPS routes.
+pub struct Lakes {
+    context: GatewayContext,
+    log: Arc<LocalLog>,
+    jobs: Vec<Arc<Job>>,
+    /// Held by an export by command.
+    exporting: Mutex<()>,
+    stop: CancellationToken,
+}
+
+/// An export by command.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExportRequest {
+    /// An absolute path.
+    pub directory: PathBuf,
+    /// Name or id of the account whose view is written.
+    pub account: String,
+    /// Only what a model may learn from.
+    #[serde(default)]
+    pub training: bool,
+}
+
+impl Lakes {
+    /// Nothing is written before [`Gateway::run`]. A section that cannot be used shows as a failing target, and never stops the hub.
+    pub fn new(context: &GatewayContext, log: &Arc<LocalLog>, configs: &[LakeConfig]) -> Self {
+        let job =
+            |(position, config)| Arc::new(Job::new(context, log, config, configs.get(..position).unwrap_or_default()));
+        Self {
+            context: context.clone(),
+            log: log.clone(),
+            jobs: configs.iter().enumerate().map(job).collect(),
+            exporting: Mutex::new(()),
+            stop: CancellationToken::new(),
+        }
+    }
+
+    /// The state of each configured lake.
+    pub fn status(&self) -> Vec<LakeStatus> {
+        self.jobs.iter().map(|job| job.status()).collect()
+    }
+
+    /// Writes an account's tables to a directory, or brings an earlier export there up to date. It blocks.
+    pub fn export(&self, request: &ExportRequest) -> Result<Summary, ServiceError> {
+        if !request.directory.is_absolute() {
+            return Err(ServiceError::usage("the directory must be an absolute path"));
+        }
+        let directory: PathBuf = request.directory.components().collect();
+        if self.jobs.iter().any(|job| job.config.overlaps(&directory.to_string_lossy())) {
+            return Err(ServiceError::usage("the directory overlaps a [[lake]] of the configuration")
+                .hint("choose another one"));
+        }
+        let busy = || ServiceError::not_yet("another export is running").hint("try again when it has finished");
+        let _exporting = self.exporting.try_lock().ok_or_else(busy)?;
+        let exporter = Exporter {
+            context: &self.context,
+            store: &self.log.store,
+            target: &Target::Directory(Directory::new(&directory)),
+            account: &request.account,
+            content: if request.training { Content::Training } else { Content::Tables },
+            origin: Origin::Command,
+            stop: &self.stop,
+        };
+        Ok(exporter.update(&mut Memory::default(), self.context.access.feed_head()?)?)
+    }
+}
+
+impl Gateway for Lakes {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        OpenApiRouter::new()
+    }
+
+    fn targets(&self) -> Vec<TargetStatus> {
+        self.status().into_iter().map(|status| status.target).collect()
+    }
+
+    fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let jobs = join_all(self.jobs.iter().map(|job| job.clone().run(stop.clone())));
+            let end_exports = async {
+                stop.cancelled().await;
+                self.stop.cancel();
+            };
+            tokio::join!(jobs, end_exports);
+        })
+    }
+}

@@ -1,0 +1,182 @@
+//! Encodes rows as Parquet files in memory. No content is written to the hub's own disk.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::Range;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use parquet::basic::Compression;
+use parquet::data_type::{BoolType, ByteArray, ByteArrayType, Int64Type};
+use parquet::errors::Result;
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
+use parquet::schema::parser::parse_message_type;
+
+use super::schema::{Kind, SHARED_AT, Table};
+
+/// Rows, and bytes of text, at which a row group is encoded.
+const GROUP_ROWS: usize = 16_384;
+const GROUP_BYTES: usize = 4 << 20;
+/// The end of the year 9999. Engines fail on later times, which are stored as null.
+const SECONDS_MAX: u64 = 253_402_300_799;
+
+/// One value of a row.
+#[derive(Clone, Copy)]
+pub(super) enum Cell<'a> {
+    Text(Option<&'a str>),
+    Integer(Option<u64>),
+    /// POSIX seconds.
+    Time(Option<u64>),
+    Flag(bool),
+}
+
+/// The files of one part, which several threads fill. A table without rows has none.
+#[derive(Default)]
+pub(crate) struct Files(Mutex<BTreeMap<Table, (Writer, u64)>>);
+
+/// Rows that one thread has not yet added to the files.
+pub(crate) struct Batch<'f> {
+    files: &'f Files,
+    groups: BTreeMap<Table, Group>,
+}
+
+type Writer = SerializedFileWriter<Vec<u8>>;
+
+struct Group {
+    columns: Vec<Values>,
+    rows: usize,
+    /// The texts of all columns.
+    text: Vec<u8>,
+}
+
+/// The values of one column. Only the list of its kind is used.
+struct Values {
+    kind: Kind,
+    /// Parquet's definition levels: 0 for null.
+    levels: Vec<i16>,
+    texts: Vec<Range<usize>>,
+    numbers: Vec<i64>,
+    flags: Vec<bool>,
+}
+
+/// A file without rows. Engines refuse a table that has no file.
+pub(crate) fn empty_file(table: Table) -> Result<Vec<u8>> {
+    writer(table)?.into_inner()
+}
+
+impl Files {
+    pub(crate) fn batch(&self) -> Batch<'_> {
+        Batch { files: self, groups: BTreeMap::new() }
+    }
+
+    /// Each table's file and its number of rows.
+    pub(crate) fn finish(self) -> Result<BTreeMap<Table, (Vec<u8>, u64)>> {
+        self.0
+            .into_inner()
+            .into_iter()
+            .map(|(table, (writer, rows))| Ok((table, (writer.into_inner()?, rows))))
+            .collect()
+    }
+
+    fn add(&self, table: Table, group: Group) -> Result<()> {
+        let mut files = self.0.lock();
+        let (writer, rows) = match files.entry(table) {
+            Entry::Occupied(file) => file.into_mut(),
+            Entry::Vacant(place) => place.insert((writer(table)?, 0)),
+        };
+        let (mut output, text) = (writer.next_row_group()?, ByteArray::from(group.text));
+        for values in &group.columns {
+            if let Some(mut column) = output.next_column()? {
+                values.write(&text, &mut column)?;
+                column.close()?;
+            }
+        }
+        *rows += group.rows as u64;
+        output.close().map(drop)
+    }
+}
+
+impl Batch<'_> {
+    /// Adds a row, whose cells are in the order of the table's columns.
+    pub(super) fn push<'c>(&mut self, table: Table, cells: impl IntoIterator<Item = Cell<'c>>) -> Result<()> {
+        let group = self.groups.entry(table).or_insert_with(|| Group::new(table));
+        for (values, cell) in group.columns.iter_mut().zip(cells) {
+            values.push(cell, &mut group.text);
+        }
+        group.rows += 1;
+        if group.rows < GROUP_ROWS && group.text.len() < GROUP_BYTES {
+            return Ok(());
+        }
+        self.groups.remove(&table).map_or(Ok(()), |group| self.files.add(table, group))
+    }
+
+    /// Adds the remaining rows to the files.
+    pub(crate) fn finish(self) -> Result<()> {
+        self.groups.into_iter().try_for_each(|(table, group)| self.files.add(table, group))
+    }
+}
+
+impl Group {
+    fn new(table: Table) -> Self {
+        let empty = |(_, kind)| Values { kind, levels: vec![], texts: vec![], numbers: vec![], flags: vec![] };
+        Self { columns: table.columns().map(empty).collect(), rows: 0, text: Vec::new() }
+    }
+}
+
+impl Values {
+    fn push(&mut self, cell: Cell<'_>, all_text: &mut Vec<u8>) {
+        let pushed = match cell {
+            Cell::Text(text) => text.map(|text| self.push_text(text.as_bytes(), all_text)),
+            Cell::Integer(number) => number.and_then(|it| it.try_into().ok()).map(|it| self.numbers.push(it)),
+            Cell::Time(seconds) => {
+                seconds.filter(|it| *it <= SECONDS_MAX).map(|it| self.numbers.push(it as i64 * 1_000))
+            }
+            Cell::Flag(flag) => {
+                self.flags.push(flag);
+                Some(())
+            }
+        };
+        self.levels.push(pushed.is_some().into());
+    }
+
+    /// Most columns repeat the row before, whose text is then shared.
+    fn push_text(&mut self, text: &[u8], all_text: &mut Vec<u8>) {
+        let repeated = self.texts.last().cloned().filter(|last| all_text.get(last.clone()) == Some(text));
+        self.texts.push(repeated.unwrap_or_else(|| {
+            all_text.extend_from_slice(text);
+            all_text.len() - text.len()..all_text.len()
+        }));
+    }
+
+    fn write(&self, all_text: &ByteArray, column: &mut SerializedColumnWriter<'_>) -> Result<usize> {
+        let levels = Some(self.levels.as_slice());
+        match self.kind {
+            Kind::Text | Kind::Word => {
+                let texts: Vec<_> = self.texts.iter().map(|range| all_text.slice(range.start, range.len())).collect();
+                column.typed::<ByteArrayType>().write_batch(&texts, levels, None)
+            }
+            Kind::Integer | Kind::Time => column.typed::<Int64Type>().write_batch(&self.numbers, levels, None),
+            Kind::Flag => column.typed::<BoolType>().write_batch(&self.flags, levels, None),
+        }
+    }
+}
+
+fn writer(table: Table) -> Result<Writer> {
+    let mut properties = WriterProperties::builder()
+        .set_compression(Compression::SNAPPY)
+        .set_statistics_enabled(EnabledStatistics::None)
+        .set_column_statistics_enabled(SHARED_AT.into(), EnabledStatistics::Chunk);
+    let mut fields = String::new();
+    for (name, kind) in table.columns() {
+        properties = properties.set_column_dictionary_enabled(name.into(), !matches!(kind, Kind::Text | Kind::Flag));
+        fields += &match kind {
+            Kind::Text | Kind::Word => format!("OPTIONAL BINARY {name} (STRING);"),
+            Kind::Integer => format!("OPTIONAL INT64 {name};"),
+            Kind::Time => format!("OPTIONAL INT64 {name} (TIMESTAMP(MILLIS,false));"),
+            Kind::Flag => format!("OPTIONAL BOOLEAN {name};"),
+        };
+    }
+    let schema = parse_message_type(&format!("message {} {{ {fields} }}", table.name()))?;
+    SerializedFileWriter::new(Vec::new(), Arc::new(schema), Arc::new(properties.build()))
+}

@@ -1,0 +1,10 @@
+//! The tables: their columns, the rows that an object has in them, and their encoding as Parquet.
+
+mod encode;
+mod marking;
+mod rows;
+mod schema;
+
+pub(crate) use encode::{Batch, Files, empty_file};
+pub(crate) use rows::{Leaf, Object, Version};
+pub(crate) use schema::Table;

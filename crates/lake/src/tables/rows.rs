@@ -1,0 +1,279 @@
+//! The rows of one object, from the view that policy allows.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cresset_hub::sightings::VisibleSighting;
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert};
+use cresset_interop::fields::{last_modified, texts};
+use cresset_interop::indicator::indicators;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::json::{Member, each_member};
+use cresset_interop::sightings::SightingKind;
+use cresset_interop::{Formats, short_name};
+use cresset_protocol::ids::{ObjectVersion, UnixSeconds};
+use cresset_protocol::object::cti::{PathStep, UnitKind};
+use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
+use parquet::errors::Result;
+use serde_json::{Map, Value};
+
+use super::encode::Batch;
+use super::encode::Cell::{self, Flag, Integer, Text, Time};
+use super::marking;
+use super::schema::Table;
+
+/// Longer values, such as detection rules and reports, are cut.
+const VALUE_BYTES_MAX: usize = 8 << 10;
+
+/// A version of an object.
+pub(crate) struct Version {
+    pub(crate) number: ObjectVersion,
+    /// When it was stored at this hub.
+    pub(crate) stored: UnixSeconds,
+    /// `None` if its origin must not be named, because a leaf names it.
+    pub(crate) leaf: Option<Leaf>,
+}
+
+/// Where a version was logged.
+pub(crate) struct Leaf {
+    pub(crate) hub: String,
+    pub(crate) country: String,
+    pub(crate) log: String,
+    pub(crate) index: u64,
+    pub(crate) time: UnixSeconds,
+    pub(crate) hash: String,
+}
+
+/// An object that is turned into rows.
+pub(crate) struct Object<'a> {
+    formats: &'a Formats,
+    view: &'a VerifiedView,
+    uuid: String,
+    current: &'a Version,
+    /// Oldest first.
+    earlier: &'a [Version],
+    /// The container's marking, which holds for every row.
+    outer: Marking,
+    /// Each marking so far, merged with the container's, and its tags.
+    markings: BTreeMap<Marking, (Marking, String)>,
+}
+
+impl Version {
+    fn shared_at(&self) -> u64 {
+        self.leaf.as_ref().map_or(self.stored, |leaf| leaf.time).0
+    }
+}
+
+impl<'a> Object<'a> {
+    pub(crate) fn new(
+        formats: &'a Formats,
+        view: &'a VerifiedView,
+        current: &'a Version,
+        earlier: &'a [Version],
+    ) -> Self {
+        let container = view.units().of_kind(UnitKind::Container).next();
+        let outer = container.map_or_else(|| view.share().marking.clone(), |unit| unit.marking.clone());
+        Self { formats, view, uuid: view.share().uuid.hyphenated(), current, earlier, outer, markings: BTreeMap::new() }
+    }
+
+    /// Adds its rows of every table but the sightings.
+    pub(crate) fn add_content(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+        self.add_summary(batch)?;
+        self.add_provenance(batch)?;
+        self.add_observables(batch)?;
+        match self.view.share().media_type.as_str() {
+            INTELMQ_MEDIA_TYPE => self.add_events(batch),
+            ALERT_MEDIA_TYPE => self.add_alert(batch),
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds sightings, each with the hub that reported it, if that may be named, and that hub's marking.
+    pub(crate) fn add_sightings<'s>(
+        &mut self,
+        batch: &mut Batch<'_>,
+        sightings: impl Iterator<Item = (&'s VisibleSighting, Option<&'s str>, Option<&'s Marking>)>,
+    ) -> Result<()> {
+        let attributes = self.view.units().of_kind(UnitKind::Attribute);
+        let markings: HashMap<_, _> = attributes.filter_map(|unit| Some((unit.uuid?, unit.marking.clone()))).collect();
+        for (visible, reporter, stated) in sightings {
+            let sighting = &visible.reported.sighting;
+            let Some(marking) = markings.get(&sighting.attribute) else { continue };
+            let marking = marking.merge(stated.unwrap_or(marking));
+            let kind = match sighting.kind {
+                SightingKind::Seen => "seen",
+                SightingKind::FalsePositive => "false-positive",
+                SightingKind::Expired => "expired",
+            };
+            let (uuid, attribute) = (sighting.uuid.hyphenated(), sighting.attribute.hyphenated());
+            let cells = [text(&uuid), text(&attribute), text(kind), Time(Some(sighting.seen.0)), Text(reporter)];
+            self.push(batch, Table::Sightings, (self.current, visible.reported.stored.0), &marking, &cells)?;
+        }
+        Ok(())
+    }
+
+    /// The row of the table `objects`, under the strictest marking of the units that it quotes.
+    fn add_summary(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+        let (units, media_type) = (self.view.units(), &self.view.share().media_type);
+        let (schema, mut marking) = (self.formats.schema(media_type), self.outer.clone());
+        let mut quote = |kinds: &[UnitKind], role: FieldRoles, limit: usize| {
+            let mut found = Vec::new();
+            for unit in kinds.iter().flat_map(|kind| units.of_kind(*kind)) {
+                for text in texts(schema, &unit, role).take(limit - found.len()) {
+                    marking = marking.merge(&unit.marking);
+                    found.push(cut(&text).to_owned());
+                }
+            }
+            found
+        };
+        let title = quote(&[UnitKind::Container, UnitKind::Other], FieldRoles::TITLE, 1).pop();
+        let creator = quote(&[UnitKind::Container, UnitKind::Other], FieldRoles::CREATOR_NAME, 1).pop();
+        let tags = Value::from(quote(&[UnitKind::Tag], FieldRoles::OBJECT_LABEL, usize::MAX)).to_string();
+        let cells = [text(short_name(media_type)), Text(title.as_deref()), Text(creator.as_deref()), text(&tags)];
+        let first = self.earlier.first().unwrap_or(self.current);
+        self.push(batch, Table::Objects, (self.current, first.shared_at()), &marking, &cells)
+    }
+
+    fn add_provenance(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+        let marking = self.outer.clone();
+        for version in self.earlier.iter().chain([self.current]) {
+            let hash = Text(version.leaf.as_ref().map(|leaf| leaf.hash.as_str()));
+            let cells = [Flag(version.number == self.current.number), Time(Some(version.stored.0)), hash];
+            self.push(batch, Table::Provenance, (version, version.shared_at()), &marking, &cells)?;
+        }
+        Ok(())
+    }
+
+    /// One row for each observable that a value states, or one without if it states none.
+    fn add_observables(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+        let schema = self.formats.schema(&self.view.share().media_type);
+        let dated = |version: &Version| (last_modified(schema, version.number, &Units::default()), version.shared_at());
+        let earlier: Vec<(u64, u64)> = self.earlier.iter().map(dated).collect();
+        for indicator in indicators(schema, self.view) {
+            // A new version does not make its unchanged values new.
+            let first = earlier.iter().find(|(modified, _)| *modified >= indicator.modified);
+            let shared_at = first.map_or(self.current.shared_at(), |(_, shared_at)| *shared_at);
+            let uuid = indicator.uuid.hyphenated();
+            let none = indicator.observables.is_empty().then_some(None);
+            for observable in indicator.observables.iter().map(Some).chain(none) {
+                let canonical = observable.map(ToString::to_string);
+                let cells = [
+                    text(&uuid),
+                    text(&indicator.type_name),
+                    text(cut(&indicator.value)),
+                    Text(canonical.as_deref().map(cut)),
+                    Text(observable.map(|observable| observable.kind())),
+                    Flag(indicator.to_detect),
+                    Time(indicator.first_seen),
+                    Time(indicator.last_seen),
+                    Time(Some(indicator.modified)),
+                    Time(indicator.valid_until),
+                ];
+                self.push(batch, Table::Observables, (self.current, shared_at), &indicator.marking, &cells)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_events(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+        let mut encoded = Ok(());
+        let read = each_member(self.view.units(), &["events"], |member| {
+            if encoded.is_ok() {
+                encoded = self.add_event(batch, &member);
+            }
+            Ok(())
+        });
+        // One object must not stop the lake.
+        if let Err(error) = read {
+            tracing::warn!(object = self.uuid, %error, "an IntelMQ batch cannot be read to its end");
+        }
+        encoded
+    }
+
+    fn add_event(&mut self, batch: &mut Batch<'_>, member: &Member) -> Result<()> {
+        let mut event: Map<String, Value> = serde_json::from_str(&member.json).unwrap_or_default();
+        for (path, _, token) in &member.generalised {
+            if let (Some(PathStep::Key(key)), Ok(value)) = (path.first(), serde_json::from_str(token)) {
+                event.insert(format!("extra.generalised.{key}"), value);
+            }
+        }
+        let json =
+            if member.generalised.is_empty() { member.json.clone() } else { Value::from(event.clone()).to_string() };
+        let string = |key: &str| event.get(key).and_then(Value::as_str);
+        let time = string("time.source").and_then(|time| time.parse::<jiff::Timestamp>().ok());
+        let cells = [
+            Time(time.and_then(|time| time.as_second().try_into().ok())),
+            Text(string("feed.name")),
+            Text(string("classification.type")),
+            Text(string("malware.name")),
+            Text(string("source.ip")),
+            Text(string("source.fqdn")),
+            Text(string("source.url")),
+            Text(string("source.geolocation.cc")),
+            Integer(event.get("source.asn").and_then(Value::as_u64)),
+            text(&json),
+        ];
+        self.push(batch, Table::IntelmqEvents, (self.current, self.current.shared_at()), &member.marking, &cells)
+    }
+
+    fn add_alert(&mut self, batch: &mut Batch<'_>) -> Result<()> {
+        let document = self.formats.rebuild(self.view).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        let document = document.unwrap_or_default();
+        let Ok(alert) = serde_json::from_str::<Alert>(&document) else {
+            tracing::warn!(object = self.uuid, "an alert cannot be read and has no row");
+            return Ok(());
+        };
+        let marking = self.view.units().markings().fold(self.outer.clone(), |strictest, one| strictest.merge(one));
+        let cells = [
+            text(alert.kind.name()),
+            text(alert.severity.name()),
+            text(&alert.title),
+            Flag(alert.cleared),
+            Flag(alert.exercise),
+            Time(alert.aware_at),
+            text(&document),
+        ];
+        let first = self.earlier.first().unwrap_or(self.current);
+        self.push(batch, Table::Alerts, (self.current, first.shared_at()), &marking, &cells)
+    }
+
+    /// Adds a row: the common columns, then the table's own.
+    fn push(
+        &mut self,
+        batch: &mut Batch<'_>,
+        table: Table,
+        (version, shared_at): (&Version, u64),
+        marking: &Marking,
+        own: &[Cell<'_>],
+    ) -> Result<()> {
+        let (marking, tags) = self.markings.entry(marking.clone()).or_insert_with(|| {
+            let merged = marking.merge(&self.outer);
+            let tags = marking::tags(&merged);
+            (merged, tags)
+        });
+        let leaf = version.leaf.as_ref();
+        let common = [
+            text(&self.uuid),
+            Integer(Some(version.number.0)),
+            Text(leaf.map(|leaf| leaf.hub.as_str())),
+            Text(leaf.map(|leaf| leaf.country.as_str())),
+            Text(leaf.map(|leaf| leaf.log.as_str())),
+            Integer(leaf.map(|leaf| leaf.index)),
+            Time(Some(shared_at)),
+            text(marking.tlp.label()),
+            text(marking.pap.label()),
+            text(tags),
+        ];
+        batch.push(table, common.iter().chain(own).copied())
+    }
+}
+
+fn text(text: &str) -> Cell<'_> {
+    Text(Some(text))
+}
+
+fn cut(text: &str) -> &str {
+    text.get(..text.floor_char_boundary(VALUE_BYTES_MAX)).unwrap_or_default()
+}

@@ -1,0 +1,90 @@
+//! A directory as a target. Its files are for the hub's user and group.
+
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use crate::error::LakeError;
+
+/// Every file is written under this name first. There is only one, so the next write removes what a crash left.
+const UNFINISHED: &str = ".new";
+const FILE_MODE: u32 = 0o640;
+const FOLDER_MODE: u32 = 0o750;
+
+pub(crate) struct Directory(PathBuf);
+
+impl Directory {
+    pub(crate) fn new(path: &Path) -> Self {
+        Self(path.to_owned())
+    }
+
+    pub(super) fn get(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, LakeError> {
+        let (path, mut content) = (self.0.join(path), Vec::new());
+        let read = File::open(&path).and_then(|file| file.take(bytes_max as u64).read_to_end(&mut content));
+        Ok(if_present(read).map_err(LakeError::file(&path))?.map(|_| content))
+    }
+
+    pub(super) fn put(&self, path: &str, content: &[u8]) -> Result<(), LakeError> {
+        let (path, unfinished) = (self.0.join(path), self.0.join(UNFINISHED));
+        let folder = path.parent().unwrap_or(&self.0);
+        let write = || {
+            create_folder(folder)?;
+            if_present(fs::remove_file(&unfinished))?;
+            let mut file = File::options().write(true).create_new(true).mode(FILE_MODE).open(&unfinished)?;
+            // The service's umask would lock the group out. Some network file systems have no modes.
+            let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
+            file.write_all(content)?;
+            file.sync_all()?;
+            fs::rename(&unfinished, &path)?;
+            sync(folder)
+        };
+        write().inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(LakeError::file(&path))
+    }
+
+    pub(super) fn delete(&self, path: &str) -> Result<(), LakeError> {
+        let path = self.0.join(path);
+        let folder = path.parent().unwrap_or(&self.0);
+        if_present(fs::remove_file(&path).and_then(|()| sync(folder))).map_err(LakeError::file(&path))?;
+        // As in a bucket, a folder goes with its last file.
+        let _ = fs::remove_dir(folder);
+        Ok(())
+    }
+
+    pub(super) fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
+        let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
+        while let Some(folder) = folders.pop() {
+            let path = self.0.join(&folder);
+            for entry in if_present(fs::read_dir(&path)).map_err(LakeError::file(&path))?.into_iter().flatten() {
+                let entry = entry.map_err(LakeError::file(&path))?;
+                let list = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { &mut folders } else { &mut files };
+                list.push(format!("{folder}/{}", entry.file_name().to_string_lossy()));
+            }
+        }
+        Ok(files)
+    }
+}
+
+fn create_folder(folder: &Path) -> io::Result<()> {
+    let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
+    create_folder(parent)?;
+    match DirBuilder::new().mode(FOLDER_MODE).create(folder) {
+        // Another lake may share a parent.
+        Err(_) if folder.is_dir() => return Ok(()),
+        created => created?,
+    }
+    // Keeps an inherited set-group-id bit.
+    let _ = fs::set_permissions(folder, Permissions::from_mode(folder.metadata()?.permissions().mode() | FOLDER_MODE));
+    sync(parent)
+}
+
+fn sync(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,177 @@
+//! A folder of an S3 bucket as a target. Requests are signed with AWS Signature Version 4, and leave through [`Remote`].
+
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use axum::body::Bytes;
+use axum::http::Method;
+use cresset_gateway::outbound::{Egress, OutboundError, Remote, Response, read_secret};
+use rusty_s3::Credentials;
+use rusty_s3::actions::ListObjectsV2;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use url::Url;
+
+use crate::error::LakeError;
+
+/// How long a signature is valid: the clock skew that S3 allows.
+const SIGNATURE_S: u64 = 900;
+/// A page of a listing has 1,000 entries.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// Files of one listing: the tiles of a log with 10^8 leaves.
+const LISTED_MAX: usize = 1_000_000;
+/// Pauses before a request is repeated. S3 servers answer 500 and 503 in normal operation.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
+/// Longest error code that is quoted.
+const CODE_CHARS_MAX: usize = 60;
+
+pub(crate) struct Bucket {
+    remote: Remote,
+    url: Url,
+    /// Empty, or with a `/` at its end.
+    prefix: String,
+    region: String,
+    credentials: Credentials,
+    stop: CancellationToken,
+}
+
+impl Bucket {
+    /// Nothing is sent yet. Prefix and paths must need no percent-encoding.
+    pub(crate) fn new(
+        url: &str,
+        prefix: &str,
+        region: &str,
+        (access_key, key_file): (&str, &Path),
+        egress: &Egress,
+        stop: &CancellationToken,
+    ) -> Result<Self, LakeError> {
+        Ok(Self {
+            credentials: Credentials::new(access_key, read_secret(key_file)?.as_str()),
+            remote: Remote::with_plain_loopback(url, egress)?,
+            url: Url::parse(url).map_err(|_| OutboundError::Address(url.to_owned()))?,
+            prefix: if prefix.is_empty() { String::new() } else { format!("{prefix}/") },
+            region: region.to_owned(),
+            stop: stop.clone(),
+        })
+    }
+
+    pub(super) fn get(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, LakeError> {
+        match self.request(Verb::Get, &self.key(path), &[], Bytes::new(), bytes_max) {
+            Err(LakeError::S3 { status: 404, code, .. }) if code == "NoSuchKey" => Ok(None),
+            body => body.map(Some),
+        }
+    }
+
+    pub(super) fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
+        self.request(Verb::Put, &self.key(path), &[], content.into(), RESPONSE_BYTES_MAX).map(drop)
+    }
+
+    pub(super) fn delete(&self, path: &str) -> Result<(), LakeError> {
+        match self.request(Verb::Delete, &self.key(path), &[], Bytes::new(), RESPONSE_BYTES_MAX) {
+            Err(LakeError::S3 { status: 404, code, .. }) if code == "NoSuchKey" => Ok(()),
+            body => body.map(drop),
+        }
+    }
+
+    pub(super) fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
+        let (prefix, mut paths, mut token) = (self.key(folder) + "/", Vec::new(), None::<String>);
+        // Pages are counted too, because they may be empty.
+        for _ in 0..LISTED_MAX / 100 {
+            let continuation = token.as_deref().map(|token| ("continuation-token", token));
+            let query: Vec<_> = continuation.into_iter().chain([("list-type", "2"), ("prefix", &*prefix)]).collect();
+            let page = ListObjectsV2::parse_response(&self.ask_bucket(&query)?).map_err(|_| LakeError::NotS3)?;
+            paths
+                .extend(page.contents.iter().filter_map(|file| file.key.strip_prefix(&self.prefix)).map(str::to_owned));
+            token = page.next_continuation_token;
+            if token.is_none() {
+                return Ok(paths);
+            } else if paths.len() > LISTED_MAX {
+                break;
+            }
+        }
+        Err(LakeError::Foreign("more than a million files"))
+    }
+
+    /// A bucket that never had versioning states no status; a suspended one still keeps earlier versions.
+    pub(super) fn check_unversioned(&self) -> Result<(), LakeError> {
+        let settings = self.ask_bucket(&[("versioning", "")])?;
+        match element(&settings, "Status") {
+            _ if !settings.contains("<VersioningConfiguration") => Err(LakeError::NotS3),
+            Some("Enabled" | "Suspended") => Err(LakeError::Versioned),
+            _ => Ok(()),
+        }
+    }
+
+    fn key(&self, path: &str) -> String {
+        format!("{}{path}", self.prefix)
+    }
+
+    fn ask_bucket(&self, query: &[(&str, &str)]) -> Result<String, LakeError> {
+        let body = self.request(Verb::Get, "", query, Bytes::new(), RESPONSE_BYTES_MAX)?;
+        String::from_utf8(body).map_err(|_| LakeError::NotS3)
+    }
+
+    /// `query` must be sorted by name.
+    fn request(
+        &self,
+        verb: Verb,
+        key: &str,
+        query: &[(&str, &str)],
+        body: Bytes,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, LakeError> {
+        let send = async {
+            let mut pauses = RETRY_PAUSES.into_iter();
+            loop {
+                let signed = self.sign(verb, key, query);
+                let request = self.remote.request_with_query(method(verb), key, signed.query()).body(body.clone());
+                let response = self.remote.send(request, bytes_max).await?;
+                match pauses.next().filter(|_| response.status.is_server_error()) {
+                    Some(pause) => tokio::time::sleep(pause).await,
+                    None => return body_of(verb, response),
+                }
+            }
+        };
+        Handle::current().block_on(self.stop.run_until_cancelled(send)).unwrap_or(Err(LakeError::Interrupted))
+    }
+
+    fn sign(&self, verb: Verb, key: &str, query: &[(&str, &str)]) -> Url {
+        let mut url = self.url.clone();
+        url.set_path(&format!("{}/{key}", self.url.path().trim_end_matches('/')));
+        let (id, secret) = (self.credentials.key(), self.credentials.secret());
+        let now = SystemTime::now().try_into().unwrap_or_default();
+        let (query, headers) = (query.iter().copied(), std::iter::empty());
+        rusty_s3::signing::sign(&now, verb, url, id, secret, None, &self.region, SIGNATURE_S, query, headers)
+    }
+}
+
+type Verb = rusty_s3::Method;
+
+fn method(verb: Verb) -> Method {
+    match verb {
+        Verb::Head => Method::HEAD,
+        Verb::Get => Method::GET,
+        Verb::Post => Method::POST,
+        Verb::Put => Method::PUT,
+        Verb::Delete => Method::DELETE,
+    }
+}
+
+/// Only the code of an error is kept: its message may repeat the signed request.
+fn body_of(verb: Verb, response: Response) -> Result<Vec<u8>, LakeError> {
+    if response.status.is_success() {
+        return Ok(response.body);
+    }
+    let text = String::from_utf8_lossy(&response.body);
+    let code = element(&text, "Code").unwrap_or_default().chars().filter(char::is_ascii_alphanumeric);
+    Err(LakeError::S3 {
+        method: verb.to_str(),
+        status: response.status.as_u16(),
+        code: code.take(CODE_CHARS_MAX).collect(),
+    })
+}
+
+/// The text of the first XML element of a name.
+fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
+    Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
+}

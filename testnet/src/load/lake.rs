@@ -1,0 +1,115 @@
+//! Exports to a lake at two sizes, each by a hub that has just started and so has verified nothing yet.
+
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use super::events;
+use crate::figures::peak_mib;
+use crate::misp::client::Client;
+use crate::network::Network;
+use crate::story::Story;
+
+const ACCOUNT: &str = "analytics";
+/// Attributes of each event.
+const ATTRIBUTES: usize = 100;
+/// Events that are published at a time.
+const EVENTS_AT_A_TIME: usize = 200;
+/// Attributes that are fetched for comparison.
+const SEARCHED_MAX: usize = 20_000;
+
+/// The figures at one size.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Lake {
+    pub(crate) observables: usize,
+    pub(crate) exported_per_s: f64,
+    /// The most resident memory from the hub's start to the end of the export.
+    pub(crate) peak_mib: u64,
+    pub(crate) files: usize,
+    pub(crate) bytes_per_row: f64,
+    /// The same export after one event was withdrawn.
+    pub(crate) withdrawal_s: f64,
+    /// The same attributes from the MISP API.
+    pub(crate) searched_per_s: f64,
+}
+
+pub(super) fn measure(
+    story: &Story,
+    runtime: &Runtime,
+    network: &mut Network<'_>,
+    (hub, peer): (usize, usize),
+    directory: &Path,
+    observables: usize,
+) -> Result<Vec<Lake>> {
+    let client = Client::with(&network.hub(hub), ACCOUNT, "--kind organisation")?;
+    let (mut published, mut measured, small) = (0, Vec::new(), observables.div_ceil(ATTRIBUTES).max(1));
+    for size in [small, 10 * small] {
+        // One more, for the one that is withdrawn.
+        let end = size + measured.len();
+        network.stop(peer)?;
+        story.step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
+            let (site, event) = (network.hub(hub).site, |n| events::event(n, ATTRIBUTES, None));
+            let publish =
+                |first| runtime.block_on(events::publish(site, first..end.min(first + EVENTS_AT_A_TIME), event));
+            (published..end).step_by(EVENTS_AT_A_TIME).try_for_each(publish)
+        })?;
+        published = end;
+        let tables = directory.join(format!("tables-{size}"));
+        let mut figures = story.step("Restart it and export", || {
+            network.stop(hub)?;
+            network.restart(hub)?;
+            export(runtime, network, hub, &client, &tables, size * ATTRIBUTES)
+        })?;
+        // After a start the log opens once a peer has confirmed its head.
+        network.restart(peer)?;
+        network.wait_until_connected()?;
+        let event: Value = serde_json::from_str(&events::event(end - 1, 0, None))?;
+        let uuid = event["Event"]["uuid"].as_str().context("no UUID")?;
+        network.hub(hub).run(&["withdraw", uuid, "--class", "error", "--reason", "benchmark"], &[0])?;
+        figures.withdrawal_s = timed_export(network, hub, &tables, (size - 1) * ATTRIBUTES)?;
+        measured.push(figures);
+    }
+    Ok(measured)
+}
+
+fn export(
+    runtime: &Runtime,
+    network: &Network<'_>,
+    hub: usize,
+    client: &Client,
+    tables: &Path,
+    observables: usize,
+) -> Result<Lake> {
+    let exported_per_s = observables as f64 / timed_export(network, hub, tables, observables)?;
+    let peak_mib = network.pid(hub).and_then(peak_mib).context("the hub's memory is unknown")?;
+    let files = std::fs::read_dir(tables.join("observables"))?.map(|file| Ok(file?.metadata()?.len()));
+    let sizes = files.collect::<Result<Vec<u64>>>()?;
+    let (limit, began) = (observables.min(SEARCHED_MAX), Instant::now());
+    let found = runtime.block_on(client.post("attributes/restSearch", json!({ "limit": limit }).to_string()))?;
+    let searched_per_s = limit as f64 / began.elapsed().as_secs_f64();
+    ensure!(String::from_utf8(found)?.matches(".example.org").count() == limit, "the search is incomplete");
+    let bytes_per_row = sizes.iter().sum::<u64>() as f64 / observables as f64;
+    Ok(Lake {
+        observables,
+        exported_per_s,
+        peak_mib,
+        files: sizes.len(),
+        bytes_per_row,
+        withdrawal_s: 0.0,
+        searched_per_s,
+    })
+}
+
+/// Seconds of the whole command.
+fn timed_export(network: &Network<'_>, hub: usize, tables: &Path, observables: usize) -> Result<f64> {
+    let (tables, began) = (tables.to_string_lossy(), Instant::now());
+    let output = network.hub(hub).run(&["--json", "lake", "export", &tables, "--account", ACCOUNT], &[0])?;
+    let seconds = began.elapsed().as_secs_f64();
+    let summary: Value = serde_json::from_slice(&output.stdout)?;
+    ensure!(summary["rows"]["observables"] == observables, "expected {observables} observables: {summary}");
+    Ok(seconds)
+}
