@@ -150,7 +150,7 @@ as_somebody_else() { # another Unix user (so guides run as root)
 configure_hub() { # the example that `cresset init` writes, and what an editor does to it; beforehand, so that nothing lands outside
   sed -e "s#/usr/lib/softhsm/libsofthsm2.so#$module#" -e 's/{ label = "cresset" }/{ label = "'"$(basename "$home")"'" }/' \
     -e "s#^pin = .*#pin = { source = \"file\", path = \"$home/pin\" }#" -e "s#\"/var/lib/cresset\([\"/]\)#\"$home/data\1#" \
-    -e "s|^# listen = \[.*|listen = [\"127.0.0.1:$port\"]|" -e "s|^# listen = \"127.*|listen = \"127.0.0.1:$metrics_port\"|" \
+    -e "s|^# listen = \[.*|listen = [\"127.0.0.1:$port\"]|" -e "s|^# listen = \"127.0.0.1:9464.*|listen = \"127.0.0.1:$metrics_port\"|" \
     -e "s|^# socket = .*|socket = \"$home/api.sock\"|" "$SCRATCH/example.toml" >cresset.toml
 }
 
