@@ -144,8 +144,8 @@ impl Db {
     pub(crate) fn compact(&self, cf: Cf, prefix: &[u8]) {
         match &self.backend {
             Backend::Embedded(rocks) => rocks.compact(cf, prefix),
-            // Their data keys make these unreadable, and autovacuum takes care of the room.
-            Backend::Postgres(_) if cf.is_queried() || cf == Cf::Piece => {}
+            // They hold no readable title or value once the data key is gone, and every query would wait for the rewrite.
+            Backend::Postgres(_) if cf.is_queried() => {}
             Backend::Postgres(databases) => {
                 if let Err(error) = databases.main.scrub(cf.name()) {
                     tracing::warn!(%error, family = cf.name(), "deleted rows stay in PostgreSQL's files for now");

@@ -249,7 +249,9 @@ fn dropping_a_case_and_leaving_destroy_every_entry() {
     assert_eq!(store.candidates(&[vec![term(&store, "canary-held")]]).unwrap(), [Some([].into())]);
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
     assert_eq!(store.destroy_foreign_objects(&HubId([1; 16]), |_, _| Fate::Destroyed(Vec::new())).unwrap(), 2);
-    assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.bytes(cf)), [0, 0]);
+    for cf in [Cf::Index, Cf::Summary] {
+        assert!(store.db.scan(cf, &[], None).next().is_none() && (store.is_postgres() || store.db.bytes(cf) == 0));
+    }
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
 }
 

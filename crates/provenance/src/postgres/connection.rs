@@ -7,7 +7,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use postgres::error::SqlState;
+use postgres::error::{Severity, SqlState};
 use postgres::types::ToSql;
 use postgres::{Client, Config, Row, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -39,6 +39,8 @@ pub(super) struct Session {
 pub(super) struct Fault {
     /// Set if the server itself reported it.
     pub(super) code: Option<SqlState>,
+    /// The transaction was rolled back, and the session goes on.
+    pub(super) is_rolled_back: bool,
     pub(super) detail: String,
 }
 
@@ -115,7 +117,7 @@ impl Session {
 
 impl Fault {
     pub(super) fn new(detail: impl Into<String>) -> Self {
-        Self { code: None, detail: detail.into() }
+        Self { code: None, is_rolled_back: false, detail: detail.into() }
     }
 
     /// Whether the SQLSTATE starts with one of these.
@@ -137,7 +139,8 @@ impl From<postgres::Error> for Fault {
             (None, Some(cause)) => format!("{error}: {cause}"),
             (None, None) => error.to_string(),
         };
-        Self { code: error.code().cloned(), detail }
+        let is_rolled_back = error.as_db_error().is_some_and(|error| error.parsed_severity() == Some(Severity::Error));
+        Self { code: error.code().cloned(), is_rolled_back, detail }
     }
 }
 

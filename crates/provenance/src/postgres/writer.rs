@@ -20,8 +20,8 @@ use super::servers::{Purpose, SILENCE_MAX, Servers};
 use super::writes::{Durability, Writes};
 
 const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
-/// Invalid data, a lack of resources, an exceeded limit: the transaction was rolled back, and the session goes on.
-const ROLLED_BACK: [&str; 3] = ["22", "53", "54"];
+/// Invalid data, a lack of resources, an exceeded limit: errors that say nothing against the lease.
+const HARMLESS: [&str; 3] = ["22", "53", "54"];
 /// A large batch gets a second more for each of these.
 const BYTES_PER_SECOND_MIN: usize = 256 << 10;
 
@@ -115,7 +115,7 @@ impl Writer {
             writes.apply(session, epoch, level)?;
             if is_replicated { ensure_still_safe(session, single_server) } else { Ok(()) }
         });
-        outcome.map_err(|fault| match fault.is_in(&ROLLED_BACK) {
+        outcome.map_err(|fault| match fault.is_rolled_back && fault.is_in(&HARMLESS) {
             true => PostgresError::Statement { detail: fault.detail },
             false => PostgresError::Lost {
                 reason: self.loss.record(format!("a commit was not confirmed: {}", fault.detail)),

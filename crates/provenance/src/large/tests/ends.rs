@@ -70,7 +70,7 @@ fn large_envelopes_of_others_expire_and_make_room() {
     assert_eq!(store.expire_envelopes(UnixSeconds(0), room, 9).unwrap(), 2);
     assert_eq!(store.expire_envelopes(UnixSeconds(0), room, 9).unwrap(), 0);
     assert_eq!(piece_rows(&store), 3 * ROWS);
-    assert!(store.db.bytes(Cf::Piece) < room + LARGE as u64);
+    assert!(store.is_postgres() || store.db.bytes(Cf::Piece) < room + LARGE as u64);
 }
 
 /// A short payload takes the place of a long one of the same leaf, and the other way round.

@@ -37,6 +37,8 @@ fn a_stale_epoch_writes_nothing() {
     let (postgres, old) = (Postgres::new(&server.settings()).unwrap(), acquire(&server.settings()));
     let store = open(&old, dir.path());
     assert!(postgres.try_acquire().unwrap().is_none());
+    // A rejected write does not cost the lease.
+    assert_fails(store.set_cursor(&"long".repeat(1 << 20), b""), "rejected a statement");
 
     // The database's own check, whatever the former writer believes.
     let pool = old.databases.main.pool();

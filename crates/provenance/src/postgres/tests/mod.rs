@@ -22,6 +22,8 @@ use crate::{Store, StoreError};
 use server::Server;
 
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Names the directory of the key database.
+const KEYS_OID: u32 = 100_000;
 
 fn open(lease: &Lease, dir: &Path) -> Store {
     let store = Store::create_postgres(lease, &dir.join("db")).unwrap();
@@ -95,7 +97,7 @@ fn a_replica_follows_the_writer_and_cannot_write() {
 #[test]
 fn an_erased_key_leaves_the_files_of_the_key_database() {
     let (Some(server), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
-    server.sql("CREATE DATABASE keys OWNER cresset");
+    server.sql(&format!("CREATE DATABASE keys OWNER cresset OID {KEYS_OID}"));
     server.sql("GRANT pg_checkpoint TO cresset");
     let key_database = Some(DatabaseSettings { name: "keys".into(), ..database(&[server.host()]) });
     let lease = acquire(&Settings { key_database, ..server.settings() });
@@ -105,9 +107,7 @@ fn an_erased_key_leaves_the_files_of_the_key_database() {
     let slots = [0, 1].map(|id| KeySlots::new(&lease.databases).get(id).unwrap().unwrap());
     let on_disk = || {
         server.sql("CHECKPOINT");
-        let mut tables = cresset_test_support::files_under(&server.data().join("base"));
-        // The other tables' files are many, and the slot is in none of them to begin with.
-        tables.retain(|file| file.file_name().unwrap().len() > 4);
+        let tables = cresset_test_support::files_under(&server.data().join(format!("base/{KEYS_OID}")));
         let bytes: Vec<u8> = tables.iter().flat_map(|file| std::fs::read(file).unwrap_or_default()).collect();
         slots.each_ref().map(|slot| bytes.windows(slot.len()).any(|window| window == slot))
     };
