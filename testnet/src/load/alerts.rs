@@ -8,6 +8,8 @@ use futures::future::try_join_all;
 use reqwest::header::{COOKIE, ORIGIN, SET_COOKIE};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::{ClientConfig, RootCertStore};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -170,7 +172,16 @@ impl Console {
             serde_json::from_slice(&hub.run(&["--json", "console", "link", console::DUTY_OFFICER], &[0])?.stdout)?;
         let (url, code) =
             link["url"].as_str().and_then(|link| link.split_once("/signin/link?code=")).context("invalid link")?;
-        let http = Client::builder().no_proxy().redirect(Policy::none()).timeout(DEADLINE).build()?;
+        // The console is plain HTTP on loopback, but the client cannot be built without TLS settings.
+        let tls =
+            ClientConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+        let tls = tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let http = Client::builder()
+            .use_preconfigured_tls(tls)
+            .no_proxy()
+            .redirect(Policy::none())
+            .timeout(DEADLINE)
+            .build()?;
         let request = http.post(format!("{url}/signin/link")).header(ORIGIN, url).form(&[("code", code)]);
         let response = runtime.block_on(async { request.send().await })?.error_for_status()?;
         let cookies =
