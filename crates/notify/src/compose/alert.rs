@@ -57,7 +57,7 @@ pub(super) fn overdue(config: &ChannelConfig, hub: &str, escalation: &Escalation
             notice.fact("Due", &entry.acknowledge_by.map(time).unwrap_or_default());
             notice.say("No acknowledgement from:");
             let line = |receipt: &Receipt| {
-                let state = if receipt.received.is_some() || !entry.own { "" } else { ", not received" };
+                let state = if receipt.received.is_some() || !entry.own { "" } else { ", no receipt yet" };
                 let contacts = receipt.contacts.iter().filter(|_| shows_contacts);
                 let contacts: String = contacts.map(|one| format!("\n    {}", contact(one))).collect();
                 format!("{} {}{state}{contacts}", receipt.hub.country, receipt.hub.domain)
