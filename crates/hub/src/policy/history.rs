@@ -93,6 +93,27 @@ pub fn changes(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreError> {
     Ok(changes)
 }
 
+/// The size of a log, and whether a change may have been queued or logged since it had the size `known`.
+pub(super) fn changed_since(
+    store: &Store,
+    log: &LogId,
+    known: Option<TreeSize>,
+) -> Result<(TreeSize, bool), StoreError> {
+    // The queue is read first, as in `changes`.
+    let is_queued = !store.queued_entries(LeafKind::Policy)?.is_empty();
+    let size = store.log_size(log)?;
+    let Some(known) = known.filter(|known| !is_queued && *known <= size) else { return Ok((size, true)) };
+    let mut at = known.0;
+    while at < size.0 {
+        let entries = store.entries(log, at..(at + ENTRIES_PER_READ).min(size.0))?;
+        if entries.is_empty() || entries.iter().any(|entry| entry.leaf.kind == LeafKind::Policy) {
+            return Ok((size, true));
+        }
+        at += entries.len() as u64;
+    }
+    Ok((size, false))
+}
+
 /// The logs that this hub has written.
 pub(super) struct Generations {
     /// The newest first.
@@ -144,6 +165,8 @@ pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<Change>, StoreErr
     }
     changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
     let history = History { size, root: root_at(size)?, changes };
-    store.set_cursor(&name, &codec::encode(&history))?;
+    if !store.is_read_only() {
+        store.set_cursor(&name, &codec::encode(&history))?;
+    }
     Ok(history.changes)
 }

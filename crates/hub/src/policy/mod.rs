@@ -19,7 +19,7 @@ mod selection;
 use std::sync::Arc;
 
 use cresset_policy::{Engine, EngineError};
-use cresset_protocol::ids::PolicyDigest;
+use cresset_protocol::ids::{PolicyDigest, TreeSize};
 use cresset_provenance::Store;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -47,6 +47,8 @@ pub struct Policy {
     change: Mutex<()>,
     /// A pending approval of a change that needs two operators.
     operators: TwoPersonRule,
+    /// The size of the log at the last successful [`Policy::reload`].
+    reloaded: Mutex<Option<TreeSize>>,
 }
 
 struct InForce {
@@ -79,16 +81,22 @@ impl Policy {
             turn: RwLock::default(),
             change: Mutex::default(),
             operators: TwoPersonRule::default(),
+            reloaded: Mutex::default(),
         })
     }
 
     /// Takes up the policy that the writer has put in force, in a process that only reads. After an error nothing may be served.
     pub fn reload(&self) -> Result<(), PolicyError> {
-        let selection = selection::wanted(&self.store, &self.log.id, &self.membership)?;
-        if !selection.is(self.current().bundles()) {
-            let engine = Arc::new(selection.engine()?);
-            *self.write() = InForce { engine, consortium: selection.consortium(), fault: None };
+        let mut reloaded = self.reloaded.lock();
+        let (size, has_changed) = history::changed_since(&self.store, &self.log.id, reloaded.take())?;
+        if has_changed {
+            let selection = selection::wanted(&self.store, &self.log.id, &self.membership)?;
+            if !selection.is(self.current().bundles()) {
+                let engine = Arc::new(selection.engine()?);
+                *self.write() = InForce { engine, consortium: selection.consortium(), fault: None };
+            }
         }
+        *reloaded = Some(size);
         Ok(())
     }
 
