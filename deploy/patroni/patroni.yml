@@ -2,7 +2,9 @@
 scope: cresset
 name: db-1
 
-etcd3:
+# Start etcd with --enable-v2. Do not use `etcd3` with Debian 12's Patroni 3.0.2: a primary that wakes from a pause overwrites the
+# leader key there, and the commits of its successor are rewound. Check another release with `make test-cluster ONLY=failover`.
+etcd:
   hosts: [db-1.example:2379, db-2.example:2379, db-3.example:2379]
   protocol: https
   cacert: /etc/patroni/ca.pem

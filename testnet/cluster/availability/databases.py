@@ -11,7 +11,7 @@ from pathlib import Path
 from processes import Server, free_port
 from relay import Cable
 
-# The same as in deploy/patroni/patroni.yml.
+# The same as in deploy/patroni/patroni.yml, which also says why this uses version 2 of etcd's API.
 SETTINGS = {"ttl": 20, "loop_wait": 2, "retry_timeout": 5, "synchronous_mode": True, "synchronous_mode_strict": True}
 
 
@@ -23,7 +23,7 @@ class Database(Server):
         config = {
             "scope": "cresset",
             "name": directory.name,
-            "etcd3": {"hosts": [f"127.0.0.1:{self.cable.relay(etcd)}"], "use_proxies": True},
+            "etcd": {"hosts": [f"127.0.0.1:{self.cable.relay(etcd)}"], "use_proxies": True},
             "restapi": self.addresses(self.api),
             "watchdog": {"mode": "off"},
             "bootstrap": {

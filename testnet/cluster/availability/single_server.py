@@ -4,6 +4,8 @@ import argparse
 import contextlib
 import json
 import shutil
+import signal
+import sys
 from pathlib import Path
 
 from hubs import BEACON, RED_VALUE, Hub, event, found_consortium, storage
@@ -16,7 +18,7 @@ DEADLINE_S = 180
 
 def refuses(hub: Hub, command: str, code: int, words: str) -> None:
     output = hub.cli(*command.split(), code=code)
-    check(words in output, f"`{command}` does not say `{words}`:\n{output}")
+    check(words in " ".join(output.split()), f"`{command}` does not say `{words}`:\n{output}")
 
 
 def publish(hub: Hub) -> str:
@@ -155,5 +157,6 @@ if __name__ == "__main__":
     parser.add_argument("--work", type=Path, required=True)
     parser.add_argument("--host", required=True)
     arguments = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with contextlib.ExitStack() as stack:
         main(arguments.work, [arguments.host], stack)
