@@ -74,10 +74,12 @@ impl Supervisor {
 
     /// Aborts every task and waits until they are gone.
     pub async fn shutdown(&mut self) {
+        self.tasks.abort_all();
+        // Before the wait: a task may hang on a lost database, and peers do not listen to the next writer while this one is connected.
+        self.adopted.iter().for_each(AbortHandle::abort);
         self.tasks.shutdown().await;
         // The network task frees its ports only when it is dropped.
         for task in self.adopted.drain(..) {
-            task.abort();
             while !task.is_finished() {
                 tokio::time::sleep(ABORT_POLL_PERIOD).await;
             }
