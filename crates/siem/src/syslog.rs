@@ -75,7 +75,8 @@ impl Syslog {
         }
         within_timeout(stream.flush()).await?;
         if let Ok(early) = timeout(REJECTION_WAIT, stream.read(&mut [0])).await {
-            return Err(SiemError::Interrupted(early.map_or_else(|error| error.to_string(), |_| "closed".to_owned())));
+            let cause = early.err().filter(|error| error.kind() != ErrorKind::UnexpectedEof);
+            return Err(SiemError::Interrupted(cause.map_or_else(|| "closed".to_owned(), |error| error.to_string())));
         }
         within_timeout(stream.shutdown()).await?;
         within_timeout(async {

@@ -112,10 +112,8 @@ async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
     hub.account_of("Grid", AccountKind::Constituent, &[]);
     driven.settle().await.unwrap();
     hub.context.accounts.change(&id, |account| account.disabled = Some(hub.context.hub.now())).unwrap();
-    while {
-        assert!(matches!(driven.settle().await, Err(SiemError::Account(_))));
-        driven.status().comparing
-    } {}
+    while matches!(driven.settle().await, Err(SiemError::Account(_))) && driven.status().comparing {}
+    assert!(driven.status().error.unwrap().contains("`a client`"));
     assert!(server.values().is_empty());
     hub.context.accounts.change(&id, |account| account.disabled = None).unwrap();
     driven.settle().await.unwrap();
