@@ -2,6 +2,7 @@
 """Two hubs share events, and one keeps a lake for a constituent. Engines must find in it what that account's API serves."""
 
 import argparse
+import glob
 import json
 import os
 import shutil
@@ -139,9 +140,13 @@ class Check:
         os.kill(pid, signal.SIGKILL)
         self.publish(self.other, [domain("both", 2), domain("meanwhile", 1)])
         log = stack.enter_context((self.folder / "restarted.log").open("w"))
-        eventually("the hub to end", lambda: not Path(f"/proc/{pid}/fd/0").exists())
-        process = stack.enter_context(subprocess.Popen([program("cresset"), "--config", self.hub.config, "run"], stdout=log, stderr=log))
+        eventually("the hub to end", lambda: not glob.glob(f"/proc/{pid}/task/*/fd/0"))
+        token = {"KRYOPTIC_CONF": self.hub.config.with_name("token.conf"), "SOFTHSM2_CONF": self.hub.config.with_name("token.softhsm")}
+        command = [program("cresset"), "--config", self.hub.config, "run"]
+        process = stack.enter_context(subprocess.Popen(command, env=os.environ | token, stdout=log, stderr=log))
         stack.callback(process.terminate)
+        eventually("the hub to start", lambda: process.poll() is not None or self.lakes())
+        assert process.poll() is None, (self.folder / "restarted.log").read_text()
         self.compare("killed in mid-export")
         self.other.run("withdraw", event, "--class", "error", "--reason", "a test")
         eventually("the withdrawal", lambda: all(report.event != event for report in self.reports()))
