@@ -6,6 +6,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, Message, MessageKind};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
 
 use crate::author::Author;
 use crate::compose::new_id;
@@ -55,11 +56,19 @@ impl Alerts {
         self.entry(&reader, id)?.ok_or_else(no_alert)
     }
 
+    /// With the alert's label, which hides that there is such an alert. A reply says nothing else and cannot wait for an approval, so
+    /// it is TLP:AMBER where that label needs a second person.
     fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<Release, ServiceError> {
+        let release = self.plan_reply_as(row.tlp, row, kind)?;
+        let needs_approval = release.planned.plan.audit.needs_second_person();
+        if needs_approval && row.tlp > Tlp::Amber { self.plan_reply_as(Tlp::Amber, row, kind) } else { Ok(release) }
+    }
+
+    fn plan_reply_as(&self, tlp: Tlp, row: &AlertRow, kind: MessageKind) -> Result<Release, ServiceError> {
         let message = Message {
             id: new_id().hyphenated(),
             kind,
-            tlp: row.tlp,
+            tlp,
             exercise: row.exercise,
             at: if kind == MessageKind::Receipt { row.handle.stored.0 } else { self.now() },
             about: Some(row.id().hyphenated()),

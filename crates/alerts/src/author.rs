@@ -25,6 +25,13 @@ impl Author {
         Self::cleared("the operator")
     }
 
+    /// Whoever is at a configured address for early warnings: for policy, a public body that the hub serves.
+    pub fn outside() -> Self {
+        let client = Client { need_to_know: true, public_body: true, ..Client::new(ClientKind::Constituent) };
+        let principal = Principal { client, ..Self::cleared("early warning").principal };
+        Self { principal, publishes: false }
+    }
+
     /// The service itself, which indexes every alert and sends receipts.
     pub(crate) fn service() -> Self {
         Self::cleared("alerts")

@@ -67,6 +67,7 @@ impl Alerts {
     /// Logs the missing steps and sends one receipt, the newest first. Returns whether there may be more.
     pub(crate) fn catch_up(&self) -> Result<bool, ServiceError> {
         self.log_steps()?;
+        self.follow_withdrawals()?;
         loop {
             let Some(id) = self.index.lock().unreceipted.pop_last() else { return Ok(false) };
             match self.send_receipt(&id) {

@@ -59,16 +59,19 @@ impl Composer {
     /// The version after `before`.
     pub(crate) fn update(&mut self, before: Alert, form: &UpdateForm) -> Alert {
         let list = |new: Vec<String>, old: Vec<String>| if new.is_empty() { old } else { new };
+        let severity = self.severity(&form.severity).unwrap_or(before.severity);
+        // A higher severity asks for new acknowledgements.
+        let deadline = default_deadline(severity, self.now).filter(|_| severity > before.severity);
         let alert = Alert {
             version: before.version.saturating_add(1),
             kind: self.kind(&form.kind).unwrap_or(before.kind),
-            severity: self.severity(&form.severity).unwrap_or(before.severity),
+            severity,
             title: stated(&form.title).map_or(before.title, str::to_owned),
             description: stated(&form.description).map_or(before.description, str::to_owned),
             note: form.note.trim().to_owned(),
             sectors: list(words(&form.sectors, str::to_lowercase), before.sectors),
             countries: list(words(&form.countries, str::to_uppercase), before.countries),
-            acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(before.acknowledge_by),
+            acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(deadline.or(before.acknowledge_by)),
             related: words(&[before.related, form.related.clone()].concat(), str::to_lowercase),
             sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)).or(before.sensor),
             ..before

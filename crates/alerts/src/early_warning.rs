@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::time;
+use cresset_hub::withdrawal::Order;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, SECTORS};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
@@ -22,10 +23,18 @@ use crate::views::{Channel, EarlyWarningDraft, Sent};
 /// The roster roles of the members that get early warnings.
 pub const EARLY_WARNING_ROLES: [&str; 2] = ["csirts-network", "eu-cyclone"];
 
+pub(crate) const NEEDS_SECOND_PERSON: &str =
+    "policy wants a second person for this label, and early warnings cannot wait for one";
+
 impl Alerts {
     /// Sets the configured addresses that early warnings are delivered to.
     pub fn set_early_warning_channels(&self, channels: Vec<Channel>) {
         *self.channels.lock() = channels;
+    }
+
+    /// Why nothing may go to a configured address now, such as an emergency stop.
+    pub fn check_releases(&self) -> Result<(), String> {
+        self.publisher.check_ready()
     }
 
     /// What the early warning for an alert would say, and who would get it. Nothing is sent.
@@ -99,7 +108,9 @@ impl Alerts {
         }
         let release = plan(&warning)?;
         withheld.extend(self.withheld(&release));
-        let channels = self.open_channels(warning.tlp, &mut withheld);
+        let is_permitted =
+            self.reader(&Author::outside()).visibility(opened.handle()).map_err(ServiceError::from)?.grant().is_some();
+        let channels = self.open_channels(warning.tlp, is_permitted, &mut withheld);
         let hubs = self.names_of(release.recipients());
         let obstacle = if let Some(field) = identifying_fields(&release).first() {
             Some(format!("`{field}` may identify a victim or a person; word it differently"))
@@ -107,6 +118,8 @@ impl Alerts {
             Some("the alert is limited to certain countries, hubs or groups, so it cannot be passed on".to_owned())
         } else if let Some(obstacle) = self.obstacle(id, &source, self.is_own(opened.handle()))? {
             Some(obstacle)
+        } else if self.needs_second_person(&warning, Some(&floor))? {
+            Some(NEEDS_SECOND_PERSON.to_owned())
         } else if hubs.is_empty() && channels.is_empty() {
             let roles = EARLY_WARNING_ROLES.join(" or ");
             Some(format!(
@@ -139,6 +152,30 @@ impl Alerts {
         })
     }
 
+    /// Whether a release to any hub would need one. Configured addresses are in no plan, and must not be a way around that rule.
+    pub(crate) fn needs_second_person(&self, warning: &Alert, floor: Option<&Marking>) -> Result<bool, ServiceError> {
+        let others = self.hub.membership().active().into_iter().map(|hub| hub.id).collect::<Vec<_>>();
+        let everybody = only(others.into_iter().filter(|hub| *hub != self.hub.id()));
+        Ok(self.plan(warning, floor, urgent(ALERT_MEDIA_TYPE, everybody))?.planned.plan.audit.needs_second_person())
+    }
+
+    /// Withdraws each own early warning whose alert was withdrawn, because it repeats that alert's text.
+    pub(crate) fn follow_withdrawals(&self) -> Result<(), ServiceError> {
+        let index = self.refreshed()?;
+        let own = index.alerts.values().filter(|row| self.is_own(&row.handle));
+        let orphans =
+            own.filter_map(|row| Some((row.id(), row.warns_of.filter(|alert| !index.alerts.contains_key(alert))?)));
+        let orphans: Vec<_> = orphans.collect();
+        drop(index);
+        for (uuid, alert) in orphans {
+            if let Some(class) = self.withdrawals.class_of(&alert)? {
+                let reason = format!("the alert {} that it passes on was withdrawn", alert.hyphenated());
+                self.withdrawals.withdraw(&Order { uuid, class, reason, by: "alerts".to_owned() })?;
+            }
+        }
+        Ok(())
+    }
+
     fn members(&self) -> Vec<HubId> {
         let snapshot = self.hub.membership();
         let others = snapshot.active().into_iter().filter(|hub| hub.id != self.hub.id());
@@ -148,13 +185,17 @@ impl Alerts {
             .collect()
     }
 
-    fn open_channels(&self, tlp: Tlp, withheld: &mut Vec<String>) -> Vec<String> {
+    fn open_channels(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {
         let mut open = Vec::new();
         for Channel { name, ceiling } in self.channels.lock().iter() {
             if tlp == Tlp::Red {
                 withheld.push(format!("channel `{name}` gets no content: TLP:RED goes to members only"));
             } else if tlp > *ceiling {
                 withheld.push(format!("channel `{name}` gets no content: its ceiling is {ceiling}"));
+            } else if !is_permitted {
+                withheld.push(format!(
+                    "channel `{name}` gets nothing: policy keeps this from constituents without a sector"
+                ));
             } else {
                 open.push(name.clone());
             }

@@ -20,6 +20,8 @@ pub(crate) struct AlertRow {
     pub(crate) warns_of: Option<ObjectUuid>,
     /// A sensor may report every minute, and every hub would answer each report.
     pub(crate) wants_receipt: bool,
+    /// A sensor report without a deadline.
+    pub(crate) is_routine: bool,
     /// Of an own alert.
     pub(crate) recipients: BTreeSet<HubId>,
 }

@@ -184,6 +184,8 @@ impl Alerts {
         };
         let snapshot = self.hub.membership();
         holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
+        // The author cannot quote parts that are hidden from them, and must not learn of those from the label.
+        holders.values_mut().for_each(|tlp| *tlp = opened.grant().strictest_tlp().min(*tlp));
         // The text may quote any part of the object, unless it is about one unit.
         let strictest = holders.values().copied().max().filter(|_| unit.is_none());
         let audience: BTreeSet<HubId> =

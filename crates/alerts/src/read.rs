@@ -14,6 +14,9 @@ use crate::index::{AlertRow, Index};
 use crate::service::Alerts;
 use crate::views::{AlertDetail, AlertEntry, DutyContact, Escalation, Filter, HubName, LIMIT_MAX, Receipt};
 
+/// Sensor reports without a deadline in a list of open alerts. Nobody clears them, so they would push the warnings out.
+const OPEN_REPORTS_MAX: usize = 50;
+
 /// The visible part of an alert, cached with its object.
 struct Content(Alert);
 
@@ -29,8 +32,18 @@ impl Alerts {
         let fits = |row: &&Arc<AlertRow>| !(filter.open && row.cleared) && filter.since <= Some(row.handle.stored.0);
         let mut rows: Vec<Arc<AlertRow>> = self.refreshed()?.alerts.values().filter(fits).cloned().collect();
         rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.id())));
-        let entries = rows.iter().filter_map(|row| self.entry_of(reader, row).transpose());
-        entries.take(filter.limit.min(LIMIT_MAX)).collect()
+        let (mut entries, mut reports) = (Vec::new(), 0);
+        for row in rows {
+            if entries.len() >= filter.limit.min(LIMIT_MAX) {
+                break;
+            }
+            let is_crowding = filter.open && row.is_routine && reports >= OPEN_REPORTS_MAX;
+            if !is_crowding && let Some(entry) = self.entry_of(reader, &row)? {
+                reports += usize::from(row.is_routine);
+                entries.push(entry);
+            }
+        }
+        Ok(entries)
     }
 
     /// One alert as a list has it; `None` if it is absent or hidden.

@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::author::Author;
 use crate::compose::Composer;
-use crate::early_warning::identifying_fields;
+use crate::early_warning::{NEEDS_SECOND_PERSON, identifying_fields};
 use crate::error::{AlertError, no_alert};
 use crate::forms::{AlertForm, UpdateForm};
 use crate::release::urgent;
@@ -96,6 +96,14 @@ impl Alerts {
         let mut composer = Composer::new(self.now());
         let alert = next(&mut composer, before);
         composer.faults.into_result()?;
+        if entry.early_warning {
+            self.publisher
+                .check_ready()
+                .map_err(|reason| ServiceError::usage(format!("nothing was sent: {reason}")))?;
+            if self.needs_second_person(&alert, floor.as_ref())? {
+                return Err(ServiceError::usage(format!("nothing was sent: {NEEDS_SECOND_PERSON}")).into());
+            }
+        }
         let mut addressing = self.publisher.last_order(id)?.addressing;
         let snapshot = self.hub.membership();
         addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());

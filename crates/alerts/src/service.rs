@@ -8,6 +8,7 @@ use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{Access, ObjectHandle, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::Publisher;
+use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE, Message};
 use cresset_policy::Surface;
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -29,6 +30,7 @@ pub struct Alerts {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<Access>,
     pub(crate) publisher: Arc<Publisher>,
+    pub(crate) withdrawals: Arc<Withdrawals>,
     /// The time of each delivery of an early warning, by `UUID/channel`.
     pub(crate) deliveries: KeyValues,
     pub(crate) channels: Mutex<Vec<Channel>>,
@@ -49,6 +51,7 @@ impl Alerts {
             hub: context.hub.clone(),
             access: context.access.clone(),
             publisher: context.publisher.clone(),
+            withdrawals: context.withdrawals.clone(),
             deliveries: context.storage.key_values("alerts/delivery/").encrypted(),
             channels: Mutex::default(),
             writing: Mutex::default(),
@@ -154,6 +157,7 @@ impl Alerts {
             let is_routine = alert.kind == AlertKind::Sensor && alert.acknowledge_by.is_none();
             index.add_alert(AlertRow {
                 wants_receipt: !self.is_own(&handle) && !alert.cleared && !is_routine,
+                is_routine,
                 recipients: self.recipients(&handle)?,
                 handle,
                 tlp: alert.tlp,

@@ -20,7 +20,7 @@ pub struct HubName {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Filter {
-    /// Only alerts without an all-clear; of messages, only other hubs' requests that this hub has not answered.
+    /// Only alerts without an all-clear, and of sensor reports without a deadline only the newest; of messages, only other hubs' requests that this hub has not answered.
     pub open: bool,
     /// Only those whose current version was stored here at or after this time.
     pub since: Option<u64>,

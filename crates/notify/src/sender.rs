@@ -93,6 +93,10 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut Entry) ->
     let Some(notice) = block_in_place(|| compose(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());
     };
+    if channel.config.is_outside() {
+        let releases = channel.sources.alerts.check_releases();
+        releases.map_err(|reason| Failure::Unavailable(format!("the hub releases nothing now: {reason}")))?;
+    }
     let mut outcome = Ok(());
     for recipient in transport.recipients() {
         if entry.accepted.contains(&recipient) {

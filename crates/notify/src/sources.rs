@@ -35,7 +35,7 @@ impl Sources {
         config: &ChannelConfig,
     ) -> Self {
         let client = match config.is_outside() {
-            true => Client { need_to_know: true, public_body: true, ..Client::new(ClientKind::Constituent) },
+            true => cresset_alerts::Author::outside().principal().client,
             false => Client::new(ClientKind::Person),
         };
         let account = AccountId::of_connector(&format!("notify/{}", config.name));

@@ -59,3 +59,57 @@ async fn a_warning_for_addresses_alone_is_stored_and_logged() {
     );
     assert_eq!(net.at.steps(), [(AlertStep::Sent, false), (AlertStep::Sent, true), (AlertStep::Cleared, true)]);
 }
+
+const FOUR_EYES: &str = r#"@id("four-eyes") @words("two people") @obligation("second-person")
+    permit (principal, action == Action::"oblige", resource) when { ["AMBER", "AMBER+STRICT", "RED"].contains(resource.tlp) };"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn addresses_are_no_way_around_a_second_person() {
+    let net = Net::start().await;
+    net.at.set_early_warning_channels(vec![Channel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
+    let (first, second) = (net.at.alert(form("amber", &["EE"])).await, net.at.alert(form("amber", &["EE"])).await);
+    let sent = net.at.send_early_warning(&operator(), first, EarlyWarningForm::default()).await.unwrap();
+    net.adopt(FOUR_EYES);
+    let refused = net.at.send_early_warning(&operator(), second, EarlyWarningForm::default()).await.unwrap_err();
+    assert!(refused.to_string().contains("second person"), "{refused}");
+    let refused = net.at.clear(&operator(), id(&sent), "over".into()).await.unwrap_err();
+    assert!(refused.to_string().contains("second person"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_red_alert_is_acknowledged_where_red_needs_a_second_person() {
+    let net = Net::start().await;
+    net.adopt(&FOUR_EYES.replace(r#""AMBER", "#, ""));
+    let alert = net.ee.alert(form("red", &["AT"])).await;
+    net.sync();
+    assert!(net.at.acknowledge(&operator(), alert).await.unwrap().acknowledged.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_warning_is_withdrawn_with_its_alert() {
+    use cresset_hub::withdrawal::{Class, Order};
+    let net = Net::start().await;
+    net.at.set_early_warning_channels(vec![Channel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
+    let uuid = net.at.alert(form("green", &[])).await;
+    let sent = net.at.send_early_warning(&operator(), uuid, EarlyWarningForm::default()).await.unwrap();
+    let order = Order { uuid, class: Class::PersonalData, reason: "names a victim".into(), by: "test".into() };
+    block_in_place(|| net.at.withdrawals.withdraw(&order)).unwrap();
+    net.at.settle();
+    assert!(net.at.listed().is_empty());
+    assert_eq!(net.at.withdrawals.class_of(&id(&sent)).unwrap(), Some(Class::PersonalData));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_higher_severity_asks_for_a_new_acknowledgement() {
+    let net = Net::start().await;
+    let alert = net.ee.alert(AlertForm { severity: "low".into(), ..form("green", &["AT"]) }).await;
+    net.sync();
+    net.at.acknowledge(&operator(), alert).await.unwrap();
+    net.ee
+        .update(&operator(), alert, UpdateForm { severity: "critical".into(), ..UpdateForm::default() })
+        .await
+        .unwrap();
+    net.sync();
+    let entry = net.at.shown(&alert).entry;
+    assert!(entry.acknowledge_by.is_some() && entry.acknowledged.is_none(), "{entry:?}");
+}

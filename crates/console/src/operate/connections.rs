@@ -39,6 +39,10 @@ struct AccountRow {
 
 pub(super) async fn show(State(operations): State<Operations>, viewer: Viewer) -> PageResult {
     let mut connections = viewer.blocking(move || Ok(operations.monitor.connections()?)).await?;
+    if !viewer.account.cleared {
+        // A backlog also counts what this person may not see.
+        connections.iter_mut().for_each(|connection| connection.backlog = None);
+    }
     connections.sort_by_key(|connection| connection.error.is_none());
     let (page, registry) = (viewer.page(Nav::Connections, "Connections"), viewer.context().accounts.snapshot());
     let accounts = registry.all().filter(|_| viewer.may_act()).map(|account| AccountRow::new(account, page.now));

@@ -66,7 +66,13 @@ impl Format for AlertFormat {
 
     fn normalise(&self, text: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {
         let hint = "`cresset alert send` writes a valid alert";
-        read(&text, Alert::faults).map_err(|faults| IntakeError::new(format!("invalid alert: {faults}"), hint))?;
+        let alert =
+            read(&text, Alert::faults).map_err(|faults| IntakeError::new(format!("invalid alert: {faults}"), hint))?;
+        // It would go to outside addresses without the checks that an early warning gets.
+        if alert.warns_of.is_some() {
+            let hint = "`cresset alert early-warning` prepares one";
+            return Err(IntakeError::new("early warnings are not published from files", hint));
+        }
         Ok(Normalised { document: text, lacks_timestamp: false })
     }
 

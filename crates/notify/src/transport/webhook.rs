@@ -68,7 +68,11 @@ impl Webhook {
         };
         match status {
             status if status.is_success() => Ok(()),
-            StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE | StatusCode::UNPROCESSABLE_ENTITY => {
+            // A web application firewall forbids single messages, such as one that quotes an exploit.
+            StatusCode::BAD_REQUEST
+            | StatusCode::FORBIDDEN
+            | StatusCode::PAYLOAD_TOO_LARGE
+            | StatusCode::UNPROCESSABLE_ENTITY => {
                 Err(Failure::Rejected(format!("the webhook rejects a message with {status}")))
             }
             _ => Err(Failure::Unavailable(format!("the webhook responds with {status}"))),
