@@ -92,7 +92,9 @@ impl Release {
         let audit = service.store.audit_part(&object.log, object.index)?;
         let overrides = audit.as_ref().and_then(|audit| Overrides::of_record(&audit.audit));
         let table = audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok());
-        Ok(entry.zip(table).map(|(entry, table)| Self { at: entry.leaf.time, table, overrides }))
+        // The object and its record are visible an instant before the log's size counts their leaf.
+        let at = entry.map_or_else(|| service.log.now(), |entry| entry.leaf.time);
+        Ok(table.map(|table| Self { at, table, overrides }))
     }
 
     /// Positions of the units that a recipient was given.
