@@ -16,10 +16,11 @@ async fn content_above_the_ceiling_is_left_out() {
     assert!(text(&bodies[0]).contains("Scans from evil[.]example"));
     assert!(text(&bodies[2]).starts_with("**[TLP:RED] Alert**"), "{}", bodies[2]);
     assert!(bodies[1..].iter().all(|body| !body.to_string().contains("canary") && !body.to_string().contains("high")));
+    let channel = cresset_hub::access::AccountId::of_connector("notify/chat").to_string();
     let accesses = hub.context.access.records(0, 100).unwrap();
     assert!(
-        accesses.iter().flat_map(|(_, record)| record).all(|record| record.action != "read"),
-        "nobody read TLP:RED"
+        accesses.iter().flat_map(|(_, record)| record).all(|record| record.account != channel),
+        "it opened TLP:RED"
     );
     running.stop().await;
 }
