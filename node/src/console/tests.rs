@@ -15,7 +15,7 @@ use self::browser::{Bench, OPERATOR};
 use crate::control::policy::AdoptRequest;
 
 const FOUR_EYES: &str = r#"@id("four-eyes") @words("TLP:GREEN leaves with a second person only") @obligation("second-person")
-    permit (principal, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
+    permit (principal is Hub, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
 
 fn uuid(number: u8) -> String {
     format!("5f1c2d8e-0d3c-4a3d-9f5e-0000000000{number:02x}")
