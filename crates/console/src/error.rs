@@ -1,9 +1,7 @@
 //! Why the console does not open.
 
-use std::path::PathBuf;
-
 use cresset_gateway::listener::ListenerError;
-use cresset_gateway::outbound::OutboundError;
+use cresset_gateway::outbound::{OutboundError, SecretError};
 use thiserror::Error;
 
 /// Why the console does not open.
@@ -25,11 +23,6 @@ pub enum OpenError {
     #[error(transparent)]
     Store(#[from] cresset_provenance::StoreError),
     /// The client secret cannot be read.
-    #[error("cannot read the client secret `{}`", path.display())]
-    Secret {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
+    #[error("the client secret in [console.oidc] cannot be used")]
+    Secret(#[from] SecretError),
 }

@@ -20,13 +20,21 @@ struct DetailPage {
     /// `None` until somebody asks to open TLP:RED.
     detail: Option<AlertDetail>,
     map: Option<Map>,
+    /// Paths and titles of the related objects that the viewer sees.
+    related: Vec<(String, String)>,
 }
 
 pub(super) async fn show(State(alerts): State<Arc<Alerts>>, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     let (id, listed) = (uuid(&id)?, alerts.clone());
     let entry = viewer.read(move |reader| listed.entry(reader, &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.alert.is_none() {
-        return render(&DetailPage { page: viewer.page(Nav::Alerts, entry.title()), entry, detail: None, map: None });
+        return render(&DetailPage {
+            page: viewer.page(Nav::Alerts, entry.title()),
+            entry,
+            detail: None,
+            map: None,
+            related: Vec::new(),
+        });
     }
     opened(alerts, &viewer, &entry.id).await
 }
@@ -55,11 +63,17 @@ pub(super) async fn acknowledge(
 
 async fn opened(alerts: Arc<Alerts>, viewer: &Viewer, id: &str) -> PageResult {
     let (id, mut page) = (uuid(id)?, viewer.page(Nav::Alerts, ""));
-    let detail = viewer.read(move |reader| alerts.show(reader, &id)?.ok_or_else(PageError::not_found)).await?;
+    let reading = viewer.read(move |reader| {
+        let detail = alerts.show(reader, &id)?.ok_or_else(PageError::not_found)?;
+        let ids = detail.entry.alert.iter().flat_map(|alert| &alert.related);
+        let related = ids.filter_map(|id| present::reference(reader, id).transpose()).collect::<Result<Vec<_>, _>>()?;
+        Ok((detail, related))
+    });
+    let (detail, related) = reading.await?;
     let mut map = Map::new("Map of Europe with the reported position");
-    let map = present::draw_sensor(&mut map, &detail.entry).then_some(map);
+    let map = present::draw_sensor(&mut map, &detail.entry).then(|| map.zoomed());
     detail.entry.title().clone_into(&mut page.title);
-    render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map })
+    render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map, related })
 }
 
 impl DetailPage {

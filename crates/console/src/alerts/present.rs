@@ -1,8 +1,13 @@
 //! How alerts and messages read in lists.
 
 use cresset_alerts::{AlertEntry, AlertKind, HubName, MessageEntry, MessageKind, Severity};
+use cresset_hub::access::Reader;
+use cresset_interop::alert::ALERT_MEDIA_TYPE;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
 
-use crate::ui::{Tone, text};
+use crate::ui::{Map, Tone, text};
 
 /// Characters of a message in a list.
 const EXCERPT_CHARS: usize = 140;
@@ -126,8 +131,19 @@ pub(crate) fn sector_name(sector: impl std::fmt::Display) -> String {
     text::label(sector).replace("Ict ", "ICT ")
 }
 
+/// Path and title of an object that another one names; `None` if it is absent or hidden. TLP:RED stays closed.
+pub(super) fn reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
+    let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
+    let Some(handle) = reader.current(&uuid)? else { return Ok(None) };
+    let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
+    let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
+    let is_red = grant.strictest_tlp() == Tlp::Red;
+    let title = if is_red { None } else { reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) };
+    Ok(Some((format!("/{section}/{id}"), title.unwrap_or(id).to_owned())))
+}
+
 /// Draws what a sensor reported; `false` if that is nothing, or lies outside the map.
-pub(crate) fn draw_sensor(map: &mut crate::ui::Map, entry: &AlertEntry) -> bool {
+pub(crate) fn draw_sensor(map: &mut Map, entry: &AlertEntry) -> bool {
     let sensor = entry.alert.as_ref().and_then(|alert| alert.sensor.as_ref());
     let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };
     let (tone, prefix) = if entry.exercise { (Tone::Info, "Exercise: ") } else { (entry.tone(), "") };

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{Alerts, Author, Filter, MessageEntry, MessageForm, MessageKind};
-use cresset_interop::alert::ALERT_MEDIA_TYPE;
 
 use super::forms::{self, Options, finish, prose, reject, uuid};
 use super::present::{self, ShowMessage};
@@ -105,19 +104,10 @@ async fn thread_page(alerts: Arc<Alerts>, viewer: &Viewer, id: &str, form: Field
         let messages = alerts.thread(reader, &id)?;
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
-        let subject = first.about.as_deref().map(|about| subject(reader, about)).transpose()?.flatten();
+        let subject = first.about.as_deref().map(|about| present::reference(reader, about)).transpose()?.flatten();
         Ok((first, messages, subject))
     });
     let (first, messages, subject) = read.await?;
     page.title = format!("{} from {}", first.kind_name(), present::hub_name(&first.from));
     render_with(form.status(), &ThreadPage { page, first, messages, subject, form })
-}
-
-fn subject(reader: &cresset_hub::access::Reader<'_>, about: &str) -> Result<Option<(String, String)>, PageError> {
-    let Some(handle) = reader.current(&uuid(about)?)? else { return Ok(None) };
-    let Some(grant) = reader.visibility(&handle)?.grant() else { return Ok(None) };
-    let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
-    let is_red = grant.strictest_tlp() == cresset_protocol::object::marking::Tlp::Red;
-    let title = if is_red { None } else { reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) };
-    Ok(Some((format!("/{section}/{about}"), title.unwrap_or(about).to_owned())))
 }

@@ -13,7 +13,7 @@ use super::page::FORM_TOKEN;
 use super::viewer::Viewer;
 
 /// Largest form, with its files.
-const FORM_BYTES_MAX: usize = 64 << 20;
+const FORM_BYTES_MAX: usize = 32 << 20;
 /// Fields of one form.
 const FIELDS_MAX: usize = 10_000;
 

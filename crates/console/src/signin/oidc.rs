@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use axum::http::{Method, header};
 use cresset_gateway::config::OidcConfig;
 use cresset_gateway::oidc::TokenVerifier;
-use cresset_gateway::outbound::{AllowList, Egress, Remote};
+use cresset_gateway::outbound::{AllowList, Egress, Remote, read_secret};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, OnceCell};
 use url::Url;
 use url::form_urlencoded::{Serializer, byte_serialize};
+use zeroize::Zeroizing;
 
 use crate::config::SignOnConfig;
 use crate::error::OpenError;
@@ -29,7 +30,7 @@ const DISCOVERY_PAUSE: Duration = Duration::from_secs(2);
 /// The organisation's identity provider. Errors are for the operator's log and quote no token.
 pub(crate) struct Provider {
     settings: SignOnConfig,
-    client_secret: Option<String>,
+    client_secret: Option<Zeroizing<String>>,
     egress: Egress,
     issuer: Remote,
     endpoints: OnceCell<Endpoints>,
@@ -60,9 +61,8 @@ impl Provider {
     pub(crate) fn open(settings: &SignOnConfig) -> Result<Self, OpenError> {
         let SignOnConfig { ca, networks, proxy, client_secret_file, .. } = settings.clone();
         let egress = Egress { ca, allow_list: AllowList(networks), proxy };
-        let read = |path| std::fs::read_to_string(&path).map_err(|source| OpenError::Secret { path, source });
         Ok(Self {
-            client_secret: client_secret_file.map(read).transpose()?.map(|secret| secret.trim().to_owned()),
+            client_secret: client_secret_file.as_deref().map(read_secret).transpose()?,
             issuer: Remote::new(&settings.issuer, &egress)?,
             settings: settings.clone(),
             egress,
@@ -101,8 +101,8 @@ impl Provider {
         let mut request = token.post().header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(body);
         if let Some(secret) = &self.client_secret {
             // RFC 6749 section 2.3.1 encodes both parts.
-            let [id, secret] =
-                [&self.settings.client_id, secret].map(|part| String::from_iter(byte_serialize(part.as_bytes())));
+            let [id, secret] = [self.settings.client_id.as_str(), secret.as_str()]
+                .map(|part| String::from_iter(byte_serialize(part.as_bytes())));
             let credentials = BASE64.encode(format!("{id}:{secret}").as_bytes());
             request = request.header(header::AUTHORIZATION, format!("Basic {credentials}"));
         }

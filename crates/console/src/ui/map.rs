@@ -10,6 +10,8 @@ use super::projection::{HEIGHT, WIDTH, is_inside, project};
 
 /// One country a line: code, centre, whether it needs a marker to be seen, outline.
 const COUNTRIES: &str = include_str!("../../assets/europe.txt");
+/// Some 2,000 by 1,200 kilometres: the outlines are too coarse for less.
+const ZOOMED_SIZE: (f64, f64) = (400.0, 250.0);
 
 /// How good or bad something is. It is written as the class that the stylesheet and `ui::status` know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +61,9 @@ impl Shade {
 #[template(path = "ui/map.html")]
 pub struct Map {
     title: String,
+    /// The last position that was marked.
+    focus: (f64, f64),
+    is_zoomed: bool,
     shades: BTreeMap<String, (Shade, String)>,
     areas: Vec<Mark>,
     points: Vec<Mark>,
@@ -68,7 +73,7 @@ pub struct Map {
 
 #[derive(Clone, Debug)]
 struct Mark {
-    /// A path for an area, a position for anything else.
+    /// A path for an area, a position for a point, a transformation for a badge.
     geometry: String,
     tone: Tone,
     title: String,
@@ -87,7 +92,16 @@ impl Map {
     /// An empty map; the title is for screen readers.
     pub fn new(title: impl Into<String>) -> Self {
         let (areas, points, badges, legend) = Default::default();
-        Self { title: title.into(), shades: BTreeMap::new(), areas, points, badges, legend }
+        Self {
+            title: title.into(),
+            focus: (0.0, 0.0),
+            is_zoomed: false,
+            shades: BTreeMap::new(),
+            areas,
+            points,
+            badges,
+            legend,
+        }
     }
 
     /// Colours a country, by its ISO 3166 code, and labels it. The title shows on hover.
@@ -100,17 +114,19 @@ impl Map {
         self.legend.push((class(shade), meaning.into()));
     }
 
-    /// Puts a number on a country.
+    /// Puts a number on a country, beside its label: shade it first.
     pub fn badge(&mut self, code: &str, count: usize, tone: Tone, title: impl Into<String>) {
         let centre = self.countries().iter().find(|country| country.code == code).map(|country| country.centre);
-        self.badges
-            .extend(centre.map(|centre| (Mark { geometry: centre.to_owned(), tone, title: title.into() }, count)));
+        let offset = if self.shades.contains_key(code) { " translate(29,-9)" } else { "" };
+        let mark = |centre| Mark { geometry: format!("translate({centre}){offset}"), tone, title: title.into() };
+        self.badges.extend(centre.map(|centre| (mark(centre), count)));
     }
 
     /// Marks a position, given as longitude and latitude; `false` if it is outside the map.
     pub fn point(&mut self, [longitude, latitude]: [f64; 2], tone: Tone, title: impl Into<String>) -> bool {
         let (x, y) = project(longitude, latitude);
         if is_inside((x, y)) {
+            self.focus = (x, y);
             self.points.push(Mark { geometry: format!("{x:.0},{y:.0}"), tone, title: title.into() });
         }
         is_inside((x, y))
@@ -128,8 +144,16 @@ impl Map {
         }));
     }
 
-    fn view_box() -> String {
-        format!("0 0 {WIDTH} {HEIGHT}")
+    /// Only the surroundings of the last position.
+    pub fn zoomed(self) -> Self {
+        Self { is_zoomed: true, ..self }
+    }
+
+    fn view_box(&self) -> String {
+        let (width, height) = if self.is_zoomed { ZOOMED_SIZE } else { (WIDTH, HEIGHT) };
+        let left = (self.focus.0 - width / 2.0).clamp(0.0, WIDTH - width);
+        let top = (self.focus.1 - height / 2.0).clamp(0.0, HEIGHT - height);
+        format!("{left:.0} {top:.0} {width} {height}")
     }
 
     fn countries(&self) -> Vec<Country<'_>> {
