@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
-import { eventually } from "./network.js";
+import { DEADLINE_MS, eventually } from "./network.js";
 
 export const WIDE = { width: 1440, height: 900 };
 export const NARROW = { width: 320, height: 720 };
@@ -17,6 +17,7 @@ export function launch() {
 /** A page in a profile of its own. `page.faults` collects policy violations, script errors, dialogs and foreign requests. */
 export async function newPage(browser, origin, options = {}) {
   const context = await browser.newContext({ baseURL: origin, viewport: WIDE, ...options });
+  context.setDefaultTimeout(DEADLINE_MS);
   const page = await context.newPage();
   page.faults = [];
   page.on("request", (request) => new URL(request.url()).origin === origin || page.faults.push(`request to ${request.url()}`));

@@ -21,6 +21,7 @@ const TESTS = [
   duty.aWarningRingsAndIsAcknowledged,
   sharing.searchFindsADefangedValue,
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,
+  duty.anEarlyWarningGoesToTheCsirtsNetwork,
   signin.aLinkWorksOnce,
   signin.disablingAnAccountEndsItsSession,
   signin.anAuditorSeesTheLogOnly,

@@ -1,6 +1,10 @@
 // A duty officer's work on alerts.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text as body } from "node:stream/consumers";
 import { BARE, close, press, shows, signIn, text } from "./browser.js";
+import { eventually } from "./network.js";
 import { inspect } from "./pages.js";
 
 export async function aWarningRingsAndIsAcknowledged({ browser, at, ee }) {
@@ -76,4 +80,31 @@ export async function aRequestIsAnswered({ browser, at, ee, ids }) {
   await estonia.goto("/alerts/requests");
   await shows(estonia, /operator's own\.\s+Austria · False positive/);
   await close(austria, estonia);
+}
+
+export async function anEarlyWarningGoesToTheCsirtsNetwork({ browser, at, ids }, test) {
+  const calls = [];
+  const desk = createServer(async (request, response) => calls.push(await body(request)) && response.end());
+  await once(desk.listen(0, "127.0.0.1"), "listening");
+  test.after(() => desk.close().closeAllConnections());
+  const page = await signIn(browser, at, "duty-officer", BARE);
+  await at.reconfigure(`
+    [[notify]]
+    name = "csirts-network"
+    subscribe = ["early-warning"]
+    url = "http://127.0.0.1:${desk.address().port}/hook"
+    key_file = "${await at.write("hook.key", "0123456789abcdef".repeat(4))}"
+    networks = ["127.0.0.1/32"]\n`);
+  await eventually("the draft has a recipient", async () => {
+    await page.goto(`/alerts/${ids.sensor}/early-warning`);
+    return /csirts-network\s+Configured address/.test(await text(page));
+  });
+  assert.match(await text(page), /Time since awareness\s+\d+ (s|min)/);
+  await page.getByLabel("Your assessment").fill("Three Member States depend on this cable.");
+  await press(page, "Send the early warning");
+  await eventually("the webhook is called", async () => calls.some((call) => call.includes("Three Member States")));
+  await page.goto(`/alerts/${ids.sensor}`);
+  await press(page, "Early warning from Austria", "link");
+  await shows(page, /Accepted at csirts-network[^]*after awareness/);
+  await close(page);
 }

@@ -6,12 +6,15 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { promisify } from "node:util";
 
+/** For anything that is waited for; generous, because the machine may be busy. */
+export const DEADLINE_MS = 120_000;
+
 export const run = promisify(execFile);
 const program = (name) => join(process.env.CRESSET_BIN, name);
 
 /** Polls until `check` returns something true, and returns that. */
 export async function eventually(what, check) {
-  const deadline = Date.now() + 60_000;
+  const deadline = Date.now() + DEADLINE_MS;
   for (;;) {
     let reason = "";
     const result = await check().catch((error) => void (reason = `: ${error.message}`));
@@ -46,7 +49,7 @@ class Hub {
     return eventually(`${uuid} arrives`, () => this.cresset("show", uuid));
   }
 
-  /** Adds to the end of the configuration, which is `[console]`, and makes the hub read it. */
+  /** Adds to the end of the configuration, at first `[console]`, and makes the hub read it. */
   async reconfigure(text) {
     await appendFile(this.config, text);
     process.kill(this.pid, "SIGHUP");

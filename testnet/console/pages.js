@@ -92,23 +92,18 @@ export async function hostileTextStaysText({ browser, at, ids }) {
 export async function hiddenObjectsChangeNoPage({ browser, at, ee, ids }) {
   const [page, open] = [await signIn(browser, at, "analyst"), await signIn(browser, at, "analyst")];
   await counted(page);
-  // The log shows every leaf to everybody, without content.
-  const paths = Object.values(await allPages(page, ids)).filter((path) => path !== "/log");
-  const snapshot = async () => {
-    const pages = {};
-    for (const path of paths) {
-      await page.goto(path);
-      await page.locator("main time").evaluateAll((times) => times.forEach((time) => time.remove()));
-      pages[path] = (await page.locator("main").textContent()).replace(/\d+ (s|min)\b|just now/g, "").replace(/\s+/g, " ");
-    }
-    return pages;
-  };
-  const before = await snapshot();
+  // These two show the logs and their lag, which every member knows and which hold no content.
+  const paths = Object.values(await allPages(page, ids)).filter((path) => !["/log", "/consortium"].includes(path));
+  // All of the markup, but for what the clock and the machine's disk change.
+  const volatile = /<time.*?<\/time>|data-since="\d+"|(in )?\b[\d.]+ (s|min|h|[MGT]iB)\b( ago)?|just now/g;
+  const markup = (path) => page.evaluate(async (path) => (await fetch(path)).text(), path).then((html) => html.replace(volatile, ""));
+  const before = new Map();
+  for (const path of paths) before.set(path, await markup(path));
   await open.reload();
   const secret = event("Hidden intrusion", "red", [["domain", "login.grid-portal.example"]], ['misp-galaxy:sector="Space"']);
   const hidden = [await publish(ee, secret, "--to", "AT"), await alert(ee, "Hidden alert", "critical", "red", "--to", "AT", "--country", "MT")];
   await Promise.all(hidden.map((id) => at.receive(id)));
-  assert.deepEqual(await snapshot(), before);
+  for (const path of paths) assert.equal(await markup(path), before.get(path), path);
   assert.equal(await open.getByRole("status").innerText(), "");
   for (const path of [`/objects/${hidden[0]}`, `/alerts/${hidden[1]}`]) assert.equal((await page.goto(path)).status(), 404);
   await close(page, open);
