@@ -42,6 +42,7 @@ impl TestNode {
             notify: Vec::new(),
             csaf_provider: ProviderConfig::default(),
             csaf: Vec::new(),
+            siem: Vec::new(),
             lake: Vec::new(),
         };
         let node = Node::start_at(&config, Default::default(), consortium.keys(), consortium.clock()).await.unwrap();
