@@ -12,7 +12,7 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from processes import Server, check, free_port
+from processes import Server, check, eventually, free_port
 
 BEACON = "b3ac0e5e-5f0c-4c65-9d1e-0c5d3b7a9f10"
 RED_VALUE = "198.51.100.99"
@@ -51,7 +51,7 @@ def event(published: bool = True) -> tuple[str, bytes]:
 
 def exchange(connection: http.client.HTTPConnection, path: str, body: bytes | None, key: str = "") -> tuple[int, str]:
     """Status 0 means that there was no response."""
-    headers = {"Authorization": key, "Content-Type": "application/json", "Accept": "application/json"}
+    headers = {"Authorization": key, "Content-Type": "application/json"}
     with contextlib.closing(connection):
         try:
             connection.request("GET" if body is None else "POST", path, body, headers)
@@ -88,6 +88,11 @@ class Hub(Server):
         self.configure("")
         tokens = {"KRYOPTIC_CONF": str(site / "token.conf"), "SOFTHSM2_CONF": str(site / "token.softhsm")}
         super().__init__(["cresset", "--config", self.config, "run", *arguments], self.directory / "hub.log", tokens)
+
+    def start(self) -> None:
+        """Waits until the token is open: SoftHSM can fail when two processes log in at once."""
+        super().start()
+        eventually(f"{self.directory.name} to start", 120, lambda: not self.runs() or self.monitor("/healthz") == "ok\n")
 
     def configure(self, sections: str) -> None:
         self.config.write_text(f"{self.text}\n{sections}")
