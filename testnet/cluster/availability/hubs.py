@@ -51,7 +51,7 @@ def event(published: bool = True) -> tuple[str, bytes]:
 
 def exchange(connection: http.client.HTTPConnection, path: str, body: bytes | None, key: str = "") -> tuple[int, str]:
     """Status 0 means that there was no response."""
-    headers = {"Authorization": key, "Content-Type": "application/json"}
+    headers = {"Host": "hub.example", "Authorization": key, "Content-Type": "application/json"}
     with contextlib.closing(connection):
         try:
             connection.request("GET" if body is None else "POST", path, body, headers)

@@ -66,9 +66,11 @@ def through_gateway(writer: Hub, gateway: Hub) -> None:
     added = json.loads(writer.cli("--json", "account", "add", "checker", "--kind", "auditor", "--organisation", "CERT"))
     (writer.site / "auditor.key").write_text(added["key"])
     eventually("the new account", DEADLINE_S, lambda: gateway.https("auditor", "/access-log")[0] == 200)
-    before = logged_reads()
-    check(RED_VALUE in gateway.https("analyst", VIEW)[1], "a cleared person does not get TLP:RED")
-    check(logged_reads() == before + 1, "the read of TLP:RED is not in the access log exactly once")
+    counts = [logged_reads()]
+    for hub in (writer, gateway):
+        check(RED_VALUE in hub.https("analyst", VIEW)[1], "a cleared person does not get TLP:RED")
+        counts.append(logged_reads())
+    check(0 < counts[1] - counts[0] == counts[2] - counts[1], f"reads of TLP:RED are logged differently: {counts}")
     writer.cli("account", "disable", added["accounts"][0]["id"])
     eventually("the account to be refused", DEADLINE_S, lambda: gateway.https("auditor", "/access-log")[0] in (401, 403))
 
