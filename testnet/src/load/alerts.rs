@@ -24,8 +24,8 @@ use crate::webhook::Webhook;
 use crate::{console, figures, fixture};
 
 pub(super) const HUBS: usize = 10;
-/// Each alert is followed by nine receipts, which a hub sends at four a second.
-const INTERVAL: Duration = Duration::from_millis(300);
+/// After each alert, so that its nine receipts, which follow by a quarter of a second, do not count against the next sample.
+const PAUSE: Duration = Duration::from_millis(500);
 /// The first alerts grant the audience's key, which is made once a day.
 const WARM_UP: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -46,7 +46,7 @@ pub(crate) struct Phase {
     pub(super) samples: usize,
     pub(super) webhook_ms: [f64; 2],
     pub(super) console_ms: [f64; 2],
-    /// The limit: an urgent event, published between two alerts, is stored.
+    /// The limit: an urgent event, published before each alert, is stored.
     pub(super) stored_ms: [f64; 2],
 }
 
@@ -106,13 +106,12 @@ impl Bench<'_> {
     fn phase(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<Phase> {
         let (mut webhook, mut console, mut stored) = (Vec::new(), Vec::new(), Vec::new());
         while goes_on(stored.len()) {
-            let next = Instant::now() + INTERVAL;
             self.sent += 1;
+            stored.push(self.runtime.block_on(self.urgent_event())?);
             let (called, shown) = self.alert()?;
             webhook.push(called);
             console.push(shown);
-            stored.push(self.runtime.block_on(self.urgent_event())?);
-            std::thread::sleep(next.saturating_duration_since(Instant::now()));
+            std::thread::sleep(PAUSE);
         }
         let summary = |samples: &mut [Duration]| anyhow::Ok([percentile(samples, 50)?, percentile(samples, 99)?]);
         Ok(Phase {
