@@ -32,9 +32,13 @@ class Handler:
             "headers": {name.lower(): str(value) for name, value in message.items()},
             "body": message.get_content().replace("\r\n", "\n"),
         }
-        with Path("inbox.jsonl").open("a") as inbox:
-            inbox.write(json.dumps(record) + "\n")
+        store(record)
         return "250 OK"
+
+
+def store(record: dict[str, Any]) -> None:
+    with Path("inbox.jsonl").open("a") as inbox:
+        inbox.write(json.dumps(record) + "\n")
 
 
 def authenticate(_server: Any, _session: Any, _envelope: Any, _mechanism: str, login: Any) -> Any:
