@@ -61,7 +61,7 @@ def same_responses(writer: Hub, gateway: Hub) -> None:
 
 def through_gateway(writer: Hub, gateway: Hub) -> None:
     def logged_reads() -> int:
-        return writer.https("auditor", "/access-log")[1].count(BEACON)
+        return writer.https("auditor", "/access-log")[1].count('"act":"read"')
 
     added = json.loads(writer.cli("--json", "account", "add", "checker", "--kind", "auditor", "--organisation", "CERT"))
     (writer.site / "auditor.key").write_text(added["key"])
