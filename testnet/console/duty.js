@@ -95,10 +95,10 @@ export async function anEarlyWarningGoesToTheCsirtsNetwork({ browser, at, ids },
     url = "http://127.0.0.1:${desk.address().port}/hook"
     key_file = "${await at.write("hook.key", "0123456789abcdef".repeat(4))}"
     networks = ["127.0.0.1/32"]\n`);
-  await eventually("the draft has a recipient", async () => {
-    await page.goto(`/alerts/${ids.sensor}/early-warning`);
-    return /csirts-network\s+Configured address/.test(await text(page));
-  });
+  await eventually("the hub knows the channel", async () => (await at.cresset("alert", "early-warning", ids.sensor)).channels.length > 0);
+  await page.goto(`/alerts/${ids.sensor}`);
+  await press(page, "Prepare early warning", "link");
+  assert.match(await text(page), /csirts-network\s+Configured address/);
   assert.match(await text(page), /Time since awareness\s+\d+ (s|min)/);
   await page.getByLabel("Your assessment").fill("Three Member States depend on this cable.");
   await press(page, "Send the early warning");
