@@ -34,6 +34,10 @@ pub(crate) enum LakeError {
     Foreign(&'static str),
     #[error("no enabled account has the name or id `{0}`\nhint: `cresset account list` shows the accounts")]
     NoAccount(String),
+    #[error(
+        "the account that `{0}` named was removed, so the tables are empty\nhint: set `account` to an id from `cresset account list`"
+    )]
+    RemovedAccount(String),
     #[error("several accounts are named `{0}`\nhint: use the id that `cresset account list` shows")]
     AmbiguousAccount(String),
     #[error("{}", .0.with_causes())]

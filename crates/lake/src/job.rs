@@ -144,7 +144,7 @@ impl Job {
             target: &self.config.open(stop)?,
             account: self.config.account.as_deref().unwrap_or_default(),
             content: self.config.content,
-            origin: Origin::Configuration,
+            origin: Origin::Configuration(&self.config.name),
             stop,
         };
         let summary = exporter.update(&mut progress.memory, head)?;

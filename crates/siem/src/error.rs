@@ -23,10 +23,10 @@ pub enum SiemError {
     /// The hub's database failed.
     #[error("the hub's database failed: {0}")]
     Store(#[from] StoreError),
-    /// The account is unknown, disabled or ambiguous.
+    /// The account is unknown, disabled, removed or ambiguous.
     #[error(
-        "`{0}` does not name exactly one enabled account, so all indicators are withdrawn\n\
-         hint: set `account` to a name or id from `cresset account list`"
+        "`{0}` does not name exactly one enabled account, or its account was removed, so all indicators are withdrawn\n\
+         hint: set `account` to an id from `cresset account list`"
     )]
     Account(String),
     /// The search engine refused a request.

@@ -27,6 +27,8 @@ pub(crate) struct Progress {
     pub(crate) revision: u64,
     /// Id of the account that the configured name last stood for.
     pub(crate) account: Option<String>,
+    /// That name. While it is configured, no other account is used.
+    pub(crate) account_setting: String,
     /// The sums of the entries.
     pub(crate) indicators: u64,
     pub(crate) rejected: u64,

@@ -166,14 +166,19 @@ impl Stream {
         Ok(Target { sink, id, checked: now })
     }
 
-    /// Names are not unique, and constituents choose some. So an account that is in use stays in use when another gets its name.
+    /// Names are not unique, and constituents choose some. So an account that is in use stays in use when another gets its name, and
+    /// one that was removed is not replaced until the setting changes.
     fn principal(&self, progress: &mut Progress) -> Option<Principal> {
         let (accounts, wanted) = (self.context.accounts.snapshot(), &self.config.account);
+        if progress.account_setting == *wanted {
+            let pinned = accounts.all().find(|account| progress.account == Some(account.id.to_string()))?;
+            return pinned.is_enabled().then(|| pinned.principal());
+        }
         let named: Vec<_> =
             accounts.all().filter(|account| account.name == *wanted || account.id.to_string() == *wanted).collect();
         let in_use = named.iter().find(|account| progress.account == Some(account.id.to_string()));
         let account = in_use.or_else(|| named.first().filter(|_| named.len() == 1))?;
-        progress.account = Some(account.id.to_string());
+        (progress.account, progress.account_setting) = (Some(account.id.to_string()), wanted.clone());
         account.is_enabled().then(|| account.principal())
     }
 

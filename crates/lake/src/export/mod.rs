@@ -36,14 +36,16 @@ use crate::config::Content;
 use crate::error::LakeError;
 use crate::target::Target;
 
+/// By name of a lake: the id of its account, a space, and the setting that chose it.
+pub(crate) const PINS: &str = "lake-account/";
 /// How often a long update records its progress.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Who asked for an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
-    /// The configuration decides whose lake a location is. Without its account, the lake is emptied.
-    Configuration,
+pub(crate) enum Origin<'a> {
+    /// The configuration decides whose lake a location is. Without its account, the lake of this name is emptied.
+    Configuration(&'a str),
     /// A command may have a typing error, and changes no other account's lake.
     Command,
 }
@@ -56,7 +58,7 @@ pub(crate) struct Exporter<'a> {
     /// Its name or id.
     pub(crate) account: &'a str,
     pub(crate) content: Content,
-    pub(crate) origin: Origin,
+    pub(crate) origin: Origin<'a>,
     pub(crate) stop: &'a CancellationToken,
 }
 
@@ -76,10 +78,14 @@ impl Exporter<'_> {
     /// Exports the changes up to `head`, which must have been read before this call.
     pub(crate) fn update(&self, memory: &mut Memory, head: Cursor) -> Result<Summary, LakeError> {
         let (access, remembered) = (&self.context.access, memory.0.take());
-        self.target.check_unversioned()?;
+        let unversioned = match self.target.check_unversioned() {
+            // Versioning may have been turned on later. Queries must not go on finding rows that are no longer updated.
+            Err(LakeError::Versioned) => Err(LakeError::Versioned),
+            checked => Ok(checked?),
+        };
         let stored = self.target.get(MANIFEST)?;
         let (manifest, account) = self.claim(stored.as_deref())?;
-        let account = match account {
+        let account = match unversioned.and(account) {
             Ok(account) => account,
             Err(error) => return self.empty(manifest, stored).and(Err(error)),
         };
@@ -113,11 +119,23 @@ impl Exporter<'_> {
         let named: Vec<_> = snapshot.all().filter(is_named).collect();
         // Constituents name their own accounts: one that takes this name later does not displace the first.
         let owner = named.iter().find(|account| manifest.account == Some(account.id.to_string()));
-        let account = match (owner, named.as_slice()) {
+        let mut account = match (owner, named.as_slice()) {
             (Some(account), _) | (None, [account]) => Ok(Arc::clone(account)),
             (None, []) => Err(LakeError::NoAccount(self.account.to_owned())),
             (None, _) => Err(LakeError::AmbiguousAccount(self.account.to_owned())),
         };
+        // Nor does it succeed the first: the hub keeps the id for as long as the setting is the same.
+        if let Origin::Configuration(lake) = self.origin {
+            let pins = self.context.storage.key_values(PINS);
+            let pin = |account: &Account| format!("{} {}", account.id, self.account);
+            let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
+            if stored.split_once(' ').is_some_and(|(_, setting)| setting == self.account) {
+                let pinned = snapshot.all().find(|account| pin(account) == stored).cloned();
+                account = pinned.ok_or_else(|| LakeError::RemovedAccount(self.account.to_owned()));
+            } else if let Ok(account) = &account {
+                pins.set(lake, pin(account).as_bytes())?;
+            }
+        }
         let account = match account {
             Err(error) if self.origin == Origin::Command => return Err(error),
             Ok(_) if self.origin == Origin::Command && owner.is_none() && manifest.account.is_some() => {

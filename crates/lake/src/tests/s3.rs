@@ -119,6 +119,13 @@ async fn a_versioned_bucket_gets_nothing() {
         assert!(matches!(try_update(&setup.job("tables")), Err(LakeError::Versioned)));
     }
     assert!(setup.bucket.lock().written.is_empty());
+
+    setup.bucket.lock().versioning = "";
+    setup.fixture.publish(1, 0, &["a.example"]).await;
+    update(&setup.job("tables"));
+    setup.bucket.lock().versioning = "<Status>Enabled</Status>";
+    assert!(matches!(try_update(&setup.job("tables")), Err(LakeError::Versioned)));
+    assert!(setup.download().values().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

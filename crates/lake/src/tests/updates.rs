@@ -57,6 +57,13 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
     assert!(try_update(&job).is_err());
     context.accounts.change(&id, |account| account.disabled = None).unwrap();
     assert_eq!(values(), ["green.example"]);
+
+    // Not even if the first was removed. Its id must be configured.
+    let pin = format!("removed {ACCOUNT}");
+    context.storage.key_values(crate::export::PINS).set("test", pin.as_bytes()).unwrap();
+    assert!(matches!(try_update(&job), Err(LakeError::RemovedAccount(_))) && fixture.values().is_empty());
+    update(&fixture.job_with(json!({ "name": "test", "account": id.to_string(), "directory": fixture.lake() })));
+    assert_eq!(fixture.values(), ["green.example"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
