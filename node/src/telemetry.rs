@@ -25,7 +25,11 @@ pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
     let directives = match verbose {
         0 => "warn,cresset=info,cryptoki=off",
         1 => "info,cresset=debug,cryptoki=off",
-        _ => "debug,cresset=trace,cresset_provenance=debug,cresset_token=debug",
+        // At `debug`, clients log statement parameters, mail and signed URLs.
+        _ => {
+            "debug,cresset=trace,cresset_provenance=debug,cresset_token=debug,\
+             tokio_postgres=info,postgres=info,lettre=info,rusty_s3=info,reqwest=info,hyper=info,h2=info"
+        }
     };
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(directives)).with_ansi(false);
     // Only fails if somebody else logs already, which is then as good.
