@@ -154,6 +154,7 @@ impl From<File> for Config {
                 review,
                 withdrawal,
                 policy,
+                configured_paths: Vec::new(),
             },
             api,
             metrics,

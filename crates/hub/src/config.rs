@@ -35,6 +35,8 @@ pub struct HubConfig {
     pub withdrawal: Withdrawal,
     /// Settings of the detectors.
     pub policy: Policy,
+    /// Every path that the configuration file names. A migration leaves such files where they are.
+    pub configured_paths: Vec<PathBuf>,
 }
 
 impl HubConfig {
@@ -52,6 +54,7 @@ impl HubConfig {
             review: Review::default(),
             withdrawal: Withdrawal::default(),
             policy: Policy::default(),
+            configured_paths: Vec::new(),
         }
     }
 

@@ -48,18 +48,20 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
     files::require_same_hub(hub, &database)?;
     let (path, data_keys, fences) = (hub.database_dir(), hub.erase_dir(), hub.fence_dir());
     let embedded = Embedded { database: &path, data_keys: &data_keys, fences: &fences };
-    let (source, target, moved) = match arguments.to {
-        Target::Postgres => (&disk, &database, migrate::to_postgres(&embedded, &lease, &mut reporter())),
-        Target::Embedded => (&database, &disk, migrate::to_embedded(&lease, &embedded, &mut reporter())),
+    let (source, target) = if arguments.to == Target::Postgres { (&disk, &database) } else { (&database, &disk) };
+    files::check(hub, source, target)?;
+    let moved = match arguments.to {
+        Target::Postgres => migrate::to_postgres(&embedded, &lease, &mut reporter()),
+        Target::Embedded => migrate::to_embedded(&lease, &embedded, &mut reporter()),
     };
     let (totals, files) = match moved {
         Err(MigrateError::AlreadyMoved) => {
-            // The files follow only if the store went to this very target.
+            // The files follow only if the store went to this very target. An empty one opens too, but has no identity.
             let store = match arguments.to {
                 Target::Postgres => Store::open_postgres(&lease, &path),
                 Target::Embedded => Store::open(&path, &StoreOptions::default()),
             };
-            store.map_err(|_| MigrateError::AlreadyMoved)?;
+            store.and_then(|store| store.identity()).ok().flatten().ok_or(MigrateError::AlreadyMoved)?;
             (Totals::default(), files::resume(hub, source, target)?)
         }
         moved => (moved?, files::replace(hub, source, target)?),
@@ -70,7 +72,10 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
             software_keys.map(|keys| keys.store(system_clock()())).transpose()?;
             files::mark(hub)?;
         }
-        Target::Embedded => files::unmark(hub)?,
+        Target::Embedded => {
+            SharedKeys::discard(&database, hub)?;
+            files::unmark(hub)?;
+        }
     }
     lease.release();
     output.print(&Migrated { backend: arguments.to, rows: totals.rows, bytes: totals.bytes, files }, text);

@@ -15,6 +15,7 @@ use cresset_hub::log::status::Envelopes;
 use cresset_hub::startup::find_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
+use cresset_hub::state::shared_keys::SharedKeys;
 use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::KeyStore;
@@ -156,6 +157,8 @@ async fn recover(
     restore_files(&DataDir::on(&storage::for_writing(&config.hub)?, &config.hub), &*keys, file, arguments)?;
     loop {
         let backend = storage::for_writing(&config.hub)?;
+        // A supplement may have brought newer keys than a restored database has.
+        SharedKeys::discard(&backend, &config.hub)?;
         eprintln!("asking other hubs which log this hub writes now");
         find_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
         let node = Node::start(config, backend, keys.clone()).await?;

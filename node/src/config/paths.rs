@@ -29,6 +29,7 @@ pub(super) fn resolve(config: &mut Config, directory: &Path, working_directory: 
     for path in paths {
         *path = base.join(&*path);
     }
+    config.hub.configured_paths = all(config).into_iter().map(|path| path.clone()).collect();
     for keys in std::iter::once(&mut config.hub.keys).chain(&mut config.hub.former_keys) {
         // A profile is a file if it has a slash, and otherwise a name.
         if let KeyStoreConfig::Pkcs11(token) = keys

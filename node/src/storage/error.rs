@@ -32,6 +32,11 @@ pub(crate) enum StorageError {
         "the database and the data directory belong to different hubs\nhint: give each hub its own schema and data_dir"
     )]
     OtherHub,
+    #[error(
+        "neither the data directory nor PostgreSQL has the hub's files: it is not enrolled, or has already been migrated\nhint: check \
+         data_dir and [storage.database]; finish an interrupted migration on the machine where it began"
+    )]
+    NoFiles,
     #[error("`{}` differs from its copy\nhint: nothing was deleted; compare the two, and remove the outdated one", .0.display())]
     Differs(PathBuf),
     #[error("another process is this hub's writer\nhint: stop the standbys, then the writer, and repeat the command")]

@@ -4,7 +4,7 @@
 //! destroyed key would live on in the copy.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::Backend;
@@ -18,6 +18,31 @@ const MARKER: &str = "moved-to-postgres";
 const MARKER_TEXT: &[u8] = b"This hub is in PostgreSQL. Running it on this disk as well would fork its log.\n";
 /// Clients take the self-signed certificate from the data directory, so it stays there.
 const CERTIFICATE: &str = "certificate.pem";
+/// The hub's own files in each of [`folders`]; `*` stands for a number or an id. The fence itself moves with the store.
+const NAMES: [&[&str]; 4] = [
+    &[
+        "consortium",
+        "unconfirmed",
+        "chain.cbor",
+        "certificates.cbor",
+        "revocations.cbor",
+        "suspensions.cbor",
+        "past-suspensions.cbor",
+        "brake.cbor",
+        "leaving.cbor",
+    ],
+    &["accounts.cbor", "local-tags.cbor", CERTIFICATE, "key.pem"],
+    &["erased-objects.cbor"],
+    &[
+        MANIFEST,
+        "manifest-*.cbor",
+        "next-manifest-*.cbor",
+        "log-*-begun",
+        "encryption-*.wrapped",
+        "pseudonyms.wrapped",
+        "groups.wrapped",
+    ],
+];
 
 /// The file which says that the hub of this data directory is in PostgreSQL.
 pub(super) fn marker(config: &HubConfig) -> PathBuf {
@@ -72,8 +97,22 @@ pub(super) fn adopt(config: &HubConfig, database: &Backend) -> Result<(), Storag
     files.remove(config, &Backend::Embedded)
 }
 
+/// Fails, before the store moves, if the files could not follow it.
+pub(crate) fn check(config: &HubConfig, source: &Backend, target: &Backend) -> Result<(), StorageError> {
+    if !has_hub(config, source)? && !has_hub(config, target)? {
+        return Err(StorageError::NoFiles);
+    }
+    Listing::of(config, source)?;
+    Listing::of(config, target)?;
+    Ok(())
+}
+
 /// Moves the files after their store has been moved. `target` loses those that `source` does not have.
 pub(crate) fn replace(config: &HubConfig, source: &Backend, target: &Backend) -> Result<usize, StorageError> {
+    // An interrupted migration is being reversed: the files never left.
+    if !has_hub(config, source)? {
+        return if has_hub(config, target)? { Ok(0) } else { Err(StorageError::NoFiles) };
+    }
     let files = Listing::of(config, source)?;
     Listing::of(config, target)?.remove(config, target)?;
     files.write(config, target)?;
@@ -101,7 +140,8 @@ struct Listing(BTreeMap<(bool, usize, String), Vec<u8>>);
 impl Listing {
     fn of(config: &HubConfig, backend: &Backend) -> Result<Self, DataDirError> {
         let mut files = BTreeMap::new();
-        for (number, folder) in folders(config, backend).iter().enumerate() {
+        for (number, (folder, own)) in folders(config, backend).iter().zip(NAMES).enumerate() {
+            let is_state = |name: &str| matches(own, name) && !is_configured(config, &folder.directory().join(name));
             let exists = folder.is_shared() || folder.directory().is_dir();
             for name in exists.then(|| folder.names()).transpose()?.into_iter().flatten().filter(|name| is_state(name))
             {
@@ -152,8 +192,41 @@ fn folders(config: &HubConfig, backend: &Backend) -> [Folder; 4] {
     [backend.roster(config), backend.national(config), backend.fence(config), backend.keys(config)]
 }
 
-/// Leaves out the fence itself, which moves with the store, and whatever an operator keeps in the same directories.
-fn is_state(name: &str) -> bool {
-    [".cbor", ".wrapped", "-begun"].iter().any(|suffix| name.ends_with(suffix))
-        || ["consortium", "unconfirmed", CERTIFICATE, "key.pem"].contains(&name)
+fn matches(patterns: &[&str], name: &str) -> bool {
+    patterns.iter().any(|pattern| match pattern.split_once('*') {
+        Some((start, end)) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
+        None => *pattern == name,
+    })
+}
+
+/// Whether the configuration names the file, which is then the operator's.
+fn is_configured(config: &HubConfig, path: &Path) -> bool {
+    let Ok(path) = path.canonicalize() else { return false };
+    config.configured_paths.iter().any(|other| other.canonicalize().is_ok_and(|other| other == path))
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_token::{FileConfig, KeyStoreConfig};
+
+    use super::*;
+
+    #[test]
+    fn only_the_files_of_the_hub_are_listed() {
+        let root = tempfile::tempdir().unwrap();
+        let keys = KeyStoreConfig::File(FileConfig { directory: root.path().join("token") });
+        let mut config = HubConfig::new(root.path().to_owned(), keys);
+        config.configured_paths.push(root.path().join("national/key.pem"));
+        for name in
+            ["national/key.pem", "national/accounts.cbor", "fence/other.cbor", "fence/key.pem", "keys/log-1-begun"]
+        {
+            let path = root.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, "").unwrap();
+        }
+        let disk = Backend::Embedded;
+        assert!(matches!(replace(&config, &disk, &disk), Err(StorageError::NoFiles)));
+        let names: Vec<_> = Listing::of(&config, &disk).unwrap().0.into_keys().map(|(.., name)| name).collect();
+        assert_eq!(names, ["accounts.cbor", "log-1-begun"]);
+    }
 }

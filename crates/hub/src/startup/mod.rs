@@ -48,6 +48,7 @@ use crate::state::backend::Backend;
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use crate::state::shared_keys::SharedKeys;
+use crate::state::stamp::Stamp;
 use crate::subject::{Ledger, Subjects};
 use crate::supervisor::Supervisor;
 use crate::sync::heartbeat::HeartbeatWriter;
@@ -159,6 +160,15 @@ impl Services {
         subjects.apply_ledger();
         ingest::resume_deferred(ingest)?;
         DataKeys::after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
+        if let Some(stamp) = Stamp::of(&services.backend, config) {
+            if stamp.is_restored()? {
+                tracing::warn!("PostgreSQL was restored from a backup; publishes on hold are stopped");
+                hold::stop_restored(&store)?;
+            }
+            stamp.raise(log.now())?;
+            let clock = log.clock.clone();
+            tasks.essential("restore detection", async move { stamp.run(clock).await });
+        }
         server.attach(sync.clone());
         writer::start(lifecycle, &manifest)?;
 
@@ -264,7 +274,7 @@ impl Services {
             checks,
         );
         let publisher = Arc::new(Publisher { retention_classes: config.publish.retention.clone(), ..publisher });
-        let ledger = Arc::new(Ledger::open(backend.fence(config))?);
+        let ledger = Arc::new(Ledger::open(backend.fence(config), backend.lease().is_some())?);
         let recalls = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
         let subjects = Arc::new(Subjects::new(publisher.clone(), recalls.clone(), ledger));
         let sightings = Arc::new(Sightings::new(log.clone(), catalog.clone(), publisher.clone()));

@@ -9,3 +9,4 @@ pub mod orders;
 mod past_suspensions;
 pub mod shared_keys;
 pub mod software_keys;
+pub(crate) mod stamp;

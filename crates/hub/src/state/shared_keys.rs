@@ -12,6 +12,7 @@ use super::backend::Backend;
 use super::error::DataDirError;
 use super::folder::Folder;
 use super::software_keys::{KeySnapshot, SoftwareKeys};
+use super::stamp::Stamp;
 use crate::config::HubConfig;
 
 const FILE: &str = "snapshot.cbor";
@@ -27,18 +28,22 @@ pub struct SharedKeys {
 }
 
 impl SharedKeys {
-    /// Writes the previous writer's keys to this disk, unless it has newer ones. `None` if the process is not a writer on PostgreSQL.
+    /// Writes the previous writer's keys to this disk, and deletes none. `None` if the process is not a writer on PostgreSQL.
     pub fn restore(backend: &Backend, config: &HubConfig) -> Result<Option<Self>, DataDirError> {
-        if backend.lease().is_none() {
-            return Ok(None);
-        }
-        let (local, folder) = (SoftwareKeys::new(config), backend.folder("software-keys", config.data_dir.clone()));
-        let stored = match folder.read(FILE, FILE_BYTES_MAX) {
-            Err(DataDirError::Missing { .. }) => None,
-            bytes => Some(codec::decode(&bytes?, FILE_BYTES_MAX)?),
-        };
-        stored.as_ref().map(|snapshot| local.restore(snapshot)).transpose()?;
+        let Some(stamp) = Stamp::of(backend, config) else { return Ok(None) };
+        let (local, folder) = (SoftwareKeys::new(config), folder(backend, config));
+        let stored = read(&folder)?;
+        // Copying a stale file gives it a new time. Only a change of token or a restore can leave the database behind this disk.
+        let keep_newer = config.former_keys.is_some() || stamp.is_restored()?;
+        stored.as_ref().map(|snapshot| local.apply(snapshot, keep_newer)).transpose()?;
         Ok(Some(Self { local, folder, stored: Mutex::new(stored) }))
+    }
+
+    /// Deletes the snapshot where this disk may have newer keys, or will get some. If the snapshot is newer, its keys are taken first.
+    pub fn discard(backend: &Backend, config: &HubConfig) -> Result<(), DataDirError> {
+        let Some(folder) = backend.lease().map(|_| folder(backend, config)) else { return Ok(()) };
+        read(&folder)?.map(|snapshot| SoftwareKeys::new(config).restore(&snapshot)).transpose()?;
+        folder.remove(FILE)
     }
 
     /// Replaces the snapshot if the files have changed. An empty directory is a fault of this machine, and replaces nothing.
@@ -61,5 +66,16 @@ impl SharedKeys {
                 tracing::warn!(%error, "cannot copy the wrapped ML-DSA keys to PostgreSQL; a standby may lack them");
             }
         }
+    }
+}
+
+fn folder(backend: &Backend, config: &HubConfig) -> Folder {
+    backend.folder("software-keys", config.data_dir.clone())
+}
+
+fn read(folder: &Folder) -> Result<Option<KeySnapshot>, DataDirError> {
+    match folder.read(FILE, FILE_BYTES_MAX) {
+        Err(DataDirError::Missing { .. }) => Ok(None),
+        bytes => Ok(Some(codec::decode(&bytes?, FILE_BYTES_MAX)?)),
     }
 }

@@ -73,6 +73,11 @@ impl SoftwareKeys {
     /// Writes the keys of a snapshot into each directory that has no newer key, and returns how many. The files get the snapshot's
     /// time, so that the newest snapshot wins in whatever order they are applied. A key that is replaced is kept under another name.
     pub fn restore(&self, snapshot: &KeySnapshot) -> Result<usize, DataDirError> {
+        self.apply(snapshot, true)
+    }
+
+    /// As [`Self::restore`]; without `keep_newer`, the times of the files do not count.
+    pub(super) fn apply(&self, snapshot: &KeySnapshot, keep_newer: bool) -> Result<usize, DataDirError> {
         let Some(taken) = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(snapshot.taken.0)) else {
             return Ok(0);
         };
@@ -82,7 +87,7 @@ impl SoftwareKeys {
         };
         let mut written = 0;
         for (folder, directory) in self.folders() {
-            if key_files(directory)?.values().any(is_newer) {
+            if keep_newer && key_files(directory)?.values().any(is_newer) {
                 continue;
             }
             for (name, content) in snapshot.files_of(folder) {
@@ -155,6 +160,16 @@ mod tests {
             }
             assert_eq!(keys.snapshot(new.taken).unwrap().as_ref(), Some(&new));
         }
+    }
+
+    #[test]
+    fn a_binding_snapshot_replaces_later_files_and_deletes_none() {
+        let root = tempfile::tempdir().unwrap();
+        let keys = SoftwareKeys::of_backup(|name| root.path().join(name));
+        keys.restore(&snapshot(2_000, &[("auth.key", "stale"), ("own.key", "own")])).unwrap();
+        keys.apply(&snapshot(1_000, &[("auth.key", "current")]), false).unwrap();
+        let expected = snapshot(1, &[("auth.key", "current"), ("own.key", "own")]);
+        assert_eq!(keys.snapshot(expected.taken).unwrap(), Some(expected));
     }
 
     #[test]

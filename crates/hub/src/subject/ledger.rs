@@ -1,7 +1,8 @@
 //! Other hubs' versions that were erased here for a data subject.
 //!
 //! Only a private statement records such an erasure, and peers cannot give that back after a restore. So the versions are also listed in
-//! a file beside the fence, which is in no backup and goes back with none.
+//! a file beside the fence, which is in no backup and goes back with none. On PostgreSQL that file is in the database, so each writer
+//! keeps a copy on its own disk.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,10 +16,11 @@ use parking_lot::Mutex;
 use super::Subjects;
 use crate::error::ServiceError;
 use crate::state::data_dir::DataDirError;
-use crate::state::folder::Folder;
+use crate::state::folder::{Folder, create_private};
 use crate::withdrawal::Destruction;
 
 const FILE: &str = "erased-objects.cbor";
+const COPY: &str = "erased-objects.copy";
 /// Some 900,000 versions.
 const FILE_BYTES_MAX: usize = 64 << 20;
 /// How often a version under a legal hold is tried again.
@@ -33,25 +35,43 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Reads the file in the fence's directory. A missing one is empty.
-    pub(crate) fn open(folder: Folder) -> Result<Self, DataDirError> {
-        Ok(Self { pending: Mutex::new(read(&folder)?), folder })
+    /// Reads the file in the fence's directory. A missing one is empty. A writer on PostgreSQL merges it with its copy.
+    pub(crate) fn open(folder: Folder, is_shared_writer: bool) -> Result<Self, DataDirError> {
+        let (listed, copied) = (read(&folder, FILE)?, read(&folder.directory().into(), COPY)?);
+        let all = &listed | &copied;
+        if is_shared_writer && listed != copied {
+            let bytes = codec::encode(&all);
+            folder.write(FILE, &bytes)?;
+            write_copy(&folder, &bytes)?;
+        }
+        Ok(Self { pending: Mutex::new(all), folder })
     }
 
     pub(super) fn add(&self, objects: &[ObjectRef]) -> Result<(), DataDirError> {
         let mut pending = self.pending.lock();
-        let mut all = read(&self.folder)?;
+        let mut all = read(&self.folder, FILE)?;
         all.extend(objects);
-        self.folder.write(FILE, &codec::encode(&all))?;
+        let bytes = codec::encode(&all);
+        self.folder.write(FILE, &bytes)?;
         pending.extend(objects);
+        if self.folder.is_shared()
+            && let Err(error) = write_copy(&self.folder, &bytes)
+        {
+            tracing::warn!(%error, "cannot copy the list of erased objects; a restore of the database would undo this erasure");
+        }
         Ok(())
     }
 }
 
-fn read(folder: &Folder) -> Result<BTreeSet<ObjectRef>, DataDirError> {
-    match folder.read(FILE, FILE_BYTES_MAX) {
+fn write_copy(folder: &Folder, bytes: &[u8]) -> Result<(), DataDirError> {
+    create_private(folder.directory())?;
+    Folder::from(folder.directory()).write(COPY, bytes)
+}
+
+fn read(folder: &Folder, name: &str) -> Result<BTreeSet<ObjectRef>, DataDirError> {
+    match folder.read(name, FILE_BYTES_MAX) {
         Ok(bytes) => codec::decode(&bytes, FILE_BYTES_MAX)
-            .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "list of erased objects" }),
+            .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "list of erased objects" }),
         Err(DataDirError::Missing { .. }) => Ok(BTreeSet::new()),
         Err(error) => Err(error),
     }

@@ -1,0 +1,84 @@
+//! Detects that PostgreSQL was restored from a backup.
+//!
+//! The writer raises a number in the database and then beside the fence, on its own disk. A database with a lower number has gone back.
+//! The epoch would not show that: a backup usually has the epoch of the last writer.
+
+use std::time::Duration;
+
+use cresset_network::transport::Clock;
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
+
+use super::backend::Backend;
+use super::error::DataDirError;
+use super::folder::{Folder, create_private};
+use crate::config::HubConfig;
+
+const FILE: &str = "writer.stamp";
+const FILE_BYTES_MAX: usize = 16;
+/// A restore that goes back less than this may be missed.
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// The number in the database, and the last one that this machine wrote.
+pub(crate) struct Stamp {
+    database: Folder,
+    disk: Folder,
+}
+
+impl Stamp {
+    /// `None` if the process is not a writer on PostgreSQL.
+    pub(crate) fn of(backend: &Backend, config: &HubConfig) -> Option<Self> {
+        backend.lease().map(|_| Self { database: backend.fence(config), disk: Backend::Embedded.fence(config) })
+    }
+
+    /// Whether the database has lost what this machine wrote to it.
+    pub(crate) fn is_restored(&self) -> Result<bool, DataDirError> {
+        Ok(read(&self.database)? < read(&self.disk)?)
+    }
+
+    /// Raises both. They follow the clock, so that a standby does not report a restore that another writer has handled.
+    pub(crate) fn raise(&self, now: UnixSeconds) -> Result<(), DataDirError> {
+        let next = read(&self.database)?.max(read(&self.disk)?).saturating_add(1).max(now.0);
+        self.database.write(FILE, &codec::encode(&next))?;
+        create_private(self.disk.directory())?;
+        self.disk.write(FILE, &codec::encode(&next))
+    }
+
+    /// Raises them until it is dropped.
+    pub(crate) async fn run(&self, clock: Clock) {
+        loop {
+            tokio::time::sleep(PERIOD).await;
+            if let Err(error) = tokio::task::block_in_place(|| self.raise(clock())) {
+                tracing::warn!(%error, "cannot write the writer's stamp; a restore of the database may be missed");
+            }
+        }
+    }
+}
+
+fn read(folder: &Folder) -> Result<u64, DataDirError> {
+    match folder.read(FILE, FILE_BYTES_MAX) {
+        Err(DataDirError::Missing { .. }) => Ok(0),
+        bytes => codec::decode(&bytes?, FILE_BYTES_MAX)
+            .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "a writer's stamp" }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_is_detected_and_a_failover_is_not() {
+        let root = tempfile::tempdir().unwrap();
+        let machine = |name| Stamp { database: root.path().into(), disk: Folder::from(&root.path().join(name)) };
+        let (first, second) = (machine("first"), machine("second"));
+        first.raise(UnixSeconds(100)).unwrap();
+        let backup = first.database.read(FILE, FILE_BYTES_MAX).unwrap();
+        second.raise(UnixSeconds(50)).unwrap();
+        assert!(!first.is_restored().unwrap() && !second.is_restored().unwrap());
+        first.database.write(FILE, &backup).unwrap();
+        assert!(second.is_restored().unwrap());
+        second.raise(UnixSeconds(50)).unwrap();
+        assert!(!second.is_restored().unwrap());
+    }
+}
