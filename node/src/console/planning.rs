@@ -59,9 +59,10 @@ impl Releases for Planner {
     fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Plan>, ServiceError> {
         let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy.current();
-        let (mut objects, mut second_person) = (Vec::new(), Vec::new());
+        let (mut objects, mut second_person, mut is_author_only) = (Vec::new(), Vec::new(), false);
         for ((whole, not_released, warnings), planned) in plan.objects.iter().zip(&plan.plan.objects) {
             let Some(view) = self.plans.object(&plan, whole).open(reader, whole.clone())? else { return Ok(None) };
+            is_author_only |= !reader.draft_grant(view.handle(), whole).is_some_and(|grant| grant.shows_all());
             let (not_released, warnings) = (not_released.clone(), warnings.clone());
             objects.push(PlannedObject { view, hubs: self.hubs(&engine, &planned.table), not_released, warnings });
             second_person.extend(planned.table.second_person_rules(&engine).iter().map(|rule| rule.words.clone()));
@@ -78,6 +79,7 @@ impl Releases for Planner {
             is_contribution: matches!(plan.input.origin, Origin::Contribution(_)),
             expires: plan.expires(),
             second_person,
+            is_author_only,
             approvals: state.approved_by.iter().map(|by| act(by.uid, UnixSeconds(by.at))).collect(),
             outdated: state.outdated,
             objects,
@@ -136,7 +138,7 @@ impl Planner {
             let (reason, units) = (REASON.to_owned(), Vec::new());
             let answer = AnswerRequest { id, reason, label: None, distribution: None, role, units, document: true };
             let answered = block_on(reviews.answer_case(caller(reader), answer))?;
-            let note = format!("so that its next version has the answer too, {} at the source", answered.at_the_source);
+            let note = format!("at the source, {}, so that later versions have the answer", answered.at_the_source);
             (answered.document.unwrap_or_default().into_bytes(), vec![note])
         } else {
             (reviews.document(number)?, Vec::new())
@@ -183,9 +185,9 @@ impl Planner {
         let file = file.ok_or_else(|| ServiceError::internal("the dry run returned no plan"))?;
         let plan = publisher.read_plan(&file)?;
         let [a, b, c, d, e, f, ..] = plan.digest().0;
-        let mut notes = input.notes.clone();
+        let (mut notes, name) = (input.notes.clone(), (maker, user_name(&self.documents.accounts, maker)));
         let objects = views.into_iter().zip(answer.objects).map(|(view, object)| {
-            let warnings = std::mem::take(&mut notes).into_iter().chain(warnings(&object)).collect();
+            let warnings = std::mem::take(&mut notes).into_iter().chain(warnings(&object, &name)).collect();
             (view, object.not_released.map(|why| why.reason), warnings)
         });
         let objects = objects.collect();
@@ -248,9 +250,9 @@ fn request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
     (query, [plan.file.as_slice(), &plan.input.document].concat())
 }
 
-fn warnings(object: &PublishedObject) -> Vec<String> {
+fn warnings(object: &PublishedObject, (maker, name): &(u32, String)) -> Vec<String> {
     let mut warnings = object.warnings.clone();
-    warnings.extend(object.overridden.clone());
+    warnings.extend(object.overridden.as_ref().map(|text| text.replace(&format!("user {maker}"), name)));
     warnings.extend(object.quality.lacks.iter().map(|lack| format!("it lacks {}: {}", lack.what, lack.advice)));
     warnings.extend(object.quality.listed.iter().map(|listed| {
         format!("unit {} is on the warning list \"{}\": a likely false positive", listed.position, listed.list)

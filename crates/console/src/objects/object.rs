@@ -9,6 +9,7 @@ use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AnchoringSummary, AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::source_name;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
+use cresset_interop::short_name;
 use cresset_interop::sightings::SightingKind;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
@@ -41,7 +42,7 @@ struct Details {
     limits: Vec<String>,
     units: Vec<UnitRow>,
     pager: Pager,
-    media_type: String,
+    format: String,
     creator: String,
     origin: String,
     is_local: bool,
@@ -120,7 +121,7 @@ impl Details {
             limits: units::object_limits(context, shown),
             units: units::rows(context, shown, pager.range()),
             pager,
-            media_type: shown.view().share().media_type.to_string(),
+            format: short_name(&shown.view().share().media_type).to_uppercase(),
             creator: source_name(units::schema(context, shown), shown.view().units()),
             origin: origin(&context.hub, handle, grant),
             is_local: handle.origin == context.hub.id(),

@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use askama::Template;
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{Action, Listed, Query, Reader, Term};
+use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
 use cresset_interop::observable::{Sought, in_text};
+use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -13,7 +15,9 @@ use cresset_provenance::StoreError;
 use super::row::ObjectRow;
 use crate::frame::{Fields, Form, Nav, Page, PageResult, Viewer, render, render_with};
 
+/// Recent objects that are listed, and those that they are chosen from.
 const RECENT: usize = 30;
+const RECENT_READ: usize = 500;
 /// Pasted text of one search, and the values that are taken from it.
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const VALUES_MAX: usize = 1_000;
@@ -54,7 +58,14 @@ struct Searched {
 
 pub(super) async fn recent(viewer: Viewer) -> PageResult {
     let hub = viewer.context().hub.clone();
-    let recent = viewer.read(move |reader| Ok(rows(reader, &hub, &reader.newest(RECENT)?)?)).await?;
+    let read = viewer.read(move |reader| {
+        let mut newest = reader.newest(RECENT_READ)?;
+        // Receipts and sightings would bury everything else, and are shown with what they are about.
+        newest.retain(|object| !matches!(object.handle.media_type(), Some(MESSAGE_MEDIA_TYPE | SIGHTINGS_MEDIA_TYPE)));
+        newest.truncate(RECENT);
+        Ok(rows(reader, &hub, &newest)?)
+    });
+    let recent = read.await?;
     render(&SearchPage { recent, ..SearchPage::new(&viewer, Fields::default()) })
 }
 

@@ -12,12 +12,14 @@ use cresset_policy::render::kind_name;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
-use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind};
 
 use crate::ui::text::utc;
 
 /// A longer text is folded away.
 const LINE_CHARS_MAX: usize = 240;
+/// So is a longer value, such as a rule.
+const VALUE_BYTES_MAX: usize = 2_000;
 /// The rest of a unit is cut, and the page says so.
 const UNIT_CHARS_MAX: usize = 20_000;
 /// The title of an object that has none, or whose title policy hides.
@@ -100,11 +102,14 @@ fn limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
 impl UnitRow {
     fn new(schema: &dyn Schema, position: usize, unit: &Unit) -> Self {
         let label = if unit.type_name.is_empty() { kind_name(unit.kind) } else { &unit.type_name };
+        // Defanging would garble the sentences of a free text.
+        let is_text = schema.value_type(unit).is_some_and(|it| it.single() == Some(ValueKind::Text));
+        let is_indicator = |value: &String| value.len() <= VALUE_BYTES_MAX && !(is_text && value.contains(' '));
         let mut row = Self {
             position,
             uuid: unit.uuid,
             label: clean(label),
-            value: values_in(schema, unit).next().filter(|value| value.chars().count() <= LINE_CHARS_MAX * 8),
+            value: values_in(schema, unit).next().filter(is_indicator),
             texts: Vec::new(),
             remarks: Vec::new(),
             folded: Vec::new(),
@@ -121,7 +126,7 @@ impl UnitRow {
 
     fn add(&mut self, roles: FieldRoles, field: &Attribute, room: &mut usize) {
         let main = FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::NAME | FieldRoles::BODY;
-        let further = FieldRoles::PROSE | FieldRoles::FREE_TEXT | FieldRoles::COMMENT | FieldRoles::DESCRIPTION;
+        let further = FieldRoles::PROSE | FieldRoles::COMMENT | FieldRoles::DESCRIPTION;
         let Some(text) = text(field).filter(|text| !text.is_empty() && self.value.as_deref() != Some(text)) else {
             return;
         };

@@ -85,6 +85,8 @@ pub struct Plan {
     pub expires: UnixSeconds,
     /// The rules that ask for a second person, in words.
     pub second_person: Vec<String>,
+    /// Whether the reader sees all of it only because the reader uploaded it.
+    pub is_author_only: bool,
     /// Who has approved it.
     pub approvals: Vec<Approval>,
     /// Why it cannot be executed any more.
