@@ -195,13 +195,19 @@ class Check:
             assert done.returncode in (0, 9), done
             return json.loads(done.stdout)
 
-        log = self.hub.run("log")
+        # Two leaves each, so that a tile becomes full.
+        event = {"info": "Lure", "distribution": "3", "Tag": [{"name": "tlp:green"}]}
+        (self.folder / "events.json").write_text(json.dumps([{"Event": event | {"uuid": str(uuid.uuid4())}} for _ in range(130)]))
+        self.hub.run("publish", self.folder / "events.json", "--only", "--to", "AT", codes=(0, 3))
+        origin = self.hub.run("log")["origin"]
         self.hub.run("export", self.folder / "bundle")
-        eventually("the log", lambda: self.lakes()["log"]["summary"]["rows"]["leaves"] >= int(log["note"].split("\n")[1]))
-        copy = Path(shutil.copytree(self.target.local("log") / log["origin"], self.folder / "log"))
+        eventually("the log", lambda: self.lakes()["log"]["summary"]["rows"]["leaves"] > 256)
+        checkpoint = self.target.read(f"log/{origin}/checkpoint")
+        copy = Path(shutil.copytree(self.target.local("log") / origin, self.folder / "log"))
+        (copy / "checkpoint").write_bytes(checkpoint)
         size = audit(copy)["log"]["size"]
-        assert size >= int(log["note"].split("\n")[1])
-        for name in ["checkpoint", f"tile/0/000.p/{size}", f"tile/entries/000.p/{size}"]:
+        assert size > 256
+        for name in ["checkpoint", "tile/0/000", "tile/1/000.p/1", "tile/entries/000"]:
             content = (copy / name).read_bytes()
             (copy / name).write_bytes(content[:-20] + bytes([content[-20] ^ 1]) + content[-19:])
             assert not audit(copy)["verified"], name
@@ -241,6 +247,8 @@ def main() -> None:
     parser.add_argument("--s3", nargs=5, metavar=("URL", "CA", "ACCESS_KEY", "SECRET", "PID"), help="the server is paused by its PID")
     parser.add_argument("--trino", type=int, metavar="PORT")
     arguments = parser.parse_args()
+    # An exception stops the hubs; the signal alone would leave them running.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with hubs() as (other, hub, folder), ExitStack() as stack:
         target = Bucket(folder, *arguments.s3[:4]) if arguments.s3 else Directory(folder)
         check = Check(other, hub, folder, target)

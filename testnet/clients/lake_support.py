@@ -1,7 +1,9 @@
 """The places that a lake is in, and the engines that read it, for lake_queries.py."""
 
+import json
 import re
 import shutil
+import urllib.request
 from pathlib import Path
 
 import duckdb
@@ -76,7 +78,8 @@ class Trino:
     def __init__(self, port: int) -> None:
         import trino
 
-        self.errors = (trino.exceptions.Error, OSError)
+        self.port = port
+        self.errors = (trino.exceptions.Error, OSError, ValueError)
         self.connection = trino.dbapi.connect("127.0.0.1", port, "test", catalog="lake", schema="cresset", timezone="Asia/Tokyo")
         eventually("Trino", self.is_ready)
         self.query("CREATE SCHEMA cresset")
@@ -85,7 +88,9 @@ class Trino:
 
     def is_ready(self) -> bool:
         try:
-            return bool(self.query("SELECT node_id FROM system.runtime.nodes"))
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/v1/info") as response:
+                is_starting = json.load(response)["starting"]
+            return not is_starting and bool(self.query("SELECT node_id FROM system.runtime.nodes"))
         except self.errors:
             return False
 
