@@ -2,6 +2,7 @@
 SHELL := /bin/bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/cresset/target
 export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
+export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
 export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
 
 .DEFAULT_GOAL := help
