@@ -71,7 +71,7 @@ fn work(hub: &Hub<'_>, n: usize, author: &mut Author<'_>, group: &str) -> Result
         hub.publish(&write(hub, "events.json", &json!(events).to_string())?, &[])?;
     }
     let turn = author.day + n as u64 * 2;
-    if !is_weekend && turn % 2 == 0 {
+    if !is_weekend && turn.is_multiple_of(2) {
         hub.publish(&write(hub, "events.json", &author.event("amber").to_string())?, &["--group", group])?;
     }
     if !is_weekend {

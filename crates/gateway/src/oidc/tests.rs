@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::fixture::*;
 use super::*;
+use crate::outbound::AllowList;
 use crate::outbound::fixture::TestServer;
 
 fn without(name: &str) -> Value {

@@ -12,8 +12,8 @@ use crate::notice::Notice;
 pub(crate) use failure::Failure;
 
 pub(crate) enum Transport {
-    Mail(Mailer),
-    Webhook(Webhook),
+    Mail(Box<Mailer>),
+    Webhook(Box<Webhook>),
 }
 
 /// Reads the files that channels name, and sends nothing. A running hub does not stop for them: it reports the channel as failing.
@@ -25,8 +25,8 @@ impl Transport {
     /// Reads keys and certificates.
     pub(crate) fn open(config: &ChannelConfig) -> Result<Self, ConfigError> {
         match config.destination()? {
-            Destination::Mail(route) => Mailer::open(config, route).map(Self::Mail),
-            Destination::Webhook(url) => Webhook::open(config, &url).map(Self::Webhook),
+            Destination::Mail(route) => Mailer::open(config, route).map(Box::new).map(Self::Mail),
+            Destination::Webhook(url) => Webhook::open(config, &url).map(Box::new).map(Self::Webhook),
         }
     }
 
