@@ -61,7 +61,7 @@ async fn a_warning_for_addresses_alone_is_stored_and_logged() {
 }
 
 const FOUR_EYES: &str = r#"@id("four-eyes") @words("two people") @obligation("second-person")
-    permit (principal, action == Action::"oblige", resource) when { ["AMBER", "AMBER+STRICT", "RED"].contains(resource.tlp) };"#;
+    permit (principal is Hub, action == Action::"oblige", resource) when { ["AMBER", "AMBER+STRICT", "RED"].contains(resource.tlp) };"#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn addresses_are_no_way_around_a_second_person() {
