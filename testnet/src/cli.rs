@@ -309,6 +309,10 @@ fn up(hubs: usize, directory: &Path, group: &str, content: Content) -> Result<()
         }
         Ok(network)
     })?;
+    // Saved now, so that `down` finds the hubs if the rest is interrupted.
+    let mut running = topology.clone();
+    running.hubs.iter_mut().enumerate().for_each(|(n, site)| site.pid = network.pid(n));
+    running.save()?;
     if let Some(clock) = &programs.clock {
         story.step("Share a month of invented traffic", || month::pass(&mut network, clock, &group))?;
     }
