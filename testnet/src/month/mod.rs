@@ -26,7 +26,7 @@ const EVENTS_A_DAY: [u64; 3] = [6, 3, 5];
 /// A clock for all programs, at the start of the month.
 pub(crate) fn clock(root: &Path) -> Result<ShiftedClock> {
     let clock = ShiftedClock::create(root)?.for_all_programs();
-    clock.set_ahead(-DAYS.cast_signed() - 1)?;
+    clock.set_ahead(-DAYS.cast_signed())?;
     Ok(clock)
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
     let sensors = hubs.iter().map(|hub| Client::with(hub, "sensors", "--kind organisation --publishes"));
     let sensors: Vec<Client> = sensors.collect::<Result<_>>()?;
     let (mut random, mut history) = (SeededRandom::new(SEED), alerts::History::default());
-    for day in 0..=DAYS {
+    for day in 1..=DAYS {
         clock.set_ahead(day.cast_signed() - DAYS.cast_signed())?;
         let now = clock.now()?;
         for (n, (hub, sensor)) in hubs.iter().zip(&sensors).enumerate() {

@@ -21,7 +21,7 @@ use crate::ui::{Map, Shade, Tone, text};
 
 /// The periods on offer, in days.
 const PERIODS: [u64; 3] = [7, 30, 90];
-const DEFAULT_PERIOD: u64 = 30;
+const DEFAULT_PERIOD: u64 = 7;
 /// Open alerts that are counted, that are drawn on the map, and that are listed.
 const COUNTED_MAX: usize = 2_000;
 const DRAWN_MAX: usize = 100;
