@@ -68,6 +68,12 @@ class Database(Server):
                 return connection.getresponse().status == 200
             return False
 
+    def reinitialise(self) -> None:
+        """What `patronictl reinit` does: copies the primary's data again."""
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.api, timeout=30)) as connection:
+            connection.request("POST", "/reinitialize", json.dumps({"force": True}))
+            print(f"{self.data.parent.name} does not stream: {connection.getresponse().read().decode()}", flush=True)
+
     def query(self, sql: str) -> list[str]:
         url = f"postgresql://cresset@127.0.0.1:{self.port}/postgres?connect_timeout=5"
         command = [str(self.programs / "psql"), "-XAtc", sql, url]
@@ -80,3 +86,12 @@ def healthy_primary(databases: list[Database]) -> Database | None:
     streams = primary.query("SELECT 1 FROM pg_stat_replication WHERE state = 'streaming'") if primary else []
     is_safe = len(streams) == len(databases) - 1 and any(database.has_role("sync") for database in databases)
     return primary if is_safe else None
+
+
+def repair_standbys(databases: list[Database]) -> None:
+    """Reinitialises those that do not stream. After a failed pg_rewind, Patroni 3.0.2 can leave a former primary diverged."""
+    for primary in (database for database in databases if database.has_role("primary")):
+        streaming = primary.query("SELECT application_name FROM pg_stat_replication")
+        for database in databases:
+            if database is not primary and database.data.parent.name not in streaming:
+                database.reinitialise()

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-from databases import Database, healthy_primary
+from databases import Database, healthy_primary, repair_standbys
 from hubs import Hub, event, found_consortium, run, storage
 from load import Load
 from processes import Server, check, eventually
@@ -19,6 +19,7 @@ from relay import Cable
 
 TARGET_S = 90
 DEADLINE_S = 300
+REJOIN_S = 90
 FAULTS = [f"{how} {what}" for what in ("writer", "primary") for how in ("kill", "pause", "cut")] + ["cancel commit"]
 
 
@@ -46,6 +47,10 @@ class Cluster:
             hub.start()
 
     def primary(self) -> Database:
+        until = time.monotonic() + REJOIN_S
+        eventually("the standbys", DEADLINE_S, lambda: healthy_primary(self.databases) or time.monotonic() > until)
+        if time.monotonic() > until:
+            repair_standbys(self.databases)
         return eventually("a primary with two standbys", DEADLINE_S, lambda: healthy_primary(self.databases))
 
     def writer(self) -> Hub:
