@@ -77,10 +77,10 @@ async fn addresses_are_no_way_around_a_second_person() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_red_alert_is_acknowledged_where_red_needs_a_second_person() {
+async fn a_strict_alert_is_acknowledged_where_its_label_needs_a_second_person() {
     let net = Net::start().await;
     net.adopt(&FOUR_EYES.replace(r#""AMBER", "#, ""));
-    let alert = net.ee.alert(form("red", &["AT"])).await;
+    let alert = net.ee.alert(form("amber+strict", &["AT"])).await;
     net.sync();
     assert!(net.at.acknowledge(&operator(), alert).await.unwrap().acknowledged.is_some());
 }

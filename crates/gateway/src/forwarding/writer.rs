@@ -54,6 +54,10 @@ impl Writer {
         // Any other form of the target could change the host.
         let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
         let url = format!("{}{}", connection.announcement.url, target.unwrap_or("/"));
+        // Without either header, the body of a GET would be dropped, and with it the filters of a search.
+        if !request.body().is_end_stream() && !headers.contains_key(header::CONTENT_LENGTH) {
+            headers.insert(header::TRANSFER_ENCODING, header::HeaderValue::from_static("chunked"));
+        }
         let mut outgoing = connection.client.request(request.method().clone(), url).headers(headers);
         if !request.body().is_end_stream() {
             outgoing = outgoing.body(reqwest::Body::wrap_stream(request.into_body().into_data_stream()));
