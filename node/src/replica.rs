@@ -65,7 +65,7 @@ impl ReplicaView {
         let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
         let node = Node::read_only(config, backend, keys)?;
         let view = Self {
-            gateways: Gateways::for_serving(config, &node, accounts)?,
+            gateways: open_gateways(config, &node, accounts)?,
             node,
             replica,
             membership,
@@ -173,4 +173,20 @@ impl OpenError {
                 )))
         )
     }
+}
+
+/// The routes, without the connections to other servers, which only the writer makes.
+fn open_gateways(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Gateways, cresset_misp::OpenError> {
+    let Node { services, contributions, submissions, .. } = node;
+    let folder = services.backend.national(&config.hub);
+    let gateways = Gateways::open(
+        services,
+        contributions.clone(),
+        submissions.clone(),
+        accounts,
+        folder,
+        &config.national,
+        Vec::new(),
+    )?;
+    Ok(gateways.with_csaf(config.csaf_provider.clone(), Vec::new()))
 }

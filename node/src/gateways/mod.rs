@@ -29,9 +29,6 @@ use cresset_siem::{SiemConfig, SiemGateway};
 use cresset_taxii::TaxiiGateway;
 use utoipa::openapi::OpenApi;
 
-use crate::config::Config;
-use crate::startup::Node;
-
 /// The gateways of a running node. They keep its database open.
 pub(crate) struct Gateways {
     pub(crate) context: GatewayContext,
@@ -68,22 +65,6 @@ impl Gateways {
         let siem = Arc::new(SiemGateway::new(&context, &[]));
         let lakes = Arc::new(Lakes::new(&context, &services.log, &[]));
         Ok(Self { context, console: None, misp, taxii, alerts, notify: None, lakes, siem, csaf, intelmq })
-    }
-
-    /// Those of a gateway process: the routes, without the connections to other servers, which only the writer makes.
-    pub(crate) fn for_serving(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Self, OpenError> {
-        let Node { services, contributions, submissions, .. } = node;
-        let folder = services.backend.national(&config.hub);
-        let gateways = Self::open(
-            services,
-            contributions.clone(),
-            submissions.clone(),
-            accounts,
-            folder,
-            &config.national,
-            Vec::new(),
-        )?;
-        Ok(gateways.with_csaf(config.csaf_provider.clone(), Vec::new()))
     }
 
     /// With the operator's CSAF settings in place of the defaults.

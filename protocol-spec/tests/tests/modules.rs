@@ -62,7 +62,8 @@ fn cyclic(mut graph: Graph) -> Graph {
 
 #[test]
 fn no_crate_of_the_node_has_an_import_cycle() {
-    for member in ["node", "crates/hub", "crates/gateway", "crates/misp", "crates/taxii", "crates/csaf"] {
+    let crates = ["hub", "gateway", "misp", "taxii", "csaf", "console", "notify", "lake", "siem"];
+    for member in crates.map(|name| format!("crates/{name}")).iter().map(String::as_str).chain(["node"]) {
         let graph = graph(member);
         assert!(graph.values().any(|named| !named.is_empty()), "the imports of `{member}` were not read");
         assert_eq!(cyclic(graph), Graph::new(), "in `{member}`");
