@@ -45,7 +45,7 @@ impl Composer {
             description: form.description.trim().to_owned(),
             note: String::new(),
             sectors: words(&form.sectors, str::to_lowercase),
-            countries: words(&form.countries, str::to_uppercase),
+            countries: words(&form.countries, country_code),
             aware_at: Some(self.awareness(&form.aware_at)),
             acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(default_deadline(severity, self.now)),
             related: words(&form.related, str::to_lowercase),
@@ -70,7 +70,7 @@ impl Composer {
             description: stated(&form.description).map_or(before.description, str::to_owned),
             note: form.note.trim().to_owned(),
             sectors: list(words(&form.sectors, str::to_lowercase), before.sectors),
-            countries: list(words(&form.countries, str::to_uppercase), before.countries),
+            countries: list(words(&form.countries, country_code), before.countries),
             acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(deadline.or(before.acknowledge_by)),
             related: words(&[before.related, form.related.clone()].concat(), str::to_lowercase),
             sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)).or(before.sensor),
@@ -181,6 +181,11 @@ pub(crate) fn words(list: &[String], spell: fn(&str) -> String) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
     let words = list.iter().flat_map(|entry| entry.split(',')).filter_map(stated).map(spell);
     words.filter(|word| seen.insert(word.clone())).collect()
+}
+
+/// Anything else than two letters stays as it was typed, for the error that quotes it.
+fn country_code(text: &str) -> String {
+    if text.len() == 2 { text.to_uppercase() } else { text.to_owned() }
 }
 
 fn time(text: &str) -> Option<u64> {
