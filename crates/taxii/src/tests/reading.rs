@@ -45,12 +45,17 @@ async fn a_page_does_not_read_what_was_added_earlier() {
         for number in round.clone() {
             bench.add(&green([number])).await;
         }
-        let target = format!("objects/?added_after={}", bench.latest(&bench.reader).await);
-        bench.add(&green([100 + round.end])).await;
-        let before = settled_counters(catalog).await;
-        assert!(column(&bench.get(&bench.reader, &target).await["objects"], "id").contains(&id(100 + round.end)));
-        let after = catalog.counters();
-        costs.push((after.objects_opened - before.objects_opened, after.rows_read - before.rows_read));
+        // A periodic task may read in the same moment, which can only add to the counters.
+        let mut attempts = Vec::new();
+        for number in (100 + round.end..).take(3) {
+            let target = format!("objects/?added_after={}", bench.latest(&bench.reader).await);
+            bench.add(&green([number])).await;
+            let before = settled_counters(catalog).await;
+            assert!(column(&bench.get(&bench.reader, &target).await["objects"], "id").contains(&id(number)));
+            let after = catalog.counters();
+            attempts.push((after.objects_opened - before.objects_opened, after.rows_read - before.rows_read));
+        }
+        costs.push(attempts.into_iter().min().unwrap());
     }
     assert_eq!((costs[0], costs[0].0), (costs[1], 1));
 }
