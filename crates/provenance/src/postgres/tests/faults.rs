@@ -102,7 +102,7 @@ fn a_commit_that_no_standby_confirmed_ends_the_lease() {
 #[test]
 fn a_failover_loses_nothing_and_reads_go_on() {
     let (Some(mut primary), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
-    let standby = primary.add_standby();
+    let mut standby = primary.add_standby();
     let settings = replicated([&primary, &standby]);
     let lease = acquire(&settings);
     let writer = open(&lease, dir.path());
@@ -126,9 +126,7 @@ fn a_failover_loses_nothing_and_reads_go_on() {
     standby.sql("SELECT pg_wal_replay_resume()");
     assert!(lease.wait_lost(PATIENCE).is_some());
     eventually("the standby serves everything", || (find(&reader, &[&["value"]]) == [1, 2]).then_some(()));
-    eventually("the primary is missed", || {
-        (!replica.sees_primary() && replica.lag() > Duration::from_secs(1)).then_some(())
-    });
+    eventually("the primary is missed", || (!replica.sees_primary()).then_some(()));
     assert!(matches!(postgres.try_acquire(), Err(PostgresError::Unavailable { .. })));
 
     standby.sql("SELECT pg_promote()");
@@ -136,4 +134,8 @@ fn a_failover_loses_nothing_and_reads_go_on() {
     put(&writer, 3).unwrap();
     assert!(replica.catch_up(PATIENCE));
     assert_eq!((find(&reader, &[&["value"]]), replica.epoch()), (vec![1, 2, 3], 2));
+
+    // The lag grows only when no server can say what is current.
+    standby.stop();
+    eventually("the lag grows", || (replica.lag() > Duration::from_secs(1)).then_some(()));
 }
