@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::desk::{Desk, NewEntry};
 use cresset_provenance::queues::QueueNumber;
-use cresset_provenance::{Store, StoreError};
+use cresset_provenance::{Prefetch, Store, StoreError};
 use zeroize::Zeroizing;
 
 /// Makes the handles.
@@ -79,6 +79,11 @@ impl KeyValues {
     /// Reads a value.
     pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         self.store.cursor(&format!("{}{name}", self.prefix))
+    }
+
+    /// A hint that these values are about to be read.
+    pub fn prefetch(&self, names: impl IntoIterator<Item = String>) -> Prefetch {
+        self.store.prefetch_cursors(names.into_iter().map(|name| format!("{}{name}", self.prefix)))
     }
 
     /// The names that begin with `prefix`, without it.

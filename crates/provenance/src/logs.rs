@@ -263,6 +263,10 @@ impl Store {
         self.find_log(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
     }
 
+    pub(crate) fn log_ids(&self) -> Option<Vec<LogId>> {
+        self.find_log(|numbers| Some(numbers.keys().copied().collect())).ok().flatten()
+    }
+
     pub(crate) fn id_of(&self, number: LocalLog) -> Option<LogId> {
         let id = self.find_log(|numbers| numbers.iter().find(|(_, known)| **known == number).map(|(id, _)| *id));
         id.ok().flatten()

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use cresset_provenance::StoreError;
+use cresset_provenance::{Prefetch, StoreError};
 
 use super::handle::ObjectHandle;
 use super::service::Access;
@@ -85,6 +85,11 @@ impl Access {
     /// Is notified after each commit that adds to the change feed.
     pub fn commits(&self) -> tokio::sync::watch::Receiver<()> {
         self.catalog.subscribe()
+    }
+
+    /// A hint that the current versions of these objects and their summaries are about to be read.
+    pub fn prefetch(&self, ids: &[ObjectUuid]) -> Prefetch {
+        self.catalog.store.prefetch_current(ids)
     }
 
     /// `None` if the object is absent or withdrawn.

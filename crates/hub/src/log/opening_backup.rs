@@ -112,6 +112,7 @@ fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
         if entries.is_empty() {
             break;
         }
+        let _prefetch = local.store.prefetch_openings(&local.id, at..at + entries.len() as u64);
         for entry in entries {
             let index = LeafIndex(at);
             let opening = match entry.leaf.kind.opening_is_public() {

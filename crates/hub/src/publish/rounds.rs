@@ -7,9 +7,9 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use cresset_policy::plan::Carriage;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
-use cresset_provenance::AppendAnswer;
 use cresset_provenance::log_writer::{Append, Lane};
 use cresset_provenance::objects::ObjectStanding;
+use cresset_provenance::{AppendAnswer, Prefetch};
 use parking_lot::MutexGuard;
 
 use super::make::{Made, add_notice, make, publish_key};
@@ -44,7 +44,7 @@ pub fn execute(service: &Publisher, plans: Vec<Planned>, order: &PublishOrder) -
             // The seed of its attribute tree comes from the version before.
             rounds.wait_for_all();
         }
-        let is_stuck = rounds.is_stuck;
+        let (is_stuck, _prefetch) = (rounds.is_stuck, prefetch(service, &batch));
         let batch = parallel::PUBLISH.map(batch, |(place, mut planned)| {
             let prepared = prepare(service, is_stuck, &mut planned, order, None);
             (place, planned, prepared)
@@ -77,6 +77,13 @@ fn batches(plans: Vec<Planned>) -> impl Iterator<Item = Vec<(usize, Planned)>> {
         }
         (!batch.is_empty()).then_some(batch)
     })
+}
+
+/// What [`prepare`] reads of every object.
+fn prefetch(service: &Publisher, batch: &[(usize, Planned)]) -> Prefetch {
+    let plans = batch.iter().map(|(_, planned)| planned);
+    let keys = plans.clone().flat_map(|it| it.plan.views.iter().map(|view| publish_key(&it.parsed.object, view)));
+    service.store.prefetch_publish_states(keys).and(service.store.prefetch_records(plans.map(|it| it.plan.object)))
 }
 
 /// Hands a prepared object to the writer, or notes why not. `granting` is the lock under which it was prepared, if any.

@@ -21,6 +21,8 @@ use crate::order::{PublishOrder, distribution_words};
 
 /// Names the question about a MISP distribution, where others name a rule.
 const DISTRIBUTION: &str = "misp-distribution";
+/// Objects whose marks are read at a time.
+const PREFETCHED: usize = 1_024;
 
 /// An own object with open questions. Its document is stored separately.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -161,7 +163,12 @@ pub fn note(
 ) -> Result<Settled, NoteError> {
     // By object: of two versions in one document the later one counts.
     let (mut new, mut settled) = (BTreeMap::new(), Settled::default());
-    for planned in plans {
+    let mut _prefetch;
+    for (position, planned) in plans.iter().enumerate() {
+        if position.is_multiple_of(PREFETCHED) {
+            let uuids = plans.iter().skip(position).take(PREFETCHED).map(|planned| &planned.plan.object);
+            _prefetch = queue.store.prefetch_cursors(uuids.flat_map(|uuid| [settled_key(uuid), open_key(uuid)]));
+        }
         let (uuid, version) = (planned.plan.object, planned.plan.version);
         if is_settled(queue, &uuid, version)? {
             continue;

@@ -51,11 +51,10 @@ impl Withdrawals {
             return Ok(false);
         };
         let page = catalog.changes(after, FEED_PAGE)?;
-        for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored) {
-            if change.record.standing == ObjectStanding::Own {
-                self.examine(&change.record)?;
-            }
-        }
+        let stored = page.items.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+        let mut own = stored.filter(|record| record.standing == ObjectStanding::Own);
+        let _prefetch = catalog.store.prefetch_records(own.clone().map(|record| record.object.uuid));
+        own.try_for_each(|record| self.examine(record))?;
         if page.next != after {
             self.set_feed_position(FEED, page.next)?;
         }

@@ -111,7 +111,7 @@ impl StoredEntry {
 
     pub(crate) fn read(db: &Db, key: &Key) -> Result<Option<Self>> {
         let Some(terms) = db.get(Cf::Summary, row_key(TERMS_ROW, key))? else { return Ok(None) };
-        Ok(Some(Self { terms, details: db.get(Cf::Summary, row_key(DETAILS_ROW, key))?.unwrap_or_default() }))
+        Ok(Some(Self { terms, details: db.get(Cf::Summary, details_key(key))?.unwrap_or_default() }))
     }
 
     pub(crate) fn is_unindexed(&self) -> bool {
@@ -133,13 +133,13 @@ impl StoredEntry {
 }
 
 pub(crate) fn put_details(batch: &mut Batch<'_>, key: &Key, sealed: &[u8]) {
-    batch.put(Cf::Summary, row_key(DETAILS_ROW, key), sealed);
+    batch.put(Cf::Summary, details_key(key), sealed);
 }
 
 /// Deletes the entry of a version. Must come before any entry of the same uuid is put into the batch.
 pub(crate) fn delete(batch: &mut Batch<'_>, key: &Key) -> Result<()> {
     delete_postings(batch, key, &[])?;
-    batch.delete(Cf::Summary, row_key(DETAILS_ROW, key));
+    batch.delete(Cf::Summary, details_key(key));
     batch.delete(Cf::Summary, row_key(TERMS_ROW, key));
     batch.deleted_entries.insert(row_key(TERMS_ROW, key).as_ref().to_vec());
     Ok(())
@@ -180,7 +180,7 @@ impl Store {
     /// The database's, I/O errors.
     pub fn details(&self, record: &ObjectRecord) -> Result<Option<Details>> {
         let Some(id) = record.data_key else { return Ok(None) };
-        let Some(sealed) = self.db.get(Cf::Summary, row_key(DETAILS_ROW, &self.object_key(&record.object)?))? else {
+        let Some(sealed) = self.db.get(Cf::Summary, details_key(&self.object_key(&record.object)?))? else {
             // Not migrated yet, or lost.
             return Ok(Some(Details::take(&mut record.clone())));
         };
@@ -189,6 +189,15 @@ impl Store {
             Err(error) if error.is_of_one_payload() => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// [`Store::details`] of a version whose record is not at hand.
+    ///
+    /// # Errors
+    /// As [`Store::details`].
+    pub fn details_of(&self, object: &ObjectRef) -> Result<Option<Details>> {
+        let record = self.db.get_row(Cf::Object, self.object_key(object)?)?;
+        record.map_or(Ok(None), |record| self.details(&record))
     }
 
     /// Gives a stored version its title and entry, or replaces them. Does nothing if the version was erased. Not synced.
@@ -253,6 +262,10 @@ pub(super) fn posting(term: u64, object_key: &[u8]) -> [u8; TERM_BYTES + UUID_BY
     let bytes = term.to_be_bytes().into_iter().chain(object_key.iter().copied());
     key.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
     key
+}
+
+pub(crate) fn details_key(object: &Key) -> Key {
+    row_key(DETAILS_ROW, object)
 }
 
 fn row_key(row: u8, object: &Key) -> Key {

@@ -138,6 +138,7 @@ impl Store {
             self.count_catalog_rows(chunk.len());
             let changes = chunk.iter().map(parse).collect::<Result<Vec<_>>>()?;
             let records = self.db.get_many(Cf::Object, &Vec::from_iter(changes.iter().map(|(.., key)| *key)))?;
+            let _prefetch = (records.len() > 1).then(|| self.prefetch_evidence());
             for ((position, kind, _), record) in changes.into_iter().zip(records) {
                 // A version that moved to another leaf has a later row.
                 if let Some(record) = record {

@@ -121,7 +121,7 @@ impl LogWriter {
 
     /// Many appends in this order, each answered by itself. Their objects are encrypted together: one sync for all keys.
     pub fn append_all(&self, appends: Vec<Append>, lane: Lane) {
-        let (leaves, replies): (Vec<_>, Vec<_>) =
+        let (leaves, mut replies): (Vec<_>, Vec<_>) =
             appends.into_iter().map(|append| (append.leaves, append.reply)).unzip();
         let prepared = match self.prepare(leaves) {
             Ok(prepared) => prepared,
@@ -130,6 +130,15 @@ impl LogWriter {
                 return replies.into_iter().for_each(|reply| reply(AppendAnswer::Refused(Arc::clone(&fault))));
             }
         };
+        // The writer's thread looks these keys up one by one. They are held until the last append is answered.
+        let prefetch =
+            self.store.prefetch_publish_states(prepared.iter().flatten().filter_map(|leaf| leaf.publish_key));
+        if let Some(reply) = replies.pop() {
+            replies.push(Box::new(move |answer| {
+                drop(prefetch);
+                reply(answer);
+            }));
+        }
         if prepared.iter().any(|leaves| closes(leaves)) {
             // Alone: what others append at this moment is before it or refused.
             let running = self.running.write().unwrap_or_else(PoisonError::into_inner);

@@ -1,11 +1,15 @@
 //! The data keys in PostgreSQL: one row for each slot of `erase/`, with the same bytes, and one for the wrapped key-encryption key.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use super::error::PostgresError;
 use super::layout::{KEY_SLOTS, STATE};
-use super::pages::{Pages, Row};
-use super::scrub;
+use super::pages::Pages;
+use super::prefetched::Set;
 use super::tables::{Databases, Tables};
 use super::writes::{Durability, Writes};
+use super::{Row, scrub};
 use crate::db::range_end;
 use crate::erasure::SLOTS_PER_SEGMENT;
 use crate::schema::last_number;
@@ -44,6 +48,13 @@ impl KeySlots {
 
     pub(crate) fn get(&self, id: u64) -> Result<Option<Vec<u8>>, PostgresError> {
         self.keys().get(family(id), &id.to_be_bytes())
+    }
+
+    /// For [`Self::get`].
+    pub(crate) fn prefetch(&self, ids: impl Iterator<Item = u64>) -> Vec<Arc<Set>> {
+        let mut by_table: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        ids.for_each(|id| by_table.entry(family(id)).or_default().push(id.to_be_bytes().to_vec()));
+        by_table.into_iter().filter_map(|(table, keys)| self.keys().prefetch(table, keys.into_iter())).collect()
     }
 
     /// The id after the highest one in use.

@@ -23,6 +23,7 @@ mod lease;
 mod open;
 mod pages;
 mod pool;
+mod prefetched;
 mod progress;
 mod replica;
 mod scrub;
@@ -32,7 +33,7 @@ mod tables;
 mod writer;
 mod writes;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use check::DatabaseStatus;
 pub use error::PostgresError;
@@ -42,12 +43,16 @@ pub(crate) use key_slots::KeySlots;
 pub(crate) use layout::FENCES;
 pub use lease::Lease;
 pub(crate) use pages::{KeyPages, Pages};
+pub(crate) use prefetched::Set;
 pub use progress::Changes;
 pub use replica::Replica;
 use servers::Servers;
 pub use settings::{DatabaseSettings, Settings};
 pub(crate) use tables::{Databases, Tables};
 pub(crate) use writes::{Durability, Writes};
+
+/// A key with its value.
+type Row = (Vec<u8>, Vec<u8>);
 
 /// The databases of one hub. Holds no connection; keep it across attempts to become the writer.
 #[derive(Clone)]
@@ -91,6 +96,10 @@ impl Postgres {
     pub fn follow(&self, preference: ReadFrom) -> Result<Replica, PostgresError> {
         Replica::start(&self.main, self.keys.as_ref(), preference)
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use super::Row;
 use super::error::PostgresError;
 use super::tables::Tables;
 use crate::db::range_end;
@@ -17,8 +18,6 @@ const PAGE_ROWS_MAX: usize = 4_096;
 const GROWTH: usize = 4;
 /// A page ends with the value that exceeds this, for each of its rows: 64 KiB at first, 32 MiB at most.
 const BYTES_PER_ROW: usize = 8 << 10;
-
-pub(super) type Row = (Vec<u8>, Vec<u8>);
 
 /// The rows of a key range.
 pub(crate) struct Pages<'a> {
@@ -34,17 +33,27 @@ pub(crate) struct Pages<'a> {
 impl<'a> Pages<'a> {
     /// Rows with a prefix, from `from` on.
     pub(crate) fn forward(tables: &'a Tables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
+        if let Some(rows) = from.map_or_else(|| tables.prefetched(family, prefix), |_| None) {
+            return Self::complete(tables, rows.into());
+        }
         Self::new(tables, rows_query(family, "ASC"), (from.unwrap_or(prefix).to_vec(), range_end(prefix)))
     }
 
     /// Rows with a prefix, from `from` down.
     pub(crate) fn backward(tables: &'a Tables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
+        if let Some(rows) = from.map_or_else(|| tables.prefetched(family, prefix), |_| None) {
+            return Self::complete(tables, rows.into_iter().rev().collect());
+        }
         let end = from.map_or_else(|| range_end(prefix), |from| after(from).min(range_end(prefix)));
         Self { is_backward: true, ..Self::new(tables, rows_query(family, "DESC"), (prefix.to_vec(), end)) }
     }
 
     fn new(tables: &'a Tables, sql: String, range: (Vec<u8>, Vec<u8>)) -> Self {
         Self { tables, sql, is_backward: false, range: Some(range), limit: FIRST_PAGE_ROWS, rows: VecDeque::new() }
+    }
+
+    fn complete(tables: &'a Tables, rows: VecDeque<Row>) -> Self {
+        Self { range: None, rows, ..Self::new(tables, String::new(), Default::default()) }
     }
 
     /// Fetches the next page if the last one is used up. An error ends the scan.

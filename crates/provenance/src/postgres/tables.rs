@@ -9,11 +9,15 @@ use super::connection::{CONNECT_TIMEOUT, Fault, Session};
 use super::error::PostgresError;
 use super::follower::Follower;
 use super::pool::Pool;
-use super::scrub;
+use super::prefetched::Set;
 use super::writer::Writer;
 use super::writes::{Durability, Writes};
+use super::{Row, scrub};
 
 const RETRY_PERIOD: Duration = Duration::from_millis(200);
+/// Prefixes of one prefetch. A single one would save nothing, and further ones are read when they are needed.
+const PREFETCHED_MIN: usize = 2;
+const PREFETCHED_MAX: usize = 4_096;
 
 /// The databases of a store; the same one twice if the keys have none of their own.
 #[derive(Clone)]
@@ -30,6 +34,9 @@ pub(crate) enum Tables {
 
 impl Tables {
     pub(crate) fn get(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, PostgresError> {
+        if let Some(rows) = self.prefetched(family, key) {
+            return Ok(rows.into_iter().find(|(found, _)| found == key).map(|(_, value)| value));
+        }
         let (sql, key) = (format!("SELECT value FROM rows_{family} WHERE key = $1"), key.to_vec());
         self.read(move |session| Ok(session.query(&sql, &[&key])?.first().map(|row| row.try_get(0)).transpose()?))
     }
@@ -42,6 +49,25 @@ impl Tables {
             session.query(&sql, &[&wanted])?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
         })?;
         Ok(keys.iter().map(|key| found.get(*key).cloned()).collect())
+    }
+
+    /// Reads all rows with these prefixes, and serves them from memory for as long as the set is held. Only a writer learns of every
+    /// commit, so others prefetch nothing.
+    pub(crate) fn prefetch(&self, family: &'static str, prefixes: impl Iterator<Item = Vec<u8>>) -> Option<Arc<Set>> {
+        let Self::Writer(writer) = self else { return None };
+        let prefixes = prefixes.take(PREFETCHED_MAX).collect::<Vec<_>>();
+        if prefixes.len() < PREFETCHED_MIN || writer.lost().is_some() {
+            return None;
+        }
+        let set = writer.prefetched.register(family, prefixes);
+        let filled = Arc::clone(&set);
+        writer.pool.run(move |session| filled.query(session)).ok().map(|()| set)
+    }
+
+    /// The rows with a prefix, if they are in memory and the lease is held.
+    pub(super) fn prefetched(&self, family: &str, prefix: &[u8]) -> Option<Vec<Row>> {
+        let Self::Writer(writer) = self else { return None };
+        writer.prefetched.rows(family, prefix).filter(|_| writer.ensure_held().is_ok())
     }
 
     pub(crate) fn contains(&self, family: &str, key: &[u8]) -> Result<bool, PostgresError> {

@@ -3,7 +3,7 @@
 //! The lock has a session of its own, which the server ends when it is idle for too long. The lock only elects: what keeps a former
 //! writer out is the epoch, which is raised in the lock's session and checked by every commit.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,9 @@ use super::check::check;
 use super::connection::{CONNECT_TIMEOUT, Connection, Fault, READ_TIMEOUT, Session, WRITE_TIMEOUT};
 use super::error::PostgresError;
 use super::layout::{self, COUNTERS, LAYOUT, STATE};
+use super::lock;
 use super::pool::Pool;
+use super::prefetched::Prefetched;
 use super::progress::Counters;
 use super::servers::{Purpose, SILENCE_MAX, Servers};
 use super::writes::{Durability, Writes};
@@ -34,6 +36,7 @@ pub(super) struct Loss {
 
 pub(crate) struct Writer {
     pub(super) pool: Pool,
+    pub(super) prefetched: Prefetched,
     epoch: i64,
     /// The value of `synchronous_commit` for replicated commits.
     synchronous_commit: &'static str,
@@ -73,8 +76,8 @@ impl Writer {
             .name("postgres-lease".into())
             .spawn(move || renew(&session, epoch, &shared.0, &shared.1))
             .map_err(Fault::from)?;
-        let renewal = Mutex::new(Some(renewal));
-        let writer = Arc::new(Self { pool, epoch, synchronous_commit, commits, renewed, renewal, loss });
+        let (renewal, prefetched) = (Mutex::new(Some(renewal)), Prefetched::default());
+        let writer = Arc::new(Self { pool, prefetched, epoch, synchronous_commit, commits, renewed, renewal, loss });
         super::scrub::start(&writer)?;
         Ok(Some(writer))
     }
@@ -111,15 +114,18 @@ impl Writer {
         let (epoch, level) = (self.epoch, if is_replicated { self.synchronous_commit } else { "off" });
         let single_server = self.pool.servers.single_server;
         let timeout = WRITE_TIMEOUT + Duration::from_secs((writes.bytes() / BYTES_PER_SECOND_MIN) as u64);
-        let outcome = connection.run(timeout, move |session| {
-            writes.apply(session, epoch, level)?;
-            if is_replicated { ensure_still_safe(session, single_server) } else { Ok(()) }
-        });
-        outcome.map_err(|fault| match fault.is_rolled_back && fault.is_in(&HARMLESS) {
-            true => PostgresError::Statement { detail: fault.detail },
-            false => PostgresError::Lost {
-                reason: self.loss.record(format!("a commit was not confirmed: {}", fault.detail)),
-            },
+        // The lease must be lost before rows that this commit may have changed can be prefetched again.
+        self.prefetched.around_commit(writes, |writes| {
+            let outcome = connection.run(timeout, move |session| {
+                writes.apply(session, epoch, level)?;
+                if is_replicated { ensure_still_safe(session, single_server) } else { Ok(()) }
+            });
+            outcome.map_err(|fault| match fault.is_rolled_back && fault.is_in(&HARMLESS) {
+                true => PostgresError::Statement { detail: fault.detail },
+                false => PostgresError::Lost {
+                    reason: self.loss.record(format!("a commit was not confirmed: {}", fault.detail)),
+                },
+            })
         })
     }
 
@@ -192,8 +198,4 @@ fn renew(session: &Connection, epoch: i64, loss: &Loss, renewed: &Mutex<Instant>
     }
     // Closing would unlock, too, but only some time later.
     drop(session.run(CONNECT_TIMEOUT, |session| session.query("SELECT pg_advisory_unlock_all()", &[]).map(drop)));
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -26,6 +26,10 @@ pub(super) struct Family {
     pub(super) rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
+/// The keys that a batch changes, by family, in order. `None` for a family in which it deletes a range.
+#[derive(Default)]
+pub(super) struct Touched(BTreeMap<&'static str, Option<Vec<Vec<u8>>>>);
+
 /// The arguments of `apply`.
 #[derive(Default)]
 struct Steps {
@@ -59,6 +63,11 @@ impl Writes {
         self.families.get(family)
     }
 
+    pub(super) fn touched(&self) -> Touched {
+        let keys = |family: &Family| family.ranges.is_empty().then(|| family.rows.keys().cloned().collect());
+        Touched(self.families.iter().map(|(name, family)| (*name, keys(family))).collect())
+    }
+
     /// One transaction, in one round trip.
     pub(super) fn apply(self, session: &mut Session, epoch: i64, synchronous_commit: &str) -> Result<(), Fault> {
         let mut all = Steps::default();
@@ -72,6 +81,16 @@ impl Writes {
         let Steps { steps, families, ends, keys, values } = all;
         let sql = "SELECT apply($1, $2, $3, $4, $5, $6, $7)";
         session.commit(sql, &[&epoch, &synchronous_commit, &steps, &families, &ends, &keys, &values]).map(drop)
+    }
+}
+
+impl Touched {
+    /// Whether a row with this prefix may change.
+    pub(super) fn has(&self, family: &str, prefix: &[u8]) -> bool {
+        let has_prefix = |keys: &Vec<Vec<u8>>| {
+            keys.get(keys.partition_point(|key| key.as_slice() < prefix)).is_some_and(|key| key.starts_with(prefix))
+        };
+        self.0.get(family).is_some_and(|keys| keys.as_ref().is_none_or(has_prefix))
     }
 }
 

@@ -123,7 +123,8 @@ impl Timeline {
         if changed.cursor == position.cursor && changes.is_empty() {
             return Ok(false);
         }
-        let mut seen = BTreeSet::new();
+        let slots = self.rows.prefetch(changed.objects.iter().map(by_document));
+        let (mut seen, _prefetch) = (BTreeSet::new(), slots.and(self.access.prefetch(&changed.objects)));
         for document in released.iter().chain(&changed.objects).filter(|document| seen.insert(**document)) {
             self.place(document, released.contains(document), &mut position.end, &mut changes)?;
         }
@@ -166,7 +167,7 @@ impl Timeline {
             changes.push((format!("{BY_DATE}{}", slot.last.key()), Some(codec::encode(&slot))));
             codec::encode(&slot)
         });
-        changes.push((format!("{BY_DOCUMENT}{}", document.hyphenated()), row));
+        changes.push((by_document(document), row));
         if let Some(ends) = live.and_then(|live| live.embargo_ends) {
             changes.push((format!("{EMBARGOES}{:016x}/{}", ends.0, document.hyphenated()), Some(document.0.to_vec())));
         }
@@ -184,7 +185,7 @@ impl Timeline {
     }
 
     pub(super) fn slot(&self, document: &ObjectUuid) -> Result<Option<Slot>, StoreError> {
-        self.row(&format!("{BY_DOCUMENT}{}", document.hyphenated()))
+        self.row(&by_document(document))
     }
 
     /// The first slots that end after a time.
@@ -195,6 +196,10 @@ impl Timeline {
     fn row<T: Encode<()> + for<'b> Decode<'b, ()>>(&self, name: &str) -> Result<Option<T>, StoreError> {
         self.rows.get(name)?.as_deref().map(decode).transpose()
     }
+}
+
+fn by_document(document: &ObjectUuid) -> String {
+    format!("{BY_DOCUMENT}{}", document.hyphenated())
 }
 
 fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(row: &[u8]) -> Result<T, StoreError> {

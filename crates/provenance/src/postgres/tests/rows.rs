@@ -22,8 +22,12 @@ impl Random {
 
 /// Everything that was read.
 fn exercise(db: &Db) -> Vec<Vec<u8>> {
-    let (mut random, mut read) = (Random(19), Vec::new());
+    let (mut random, mut read, mut held) = (Random(19), Vec::new(), Vec::new());
     for round in 0..40 {
+        // Held across later commits, which must discard what they change.
+        let hinted: Vec<_> = (0..30).map(|_| random.key(3..=5)).collect();
+        let set = db.databases().map(|it| it.main.prefetch(Cf::Cursor.name(), hinted.iter().cloned()).unwrap());
+        held.push((hinted, set));
         let mut batch = db.batch();
         for _ in 0..100 {
             let key = random.key(1..=5);
@@ -36,6 +40,11 @@ fn exercise(db: &Db) -> Vec<Vec<u8>> {
             }
         }
         batch.commit_unsynced().unwrap();
+        for prefix in held.iter().rev().take(3).flat_map(|(hinted, _)| hinted) {
+            let rows = db.scan(Cf::Cursor, prefix, None).chain(db.scan_back(Cf::Cursor, prefix, None));
+            read.extend(rows.map(|row| row.map(|(key, value)| [key, value].concat()).unwrap()));
+            read.push(db.get(Cf::Cursor, prefix).unwrap().unwrap_or(vec![9; 9]));
+        }
         let prefix = random.key(0..=2);
         let from = [prefix.clone(), random.key(0..=2)].concat();
         for from in [None, Some(from.as_slice())] {
@@ -63,4 +72,30 @@ fn postgres_reads_and_writes_like_rocksdb() {
     let found = exercise(&Db::postgres(acquire(&server.settings()).databases, dir.path()));
     assert_eq!(expected.iter().zip(&found).position(|(expected, found)| expected != found), None);
     assert!(found.len() == expected.len() && found.len() > 20_000);
+}
+
+#[test]
+fn prefetched_rows_last_until_a_commit_touches_them_or_the_set_or_lease_ends() {
+    let Some(server) = Server::start() else { return };
+    let lease = acquire(&server.settings());
+    let (tables, family) = (lease.databases.main.clone(), Cf::Cursor.name());
+    let prefetch = || tables.prefetch(family, [b"a", b"b", b"c"].into_iter().map(Vec::from));
+    let counts = || [b"a", b"b", b"c"].map(|prefix| tables.prefetched(family, prefix).map(|rows| rows.len()));
+    tables.put(family, b"a1", b"small").unwrap();
+    tables.put(family, b"c", &[0; 5_000]).unwrap();
+
+    let set = prefetch();
+    assert_eq!(counts(), [Some(1), Some(0), None]);
+    tables.put(family, b"b1", b"new").unwrap();
+    assert_eq!(counts(), [Some(1), None, None]);
+    drop(set);
+    assert_eq!(counts(), [None; 3]);
+
+    let Tables::Writer(writer) = &tables else { panic!("not the writer") };
+    let mut writes = Writes::default();
+    writes.set(family, b"a2", Some(b"in progress"));
+    let _set = writer.prefetched.around_commit(writes, |_| prefetch());
+    assert_eq!(counts(), [None, Some(1), None]);
+    writer.release();
+    assert_eq!(counts(), [None; 3]);
 }

@@ -1,0 +1,94 @@
+//! Rows that the writer has read ahead, in one round trip, for a caller that is about to read them one by one.
+//!
+//! Prefetching never changes an answer. All commits pass through this process, and each discards the prefixes that it touches before it
+//! begins. A prefix is registered before it is read, and not while a commit that touches it is in progress, so a late answer cannot bring
+//! it back.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+
+use super::connection::{Fault, Session};
+use super::writes::{Touched, Writes};
+use super::{Row, lock};
+use crate::db::range_end;
+
+/// A prefix with more or longer rows is read when it is needed.
+const ROWS_MAX: usize = 4;
+const VALUE_BYTES_MAX: usize = 4 << 10;
+
+/// The sets of a writer that somebody holds.
+#[derive(Default)]
+pub(super) struct Prefetched(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    sets: Vec<Weak<Set>>,
+    committing: Touched,
+}
+
+/// All rows of some prefixes of one family. They leave memory with it.
+pub(crate) struct Set {
+    family: &'static str,
+    /// `None` until the server has answered.
+    rows: Mutex<BTreeMap<Vec<u8>, Option<Vec<Row>>>>,
+}
+
+impl Prefetched {
+    /// Registers prefixes for [`Set::query`].
+    pub(super) fn register(&self, family: &'static str, prefixes: Vec<Vec<u8>>) -> Arc<Set> {
+        let mut rows: BTreeMap<_, _> = prefixes.into_iter().map(|prefix| (prefix, None)).collect();
+        let mut state = lock(&self.0);
+        rows.retain(|prefix, _| !state.committing.has(family, prefix));
+        let set = Arc::new(Set { family, rows: rows.into() });
+        state.sets.retain(|set| set.strong_count() > 0);
+        state.sets.push(Arc::downgrade(&set));
+        set
+    }
+
+    /// The rows with a prefix, if exactly this prefix was prefetched.
+    pub(super) fn rows(&self, family: &str, prefix: &[u8]) -> Option<Vec<Row>> {
+        let state = lock(&self.0);
+        let mut sets = state.sets.iter().filter_map(Weak::upgrade).filter(|set| set.family == family);
+        sets.find_map(|set| lock(&set.rows).get(prefix)?.clone())
+    }
+
+    /// Runs a commit. There is one at a time.
+    pub(super) fn around_commit<T>(&self, writes: Writes, commit: impl FnOnce(Writes) -> T) -> T {
+        let (touched, mut state) = (writes.touched(), lock(&self.0));
+        for set in state.sets.iter().filter_map(Weak::upgrade).filter(|set| touched.has(set.family, &[])) {
+            lock(&set.rows).retain(|prefix, _| !touched.has(set.family, prefix));
+        }
+        state.committing = touched;
+        drop(state);
+        let outcome = commit(writes);
+        lock(&self.0).committing = Touched::default();
+        outcome
+    }
+}
+
+impl Set {
+    /// Reads the prefixes that are still registered.
+    pub(super) fn query(&self, session: &mut Session) -> Result<(), Fault> {
+        let starts: Vec<Vec<u8>> = lock(&self.rows).keys().cloned().collect();
+        let ends: Vec<Vec<u8>> = starts.iter().map(|prefix| range_end(prefix)).collect();
+        let sql = format!(
+            "SELECT prefix, key, CASE WHEN octet_length(value) <= {VALUE_BYTES_MAX} THEN value END
+             FROM unnest($1::bytea[], $2::bytea[]) AS wanted (prefix, bound),
+             LATERAL (SELECT key, value FROM rows_{} WHERE key >= prefix AND key < bound ORDER BY key LIMIT {}) found",
+            self.family,
+            ROWS_MAX + 1
+        );
+        let answer = session.query(&sql, &[&starts, &ends])?;
+        let mut complete: BTreeMap<Vec<u8>, Vec<Row>> = starts.into_iter().map(|it| (it, Vec::new())).collect();
+        for row in answer {
+            let prefix: &[u8] = row.try_get(0)?;
+            match (complete.get_mut(prefix), row.try_get(2)?) {
+                (Some(rows), Some(value)) if rows.len() < ROWS_MAX => rows.push((row.try_get(1)?, value)),
+                _ => drop(complete.remove(prefix)),
+            }
+        }
+        complete.values_mut().for_each(|rows| rows.sort_unstable());
+        lock(&self.rows).iter_mut().for_each(|(prefix, rows)| *rows = complete.remove(prefix));
+        Ok(())
+    }
+}
