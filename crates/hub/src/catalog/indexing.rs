@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 
 use cresset_interop::fields::last_modified;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::catalog::CatalogEntry;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 use cresset_provenance::{NewPayload, StoreError};
 
+use super::stored_view::RECORDED_BYTES_MIN;
 use super::summary::Summary;
 use super::terms::Collector;
 use super::{Catalog, title};
@@ -30,15 +32,32 @@ impl Catalog {
         units: &Units,
         payload: NewPayload,
     ) -> Result<NewObject, StoreError> {
-        let (title, entry) = self.entry(&record, units)?;
+        self.new_verified_object(record, units, payload, None)
+    }
+
+    /// [`Self::new_object`] with the digest of its payload, which spares later reads the attribute tree.
+    pub(crate) fn new_verified_object(
+        &self,
+        record: ObjectRecord,
+        units: &Units,
+        payload: NewPayload,
+        verified: Option<ViewDigest>,
+    ) -> Result<NewObject, StoreError> {
+        let verified = verified.filter(|_| payload.len() >= RECORDED_BYTES_MIN);
+        let (title, entry) = self.entry(&record, units, verified.as_ref())?;
         let record = ObjectRecord { title, ..record };
         Ok(NewObject { record, payload: payload.with_entry(entry), observables: Vec::new() })
     }
 
-    fn entry(&self, record: &ObjectRecord, units: &Units) -> Result<(String, CatalogEntry), StoreError> {
+    fn entry(
+        &self,
+        record: &ObjectRecord,
+        units: &Units,
+        verified: Option<&ViewDigest>,
+    ) -> Result<(String, CatalogEntry), StoreError> {
         let schema = self.formats.schema(&record.format);
         let (bytes, title) = match Summary::of(units, schema) {
-            Some(summary) => (summary.to_bytes(), summary.title),
+            Some(summary) => (summary.to_bytes(verified), summary.title),
             None => (Vec::new(), title(schema, units)),
         };
         let entry = CatalogEntry::new(bytes, last_modified(schema, record.object.version, units));
@@ -93,7 +112,7 @@ impl Catalog {
             return Ok(());
         }
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(()) };
-        let (title, entry) = self.entry(record, view.units())?;
+        let (title, entry) = self.entry(record, view.units(), None)?;
         self.store.set_catalog_entry(&record.object, title, entry)
     }
 }

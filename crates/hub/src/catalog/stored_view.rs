@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView};
 use cresset_provenance::StoreError;
@@ -12,7 +13,7 @@ use cresset_provenance::objects::ObjectRef;
 use minicbor::{Decoder, Encoder};
 use thiserror::Error;
 
-use super::Catalog;
+use super::{Catalog, Summary};
 use crate::error::ServiceError;
 
 /// Map keys of a stored view.
@@ -20,6 +21,8 @@ const SHARE: u8 = 0;
 const PAYLOAD: u8 = 1;
 /// The share and three CBOR heads, which precede the payload.
 const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
+/// From this size on, the digest of a verified view is stored with its summary. A smaller one is verified faster than that is read.
+pub(super) const RECORDED_BYTES_MIN: u64 = 4 << 10;
 
 /// Writes the part that precedes the payload.
 pub(crate) fn write_front(share: &[u8], payload_bytes: u64, out: &mut dyn Write) -> io::Result<()> {
@@ -36,22 +39,38 @@ pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView
     catalog.objects_opened.fetch_add(1, Ordering::Relaxed);
     // A small payload is decrypted as a whole, and need not be fetched again for each pass.
     let length = stored.len();
+    let recorded = || (length >= RECORDED_BYTES_MIN).then(|| recorded_digest(catalog, object)).flatten();
     let start = stored.fill_buf().map_err(StoreError::of_stream)?;
     if start.len() as u64 == length {
-        return read(catalog, start).map(Some);
+        return read_recorded(catalog, start, recorded).map(Some);
     }
     let (share, _) = split(stored)?;
     let payload = || match catalog.store.read_payload(object).map_err(io::Error::other)? {
         Some(stored) => split(stored).map(|(_, payload)| payload).map_err(io::Error::other),
         None => Err(io::ErrorKind::NotFound.into()),
     };
-    Ok(Some(catalog.proven.read(payload, &share)?))
+    Ok(Some(catalog.proven.read_recorded(payload, &share, recorded)?))
 }
 
 /// [`open`] for bytes in memory.
 pub fn read(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
-    let (share, _) = split(stored)?;
-    Ok(catalog.proven.read(|| split(stored).map(|(_, payload)| payload).map_err(io::Error::other), &share)?)
+    read_recorded(catalog, stored, || None)
+}
+
+fn read_recorded(
+    catalog: &Catalog,
+    stored: &[u8],
+    recorded: impl FnOnce() -> Option<ViewDigest>,
+) -> Result<VerifiedView, StoredViewError> {
+    let (share, start, length) = parse_front(stored).ok_or(StoredViewError::Shape)?;
+    let payload = || Ok(stored.get(start..).unwrap_or_default().take(length));
+    Ok(catalog.proven.read_recorded(payload, &PublishShare::from_bytes(share)?, recorded)?)
+}
+
+/// The digest that the view had when it was verified and stored. If that cannot be read, the view is verified again.
+fn recorded_digest(catalog: &Catalog, object: &ObjectRef) -> Option<ViewDigest> {
+    let details = catalog.store.details_of(object).ok()??;
+    Summary::verified_digest(details.summary()?)
 }
 
 /// Splits a stored view into its share and a reader for its payload.

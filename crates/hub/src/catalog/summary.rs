@@ -7,12 +7,13 @@ use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_protocol::codec;
 use cresset_protocol::object::cti::{ObjectKind, Unit, UnitKind};
+use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode};
 
-/// Raise this whenever the same object gets another summary, for example because detectors find more. Stored summaries of another
-/// version are ignored, and computed from the object.
+/// Raise this whenever the same object gets another summary, for example because detectors find more, or views are verified more
+/// strictly. Stored summaries of another version are ignored, and computed from the object.
 const SUMMARY_VERSION: u8 = 1;
 /// Longest title and creator's name.
 const TITLE_CHARS_MAX: usize = 120;
@@ -146,9 +147,17 @@ impl Summary {
         })
     }
 
-    /// Without the title, which the store keeps beside it.
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
-        [&[SUMMARY_VERSION], codec::encode(self).as_slice()].concat()
+    /// Without the title, which the store keeps beside it. The digest of the verified view follows, if there is one.
+    pub(super) fn to_bytes(&self, verified: Option<&ViewDigest>) -> Vec<u8> {
+        let digest = verified.map(|digest| digest.as_slice()).unwrap_or_default();
+        [&[SUMMARY_VERSION], codec::encode(self).as_slice(), digest].concat()
+    }
+
+    /// The digest that [`Self::to_bytes`] was given.
+    pub(super) fn verified_digest(bytes: &[u8]) -> Option<ViewDigest> {
+        let mut decoder = Decoder::new(bytes.strip_prefix(&[SUMMARY_VERSION])?);
+        decoder.skip().ok()?;
+        decoder.input().get(decoder.position()..)?.try_into().ok()
     }
 
     /// `None` if another version wrote it.

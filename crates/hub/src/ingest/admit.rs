@@ -13,11 +13,10 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
-use cresset_provenance::large::NewPayload;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStanding};
 use cresset_provenance::{Reception, StoreError};
 
-use super::open::OpenedView;
+use super::open::{OpenedView, Spooled};
 use super::{Disposition, Ingest, Intake, ReceiveError, Received, checks};
 use crate::catalog::ownership;
 use crate::review::not_taken::NotTaken;
@@ -245,7 +244,7 @@ fn object_of(
     origin: HubId,
     standing: ObjectStanding,
     view: &VerifiedView,
-    stored: NewPayload,
+    stored: Spooled,
 ) -> Result<NewObject, StoreError> {
     let share = view.share();
     let record = ObjectRecord {
@@ -263,7 +262,7 @@ fn object_of(
         observables: Vec::new(),
         retain_until: share.retention,
     };
-    ingest.catalog.new_object(record, view.units(), stored)
+    ingest.catalog.new_verified_object(record, view.units(), stored.payload, Some(stored.digest))
 }
 
 pub(super) fn refuse(

@@ -17,6 +17,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::contacts::{ContactCard, ContactError, ContactsShare};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError};
 use cresset_provenance::StoreError;
@@ -60,13 +61,18 @@ pub(super) enum Opened {
 /// A verified view with what proves it.
 pub(super) struct OpenedView {
     pub(super) view: VerifiedView,
-    /// Share and payload, spooled to the store.
-    pub(super) stored: NewPayload,
+    pub(super) stored: Spooled,
     pub(super) opening: Opening,
     /// Why the object cannot be rebuilt. Checked here because opening runs in parallel.
     pub(super) format_fault: Option<String>,
     /// A classification mark in it.
     pub(super) classified: Option<String>,
+}
+
+/// Share and payload of a verified view, spooled to the store.
+pub(super) struct Spooled {
+    pub(super) payload: NewPayload,
+    pub(super) digest: ViewDigest,
 }
 
 /// A validated contact card with its opening.
@@ -197,15 +203,15 @@ fn verified(ingest: &Ingest, received: &Received, opened: OpenedEnvelope<impl Re
     let mut stored = ingest.store.payload_writer(&name)?;
     stored_view::write_front(&opening.share, payload.len(), &mut stored).map_err(StoreError::of_stream)?;
     let mut copied = Copied { from: payload, to: &mut stored, fault: None };
-    let view = ingest.catalog.proven.read_new(&mut copied, &share);
+    let view = ingest.catalog.proven.read_new_digested(&mut copied, &share);
     if let Some(fault) = copied.fault {
         return Err(fault.into());
     }
     Ok(match view {
-        Ok(view) => {
+        Ok((view, digest)) => {
             let (format_fault, classified) =
                 (checks::format_error(&ingest.catalog.formats, &view), checks::classification(&view));
-            let stored = stored.finish()?;
+            let stored = Spooled { payload: stored.finish()?, digest };
             Opened::View(Box::new(OpenedView { view, stored, opening, format_fault, classified }))
         }
         Err(ReadError::View(ViewError::Codec(error))) if error.is_unknown_content() => unreadable("view"),

@@ -259,7 +259,7 @@ fn own_object(
     }
     let written = stored_view::write_front(&share.to_bytes(), full.bytes(), &mut payload);
     written.and_then(|()| full.write_to(&mut payload)).map_err(StoreError::of_stream)?;
-    service.catalog.proven.note(&full, share);
+    let verified = service.catalog.proven.note_digested(&full, share);
     let record = ObjectRecord {
         object: name,
         origin: service.me,
@@ -275,7 +275,7 @@ fn own_object(
         observables: Vec::new(),
         retain_until: strictest.destroy_by,
     };
-    Ok(service.catalog.new_object(record, &object.units, payload.finish()?)?)
+    Ok(service.catalog.new_verified_object(record, &object.units, payload.finish()?, verified)?)
 }
 
 /// The seed of this version: the same document published to further hubs has the same root everywhere.

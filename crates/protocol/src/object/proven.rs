@@ -20,6 +20,9 @@ const KEPT_UNITS_MIN: usize = 10_000;
 /// For so many calls of [`Proven::tick`]. What is erased meanwhile stays in memory no longer, and nobody has the bytes to ask for it.
 const KEPT_TICKS: u8 = 15;
 
+/// Digest of a share and a payload that was verified against it. It confirms a guess of the content: store it only encrypted.
+pub type ViewDigest = [u8; 32];
+
 /// Remembers which views were verified, by digest.
 #[derive(Default)]
 pub struct Proven(Mutex<Digests>);
@@ -56,6 +59,20 @@ impl Proven {
         open: impl Fn() -> io::Result<R>,
         share: &PublishShare,
     ) -> Result<VerifiedView, ReadError> {
+        self.read_recorded(open, share, || None)
+    }
+
+    /// [`Proven::read`] for a caller that keeps digests longer than this process. `recorded` is asked about a view that is not
+    /// remembered, and must give what [`Proven::read_new_digested`] or [`Proven::note_digested`] returned, from authenticated storage.
+    ///
+    /// # Errors
+    /// As [`read`].
+    pub fn read_recorded<R: Read>(
+        &self,
+        open: impl Fn() -> io::Result<R>,
+        share: &PublishShare,
+        recorded: impl FnOnce() -> Option<ViewDigest>,
+    ) -> Result<VerifiedView, ReadError> {
         let source = || open().map_err(ReadError::Source);
         let mut first = Hashed::new(source()?, share);
         io::copy(&mut first, &mut io::sink()).map_err(ReadError::Source)?;
@@ -63,7 +80,8 @@ impl Proven {
         if let Some(kept) = self.lock().kept.as_ref().filter(|kept| kept.digest == digest) {
             return Ok(kept.view.clone());
         }
-        let is_known = self.lock().known.contains(&digest);
+        let is_remembered = self.lock().known.contains(&digest);
+        let is_known = is_remembered || recorded() == Some(digest);
         let mut payload = Hashed::new(source()?, share);
         let view = if is_known { read_again(&mut payload, share) } else { read(&mut payload, share) }?;
         if payload.digest() != digest {
@@ -78,21 +96,42 @@ impl Proven {
     /// # Errors
     /// As [`read`].
     pub fn read_new(&self, payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
+        self.read_new_digested(payload, share).map(|(view, _)| view)
+    }
+
+    /// [`Proven::read_new`], with the digest of what was verified.
+    ///
+    /// # Errors
+    /// As [`read`].
+    pub fn read_new_digested(
+        &self,
+        payload: impl Read,
+        share: &PublishShare,
+    ) -> Result<(VerifiedView, ViewDigest), ReadError> {
         let mut payload = Hashed::new(payload, share);
         let view = read(&mut payload, share)?;
-        self.remember_view(payload.digest(), &view);
-        Ok(view)
+        let digest = payload.digest();
+        self.remember_view(digest, &view);
+        Ok((view, digest))
     }
 
     /// Remembers a view out of the tree that commits to it: nobody has to verify it again.
     pub fn note(&self, own: &View<'_>, share: &PublishShare) {
-        let mut digest = Hashed::new(io::sink(), share);
-        if own.is_published_by(share) && own.write_to(&mut digest).is_ok() {
-            match (own.unit_count() >= KEPT_UNITS_MIN).then(|| own.as_read(share)).flatten() {
-                Some(view) => self.remember_view(digest.digest(), &view),
-                None => self.remember(digest.digest()),
-            }
+        self.note_digested(own, share);
+    }
+
+    /// [`Proven::note`], with the view's digest. `None` if the share does not commit to its tree.
+    pub fn note_digested(&self, own: &View<'_>, share: &PublishShare) -> Option<ViewDigest> {
+        let mut hashed = Hashed::new(io::sink(), share);
+        if !own.is_published_by(share) || own.write_to(&mut hashed).is_err() {
+            return None;
         }
+        let digest = hashed.digest();
+        match (own.unit_count() >= KEPT_UNITS_MIN).then(|| own.as_read(share)).flatten() {
+            Some(view) => self.remember_view(digest, &view),
+            None => self.remember(digest),
+        }
+        Some(digest)
     }
 
     /// A second has passed.
@@ -128,7 +167,7 @@ impl Proven {
     }
 }
 
-/// Makes a digest of a share and of whatever payload passes. It never leaves this process.
+/// Makes a digest of a share and of whatever payload passes.
 struct Hashed<T> {
     inner: T,
     hash: Sha256,
@@ -232,6 +271,25 @@ mod tests {
         // Nothing wrong was remembered, nor would it be out of a tree that the share does not name.
         proven.note(&tree.full_view(), &share(&tree, Tlp::Green));
         assert_eq!(known(&proven), 1);
+    }
+
+    #[test]
+    fn a_recorded_digest_covers_only_its_own_bytes_and_share() {
+        let units = units();
+        let tree = AttributeTree::from_units(&units, [9; 32], AttributeSeed::new([3; 32])).unwrap();
+        let (strict, weak, bytes) = (share(&tree, Tlp::Red), share(&tree, Tlp::Green), tree.full_view().to_bytes());
+        let (view, digest) = Proven::default().read_new_digested(&bytes[..], &strict).unwrap();
+        assert_eq!(Proven::default().note_digested(&tree.full_view(), &strict), Some(digest));
+        assert_eq!(Proven::default().note_digested(&tree.full_view(), &weak), None);
+
+        let after_restart = |bytes: &[u8], share: &PublishShare| {
+            in_memory(Proven::default().read_recorded(|| Ok(bytes), share, || Some(digest)))
+        };
+        assert_eq!(after_restart(&bytes, &strict), Ok(view));
+        assert_eq!(after_restart(&bytes, &weak), Err(ViewError::ShareMarkingTooWeak));
+        let mut forged = bytes.clone();
+        forged[bytes.iter().rposition(|byte| *byte == b'x').unwrap()] = b'y';
+        assert_eq!(after_restart(&forged, &strict), Err(ViewError::Root));
     }
 
     #[test]
