@@ -135,8 +135,8 @@ impl Catalog {
         if !query.origins.is_empty() {
             groups.push(query.origins.iter().map(|hub| hasher.origin(hub)).collect());
         }
-        // Most objects have the same format: beside another group its postings would only add work.
-        if let Some(format) = query.format.as_ref().filter(|_| groups.is_empty()) {
+        // Most objects have the same format: beside a term its postings would only add work. An origin is no rarer.
+        if let Some(format) = query.format.as_ref().filter(|_| query.terms.is_empty()) {
             groups.push(vec![hasher.format(format)]);
         }
         self.store.scan(query.with_terms(groups))
