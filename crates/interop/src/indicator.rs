@@ -9,7 +9,7 @@ use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole,
 use cresset_protocol::object::view::VerifiedView;
 use uuid::Uuid;
 
-use crate::fields::{seconds, text, texts};
+use crate::fields::{seconds, text};
 use crate::json::keys;
 use crate::misp::default_category;
 use crate::misp::server::moment::in_seconds;
@@ -57,7 +57,10 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
     if !(is_rule || is_listed) || schema.is_deleted(unit) {
         return None;
     }
-    let first = |roles| texts(schema, unit, roles).next();
+    // Once for each field: an export asks this of millions of units.
+    let fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
+    let fields: Vec<_> = fields.map(|field| (schema.roles(unit, field), field)).collect();
+    let first = |role| fields.iter().filter(|(roles, _)| roles.has(role)).find_map(|(_, field)| text(field));
     let value = schema.value(unit).filter(|value| value.coarser_of().is_none()).and_then(text);
     let value = value.or_else(|| first(FieldRoles::BODY).filter(|_| is_rule))?.into_owned();
     let is_misp_type = default_category(&unit.type_name).is_some();

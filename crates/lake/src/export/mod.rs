@@ -10,6 +10,7 @@ mod plan;
 mod render;
 mod scan;
 mod state;
+mod threads;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

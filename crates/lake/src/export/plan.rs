@@ -5,6 +5,7 @@ use cresset_provenance::catalog::Cursor;
 
 use super::manifest::Written;
 use super::scan::{Scanner, short_hash};
+use super::threads;
 
 /// Units at which a part is full. It bounds memory, and the cost of a withdrawal or a new object: about a second.
 pub(super) const PART_WEIGHT: u64 = if cfg!(test) { 100 } else { 100_000 };
@@ -35,9 +36,10 @@ impl Part {
     pub(super) fn scan(&mut self, scanner: &Scanner<'_>, weight_max: u64) -> Result<(), StoreError> {
         let scanned = scanner.scan(self.after, self.until, weight_max)?;
         (self.until, self.weight, self.objects, self.sightings) = (scanned.until, scanned.weight, 0, 0);
-        for member in &scanned.members {
+        let sightings = threads::map(&scanned.members, |it| scanner.sightings(it).map(|(_, fingerprint)| fingerprint));
+        for (member, sightings) in scanned.members.iter().zip(sightings) {
             self.objects = self.objects.wrapping_add(member.fingerprint);
-            self.sightings = self.sightings.wrapping_add(scanner.sightings(member)?.1);
+            self.sightings = self.sightings.wrapping_add(sightings?);
         }
         self.hashes = scanned.members.iter().map(|member| short_hash(&member.current.handle.object.uuid)).collect();
         self.hashes.sort_unstable();

@@ -1,15 +1,14 @@
 //! Opens the objects of a part, and encodes its files.
 
 use std::collections::BTreeMap;
-use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use cresset_hub::access::READERS_MAX;
 use cresset_hub::sightings::{Reporter, VisibleSighting};
 use cresset_provenance::{Store, StoreError};
 use tokio_util::sync::CancellationToken;
 
 use super::scan::{Member, Scanner, Visible};
+use super::threads;
 use crate::error::LakeError;
 use crate::tables::{Batch, Files, Leaf, Object, Table, Version};
 
@@ -50,15 +49,8 @@ impl Renderer<'_> {
             batch.finish()?;
             Ok(sums)
         };
-        let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(READERS_MAX).min(members.len());
-        let (objects, sightings) = std::thread::scope(|scope| {
-            let spawn = |_| std::thread::Builder::new().name("lake".to_owned()).spawn_scoped(scope, work).ok();
-            let helpers: Vec<_> = (1..threads).filter_map(spawn).collect();
-            let own = work()?;
-            helpers.into_iter().try_fold(own, |sums, helper| {
-                Ok::<_, LakeError>(add(sums, helper.join().map_err(|_| LakeError::Interrupted)??))
-            })
-        })?;
+        let sums = threads::run(members.len(), work).into_iter().collect::<Result<Vec<_>, _>>()?;
+        let (objects, sightings) = sums.into_iter().fold((0, 0), add);
         Ok(Rendered { files: files.finish()?, objects, sightings })
     }
 

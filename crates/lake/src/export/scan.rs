@@ -13,6 +13,8 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::Cursor;
 
+use super::threads;
+
 /// Rows of the feed that are read at a time.
 const FEED_PAGE: usize = 256;
 /// The weight of an object beside its units.
@@ -27,6 +29,13 @@ pub(super) struct Scanned {
     pub(super) until: Cursor,
     /// The size in units. Hidden objects count, because a change of policy can show them.
     pub(super) weight: u64,
+}
+
+/// The current version of an object, visible or not.
+struct Examined {
+    uuid: ObjectUuid,
+    weight: u64,
+    member: Option<Member>,
 }
 
 /// A visible object.
@@ -58,19 +67,25 @@ impl Scanner<'_> {
         let (mut scanned, mut seen) = (Scanned { members: Vec::new(), until: after, weight: 0 }, BTreeSet::new());
         'feed: while scanned.until < until {
             let page = self.context.access.feed(scanned.until, FEED_PAGE)?;
-            for (cursor, stored) in page.items.into_iter().take_while(|(cursor, _)| *cursor <= until) {
-                scanned.until = cursor;
-                let Some(handle) = stored else { continue };
-                let Some(earlier) = self.earlier_versions(&handle)?.filter(|_| seen.insert(handle.object.uuid)) else {
+            let mut rows: Vec<_> = page.items.into_iter().take_while(|(cursor, _)| *cursor <= until).collect();
+            let is_cut = cut(&mut rows, weight_max.saturating_sub(scanned.weight));
+            let uuids: Vec<_> = rows.iter().filter_map(|(_, stored)| Some(stored.as_ref()?.object.uuid)).collect();
+            let _prefetch = self.context.access.prefetch(&uuids);
+            let examined = threads::map(&rows, |(_, stored)| stored.as_ref().map_or(Ok(None), |it| self.examine(it)));
+            for ((cursor, _), examined) in rows.iter().zip(examined) {
+                scanned.until = *cursor;
+                let Some(Examined { weight, member, .. }) = examined?.filter(|it| seen.insert(it.uuid)) else {
                     continue;
                 };
-                scanned.weight += handle.units + OBJECT_WEIGHT + earlier.len() as u64;
-                scanned.members.extend(self.member(handle, earlier)?);
+                scanned.weight += weight;
+                scanned.members.extend(member);
                 if scanned.weight >= weight_max {
                     break 'feed;
                 }
             }
-            scanned.until = if page.more { page.next.min(until) } else { until };
+            if !is_cut {
+                scanned.until = if page.more { page.next.min(until) } else { until };
+            }
         }
         self.drop_repaired(&mut scanned)?;
         Ok(scanned)
@@ -82,6 +97,13 @@ impl Scanner<'_> {
         let facts: Vec<_> = sightings.iter().map(|it| (it.reported.sighting.uuid, it.is_attributable)).collect();
         let fingerprint = if facts.is_empty() { 0 } else { fingerprint(&codec::encode(&facts)) };
         Ok((sightings, fingerprint))
+    }
+
+    /// `None` if a version does not belong into the lake.
+    fn examine(&self, handle: &ObjectHandle) -> Result<Option<Examined>, StoreError> {
+        let Some(earlier) = self.earlier_versions(handle)? else { return Ok(None) };
+        let weight = handle.units + OBJECT_WEIGHT + earlier.len() as u64;
+        Ok(Some(Examined { uuid: handle.object.uuid, weight, member: self.member(handle.clone(), earlier)? }))
     }
 
     /// The versions before one that belongs into the lake; `None` if it does not.
@@ -142,6 +164,16 @@ impl Scanner<'_> {
         }
         Ok(())
     }
+}
+
+/// Drops the rows after the one that can fill the part, so that they are not examined in vain. Returns whether there were any.
+fn cut(rows: &mut Vec<(Cursor, Option<ObjectHandle>)>, mut room: u64) -> bool {
+    let fills = |(_, stored): &(Cursor, Option<ObjectHandle>)| {
+        room = room.saturating_sub(stored.as_ref().map_or(0, |handle| handle.units + OBJECT_WEIGHT));
+        room == 0
+    };
+    let kept = rows.iter().position(fills).map_or(rows.len(), |last| last + 1);
+    rows.drain(kept..).len() > 0
 }
 
 /// A short hash by which a part remembers its objects. A collision costs one scan.
