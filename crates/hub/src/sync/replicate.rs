@@ -99,21 +99,25 @@ impl Replication {
         loop {
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(event) => {
-                        match &event {
-                            NetworkEvent::PeerUp(peer) => couriers.peer_up(peer.hub),
-                            NetworkEvent::PeerDown(hub) => couriers.peer_down(hub),
-                            NetworkEvent::Announcement { .. } => {}
-                        }
-                        self.network(event).await;
-                    }
+                    Some(event) => self.network(event, &mut couriers).await,
                     None => return,
                 },
                 Some(arrived) = self.inbox.recv() => self.arrived(arrived).await,
                 Some((from, log, note)) = seen_notes.recv() => {
                     self.step(Input::Notes { from, notes: vec![(log, note)] }).await;
                 }
-                Some(answer) = self.fetched.recv() => self.fetched(answer),
+                Some(answer) = self.fetched.recv() => {
+                    // An urgent object follows the leaves before it, which must not each wait for a batch of envelopes.
+                    for _ in 0..events.len() {
+                        let Ok(event) = events.try_recv() else { break };
+                        self.network(event, &mut couriers).await;
+                    }
+                    for _ in 0..self.inbox.len() {
+                        let Ok(arrived) = self.inbox.try_recv() else { break };
+                        self.arrived(arrived).await;
+                    }
+                    self.fetched(answer);
+                }
                 Ok(()) = changes.changed() => {
                     let directory = changes.borrow_and_update().directory.clone();
                     self.step(Input::Directory(directory)).await;
@@ -123,9 +127,10 @@ impl Replication {
         }
     }
 
-    async fn network(&mut self, event: NetworkEvent) {
+    async fn network(&mut self, event: NetworkEvent, couriers: &mut RosterPushers) {
         match event {
             NetworkEvent::PeerUp(peer) => {
+                couriers.peer_up(peer.hub);
                 tracing::info!(hub = %peer.hub, limited = peer.limited, "peer connected");
                 if !peer.limited {
                     self.step(Input::PeerUp(peer.hub)).await;
@@ -134,6 +139,7 @@ impl Replication {
                 }
             }
             NetworkEvent::PeerDown(hub) => {
+                couriers.peer_down(&hub);
                 tracing::info!(%hub, "peer gone");
                 self.step(Input::PeerDown(hub)).await;
                 self.envelopes.peer_down(hub);
