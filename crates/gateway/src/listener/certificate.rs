@@ -42,8 +42,8 @@ impl Identity {
             tracing::info!(path = %copy.display(), "generated a self-signed HTTPS certificate");
         }
         let (certificate, key) = (folder.read(CERTIFICATE, PEM_BYTES_MAX)?, folder.read(KEY, PEM_BYTES_MAX)?);
-        if folder.is_shared() && fs::read(&copy).ok().as_ref() != Some(&certificate) {
-            data_dir::write(&copy, &certificate)?;
+        if folder.is_shared() {
+            copy_for_clients(&copy, &certificate)?;
         }
         Self::parse((&folder.path(CERTIFICATE), &certificate), (&folder.path(KEY), &key))
     }
@@ -54,6 +54,19 @@ impl Identity {
             .map_err(|_| ListenerError::Pem { path: key_path.to_owned(), what: "private key" })?;
         Ok(Self { chain, key })
     }
+}
+
+/// Never replaces a file: it may be the operator's certificate for another listener.
+fn copy_for_clients(path: &Path, certificate: &[u8]) -> Result<(), ListenerError> {
+    match fs::read(path) {
+        Ok(found) if found == certificate => {}
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => data_dir::write(path, certificate)?,
+        _ => tracing::warn!(
+            path = %path.display(),
+            "this is not the self-signed certificate in the database; move it away and restart to get a copy of that"
+        ),
+    }
+    Ok(())
 }
 
 /// The path of the self-signed certificate; clients need a copy.
@@ -100,6 +113,15 @@ mod tests {
         let first = make();
         assert_eq!(first.chain, make().chain);
         webpki::EndEntityCert::try_from(&first.chain[0]).unwrap();
+    }
+
+    #[test]
+    fn a_copy_replaces_no_other_certificate() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = self_signed_path(directory.path());
+        copy_for_clients(&path, b"first").unwrap();
+        copy_for_clients(&path, b"second").unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"first");
     }
 
     #[test]
