@@ -59,6 +59,8 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
             // The files follow only if the store went to this very target. An empty one opens too, but has no identity.
             let store = match arguments.to {
                 Target::Postgres => Store::open_postgres(&lease, &path),
+                // Opening would create one on a machine that is not the target.
+                Target::Embedded if !path.join("CURRENT").exists() => return Err(MigrateError::AlreadyMoved.into()),
                 Target::Embedded => Store::open(&path, &StoreOptions::default()),
             };
             store.and_then(|store| store.identity()).ok().flatten().ok_or(MigrateError::AlreadyMoved)?;
