@@ -63,7 +63,7 @@ fn copy_for_clients(path: &Path, certificate: &[u8]) -> Result<(), ListenerError
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => data_dir::write(path, certificate)?,
         _ => tracing::warn!(
             path = %path.display(),
-            "this is not the self-signed certificate in the database; move it away and restart to get a copy of that"
+            "the self-signed certificate is not copied here because another file exists; if it is unused, remove it and restart"
         ),
     }
     Ok(())

@@ -35,7 +35,7 @@ impl Catalog {
         self.new_verified_object(record, units, payload, None)
     }
 
-    /// [`Self::new_object`] with the digest of its payload, which spares later reads the attribute tree.
+    /// [`Self::new_object`] with the digest of its payload, so that later reads need not rebuild the attribute tree.
     pub(crate) fn new_verified_object(
         &self,
         record: ObjectRecord,

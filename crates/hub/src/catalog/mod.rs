@@ -135,7 +135,7 @@ impl Catalog {
         if !query.origins.is_empty() {
             groups.push(query.origins.iter().map(|hub| hasher.origin(hub)).collect());
         }
-        // Most objects have the same format: beside a term its postings would only add work. An origin is no rarer.
+        // Search terms are selective, so the index of formats would only add work. An origin alone can match most objects.
         if let Some(format) = query.format.as_ref().filter(|_| query.terms.is_empty()) {
             groups.push(vec![hasher.format(format)]);
         }

@@ -21,7 +21,7 @@ const SHARE: u8 = 0;
 const PAYLOAD: u8 = 1;
 /// The share and three CBOR heads, which precede the payload.
 const FRONT_BYTES_MAX: usize = SHARE_BYTES_MAX + 32;
-/// From this size on, the digest of a verified view is stored with its summary. A smaller one is verified faster than that is read.
+/// From this size on, the digest of a verified view is stored with its summary. For smaller views, verifying is cheap.
 pub(super) const RECORDED_BYTES_MIN: u64 = 4 << 10;
 
 /// Writes the part that precedes the payload.

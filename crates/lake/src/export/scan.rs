@@ -166,7 +166,7 @@ impl Scanner<'_> {
     }
 }
 
-/// Drops the rows after the one that can fill the part, so that they are not examined in vain. Returns whether there were any.
+/// Drops the rows after the one that can fill the part, which the next part would examine again. Returns whether there were any.
 fn cut(rows: &mut Vec<(Cursor, Option<ObjectHandle>)>, mut room: u64) -> bool {
     let fills = |(_, stored): &(Cursor, Option<ObjectHandle>)| {
         room = room.saturating_sub(stored.as_ref().map_or(0, |handle| handle.units + OBJECT_WEIGHT));
