@@ -89,7 +89,10 @@ country() { tr '[:lower:]' '[:upper:]' <<<"${1#hub-}"; }
 # The innermost frame that is a guide's own text: functions of this file fail on behalf of the line that called them.
 failed() { # COMMAND
   local frame
+  # `yes` in a process substitution always ends with a broken pipe.
+  [ "$1" != "yes yes" ] || exit 0
   cat "$SCRATCH/printed" >&3 || true
+  [ ! -f hub.log ] || tail -n 20 hub.log >&3
   for ((frame = 1; frame < ${#BASH_SOURCE[@]}; frame++)); do
     if [[ ${BASH_SOURCE[frame]} == "$SCRATCH"/here/* ]]; then
       echo "docs/guides/$(basename "${BASH_SOURCE[frame]}"):${BASH_LINENO[frame - 1]}: failed at $(basename "$PWD"): $1" >&3
@@ -108,9 +111,7 @@ machine() { # NAME: go there; the first time it gets a folder, an empty token an
     (umask 077 && printf guide-pin >"$home/pin")
     mkdir "$home/tokens"
     printf 'directories.tokendir = %s/tokens\nlog.level = ERROR\n' "$home" >"$home/token.conf"
-    python3 -c 'import socket
-sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
-print(*(one.getsockname()[1] for one in sockets))' >"$home/ports"
+    "$ROOT/.ci/free-ports" "$SCRATCH/used-ports" 3 >"$home/ports"
   fi
   read -r port metrics_port national_port <"$home/ports"
   export SOFTHSM2_CONF=$home/token.conf

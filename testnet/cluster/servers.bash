@@ -40,25 +40,8 @@ from_conda() {
 # from_pypi NAME PACKAGE...: installs from PyPI, once, and prints the environment's Python.
 from_pypi() { "$ROOT/.ci/python-client" "$@"; }
 
-# Prints a loopback port that is free and that this test has not used. It is below the ephemeral range, so that no outgoing
-# connection takes it before the server starts.
-free_port() {
-  python3 - "$WORK/ports" <<'PYTHON'
-import random, socket, sys
-with open(sys.argv[1], "a+") as used:
-    used.seek(0)
-    for port in random.sample(sorted(set(range(10000, 20000)) - set(map(int, used))), 100):
-        try:
-            socket.create_server(("127.0.0.1", port)).close()
-        except OSError:
-            continue
-        print(port, file=used)
-        print(port)
-        break
-    else:
-        sys.exit("no free port")
-PYTHON
-}
+# Prints a loopback port that is free and that this test has not used.
+free_port() { "$ROOT/.ci/free-ports" "$WORK/ports" 1; }
 
 # start NAME COMMAND...: runs a server in a process group of its own. Its output is appended to $WORK/NAME.log.
 start() {
