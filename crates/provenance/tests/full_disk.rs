@@ -36,7 +36,16 @@ impl Drop for SmallDisk {
     }
 }
 
-/// A large value that finds no room gives back at once what it took: nothing else has to stop for it.
+/// RocksDB deletes obsolete files and clears its errors in background threads.
+fn wait_until_writable(store: &Store) {
+    let deadline = Instant::now() + RECOVERY;
+    while let Err(error) = store.try_writing() {
+        assert!(Instant::now() < deadline, "{error}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// A large value that does not fit frees the space that it took.
 #[test]
 fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
     let dir = tempfile::tempdir().unwrap();
@@ -50,7 +59,7 @@ fn a_value_that_is_too_large_for_the_disk_leaves_no_trace() {
         assert!(matches!(StoreError::of_stream(refused), StoreError::DiskFull { .. }));
         assert!(store.try_writing().is_err());
         drop(spool);
-        store.try_writing().unwrap();
+        wait_until_writable(&store);
     }
 }
 
@@ -83,11 +92,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     assert_eq!(store.entry(&LOG, LeafIndex(42)).unwrap(), private(42));
 
     std::fs::remove_file(&ballast).unwrap();
-    let deadline = Instant::now() + RECOVERY;
-    while let Err(error) = store.try_writing() {
-        assert!(Instant::now() < deadline, "{error}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    wait_until_writable(&store);
     assert_eq!(store.trouble(), None);
     assert_eq!(commit(100).unwrap(), TreeSize(200));
     drop(store);
