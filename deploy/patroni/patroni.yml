@@ -36,6 +36,7 @@ bootstrap:
   initdb: [data-checksums, {encoding: UTF8}]
 
 # Then, once: CREATE ROLE cresset LOGIN PASSWORD '...'; CREATE DATABASE cresset OWNER cresset;
+# With gateway processes also: GRANT pg_read_all_stats TO cresset;
 postgresql:
   listen: 0.0.0.0:5432
   connect_address: db-1.example:5432

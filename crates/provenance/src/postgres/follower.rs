@@ -21,6 +21,11 @@ const TOLERANCE: Duration = Duration::from_secs(2);
 /// Positions of the primary that are remembered: at least a minute of them.
 const HISTORY_MAX: usize = 600;
 const COUNTERS_BYTES_MAX: usize = 1 << 16;
+/// A primary that fails in the middle of a WAL record leaves its standbys with bytes that they can never replay. Then the proof is that
+/// recovery waits for more WAL, which only members of `pg_read_all_stats` can see.
+const HAS_REPLAYED: &str = "SELECT coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true) OR EXISTS (
+    SELECT FROM pg_stat_activity
+    WHERE backend_type = 'startup' AND wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))";
 
 /// Which server a replica reads while both kinds are up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +70,7 @@ struct State {
 struct Poll {
     started: Instant,
     role: ReadFrom,
-    /// Whether it has replayed all that it has received.
+    /// Whether it had replayed every commit that it had received. Only checked while no primary responds.
     has_replayed: bool,
     layout: i32,
     counters: Counters,
@@ -223,32 +228,34 @@ impl State {
 
 /// Polls one server for as long as the follower exists.
 fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
-    let mut kept = None;
+    let (mut kept, mut sees_primary) = (None, false);
     loop {
         let connection = kept.take().map_or_else(|| servers.connect(server, Purpose::Read), Ok);
         let started = Instant::now();
         let polled = connection.and_then(|connection| {
-            let polled = poll(&connection, started)?;
+            let polled = poll(&connection, started, sees_primary)?;
             kept = Some(connection);
             Ok(polled)
         });
         let Some(follower) = follower.upgrade() else { return };
         follower.record(server, polled);
+        sees_primary = follower.sees_primary();
         let period = if kept.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
         let is_idle = |state: &mut State| kept.is_none() || state.wanted <= started;
         drop(follower.wanted.wait_timeout_while(follower.state(), period, is_idle));
     }
 }
 
-fn poll(connection: &Connection, started: Instant) -> Result<Poll, Fault> {
+fn poll(connection: &Connection, started: Instant, sees_primary: bool) -> Result<Poll, Fault> {
     let sql = format!(
-        "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1),
-        coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true) FROM writer"
+        "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1) FROM writer"
     );
     let (is_standby, layout, epoch, row, has_replayed): (bool, i32, i64, Option<Vec<u8>>, bool) =
         connection.run(CONNECT_TIMEOUT, move |session| {
+            // First, so that the snapshot of the counters includes what was replayed.
+            let has_replayed = !sees_primary && session.query_one(HAS_REPLAYED, &[])?.try_get(0)?;
             let row = session.query_one(&sql, &[&COUNTERS])?;
-            Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, row.try_get(4)?))
+            Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, has_replayed))
         })?;
     let epoch = epoch.unsigned_abs();
     let counters = row.and_then(|row| codec::decode::<Counters>(&row, COUNTERS_BYTES_MAX).ok());

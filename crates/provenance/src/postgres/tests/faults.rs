@@ -139,3 +139,41 @@ fn a_failover_loses_nothing_and_reads_go_on() {
     standby.stop();
     eventually("the lag grows", || (replica.lag() > Duration::from_secs(1)).then_some(()));
 }
+
+#[test]
+fn reads_go_on_when_the_primary_fails_in_the_middle_of_a_wal_record() {
+    const BRIEFLY: Duration = Duration::from_secs(1);
+    let (Some(mut primary), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
+    let standby = primary.add_standby();
+    let settings = replicated([&primary, &standby]);
+    primary.sql("GRANT pg_read_all_stats TO cresset");
+    let lease = acquire(&settings);
+    let writer = open(&lease, dir.path());
+    let replica = Postgres::new(&settings).unwrap().follow(ReadFrom::Standby).unwrap();
+    standby.sql("SELECT pg_wal_replay_pause()");
+    standby.wait_for("SELECT WHERE pg_get_wal_replay_pause_state() = 'paused'");
+    put(&writer, 1).unwrap();
+    lease.release();
+
+    // Without a commit, only the full pages of a long record are flushed and sent.
+    eventually("the standby has part of a record", || {
+        let mut session = primary.connect("cresset");
+        session.batch_execute("BEGIN; SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000))").unwrap();
+        std::thread::sleep(BRIEFLY);
+        primary.stop();
+        let is_partial = standby.sql("SELECT WHERE (pg_last_wal_receive_lsn() - '0/0') % 8192 = 0") == 1;
+        if !is_partial {
+            primary.launch(&[]);
+        }
+        is_partial.then_some(())
+    });
+    eventually("the primary is missed", || (!replica.sees_primary()).then_some(()));
+    assert!(!replica.catch_up(BRIEFLY), "a commit is not replayed");
+
+    standby.sql("SELECT pg_wal_replay_resume()");
+    assert!(replica.catch_up(PATIENCE));
+    let reader = Store::open_replica(&replica, dir.path()).unwrap();
+    attach_keys(&reader, dir.path());
+    assert_eq!(find(&reader, &[&["value"]]), [1]);
+    assert_eq!(standby.sql("SELECT WHERE pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn()"), 1);
+}

@@ -110,7 +110,7 @@ impl Server {
         self.wait_for(&format!("SELECT WHERE current_setting('{setting}') = '{value}'"));
     }
 
-    fn connect(&self, database: &str) -> Client {
+    pub(super) fn connect(&self, database: &str) -> Client {
         self.config(database).connect(NoTls).unwrap()
     }
 
