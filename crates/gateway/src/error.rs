@@ -10,6 +10,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_provenance::StoreError;
+use cresset_provenance::postgres::PostgresError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -78,7 +79,11 @@ impl HttpError {
 
     /// A fault of the hub. The cause is logged for the operator; the client gets the status only.
     pub fn server_fault(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
-        tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
+        let cause = cause.to_string();
+        // A gateway process passes such a request to the writer, so nothing has failed. The layers between keep only the error's text.
+        if !PostgresError::ReadOnly.to_string().lines().next().is_some_and(|read_only| cause.contains(read_only)) {
+            tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
+        }
         Self::new(status, "This server cannot answer at the moment. Its operator finds the reason in its log.")
     }
 

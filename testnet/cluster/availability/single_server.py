@@ -71,6 +71,7 @@ def through_gateway(writer: Hub, gateway: Hub) -> None:
         check(RED_VALUE in hub.https("analyst", VIEW)[1], "a cleared person does not get TLP:RED")
         counts.append(logged_reads())
     check(0 < counts[1] - counts[0] == counts[2] - counts[1], f"reads of TLP:RED are logged differently: {counts}")
+    check("only reads the store" not in gateway.log.read_text(), "a forwarded read is logged as an error")
     writer.cli("account", "disable", added["accounts"][0]["id"])
     eventually("the account to be refused", DEADLINE_S, lambda: gateway.https("auditor", "/access-log")[0] in (401, 403))
 
