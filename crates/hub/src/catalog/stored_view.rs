@@ -68,13 +68,13 @@ fn read_recorded(
 }
 
 /// The digest that the view had when it was verified and stored. If that cannot be read, the view is verified again.
-fn recorded_digest(catalog: &Catalog, object: &ObjectRef) -> Option<ViewDigest> {
+pub(super) fn recorded_digest(catalog: &Catalog, object: &ObjectRef) -> Option<ViewDigest> {
     let details = catalog.store.details_of(object).ok()??;
     Summary::verified_digest(details.summary()?)
 }
 
 /// Splits a stored view into its share and a reader for its payload.
-fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
+pub(super) fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
     let mut front = Vec::new();
     stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
     let (share, start, length) = parse_front(&front).ok_or(StoredViewError::Shape)?;

@@ -3,13 +3,14 @@ use std::time::Duration;
 
 use cresset_interop::observable::Sought;
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::proven::Proven;
 use cresset_provenance::objects::NewObject;
 use cresset_provenance::{NewPayload, Reception};
 use serde_json::{Value, json};
 
 use super::*;
 use crate::publish::request::PublishQuery;
-use crate::startup::fixture::TestHub;
+use crate::startup::fixture::{TestHub, replicate};
 
 fn uuid(n: u8) -> ObjectUuid {
     ObjectUuid::parse_hyphenated(&format!("{n:08x}-0d3c-4a3d-9f5e-1f0a2b3c4d5e")).unwrap()
@@ -96,6 +97,21 @@ async fn every_value_of_a_large_object_is_indexed() {
     let address = |n: usize| format!("203.1.{}.{}", n / 250, n % 250 + 1);
     publish(&hub, 1, 1, (0..4_200).map(|n| attribute("ip-dst", &address(n))).collect()).await;
     assert_eq!([0, 4_199, 9_000].map(|n| find(&hub, value(&address(n))).len()), [1, 1, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_digest_of_a_verified_view_is_stored_at_origin_and_recipient() {
+    let hub = TestHub::start(|_| ()).await;
+    let peer = hub.start_peer("EE", Formats::default()).await;
+    publish(&hub, 1, 1, (1..200).map(|n| attribute("ip-dst", &format!("203.1.1.{n}"))).collect()).await;
+    replicate(&hub.services, &peer);
+    let hub = hub.restart().await;
+    for catalog in [&hub.services.catalog, &peer.catalog] {
+        let object = catalog.current(&uuid(1)).unwrap().live().unwrap().object;
+        let (share, payload) = stored_view::split(catalog.store.read_payload(&object).unwrap().unwrap()).unwrap();
+        let (_, digest) = Proven::default().read_new_digested(payload, &share).unwrap();
+        assert_eq!(stored_view::recorded_digest(catalog, &object), Some(digest));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
