@@ -13,6 +13,7 @@ from relay import Cable
 
 # The same as in deploy/patroni/patroni.yml, which also says why this uses version 2 of etcd's API.
 SETTINGS = {"ttl": 20, "loop_wait": 2, "retry_timeout": 5, "synchronous_mode": True, "synchronous_mode_strict": True}
+PARAMETERS = {"wal_keep_size": "512MB", "wal_retrieve_retry_interval": "500ms"}
 
 
 class Database(Server):
@@ -27,7 +28,7 @@ class Database(Server):
             "restapi": self.addresses(self.api),
             "watchdog": {"mode": "off"},
             "bootstrap": {
-                "dcs": {**SETTINGS, "postgresql": {**rewinding, "parameters": {"wal_keep_size": "512MB"}}},
+                "dcs": {**SETTINGS, "postgresql": {**rewinding, "parameters": PARAMETERS}},
                 "initdb": ["data-checksums", "no-sync", {"encoding": "UTF8"}],
             },
             "postgresql": {
@@ -83,8 +84,11 @@ class Database(Server):
 def healthy_primary(databases: list[Database]) -> Database | None:
     """The primary, once all others stream from it and one of them is synchronous."""
     primary = next((database for database in databases if database.has_role("primary")), None)
-    streams = primary.query("SELECT 1 FROM pg_stat_replication WHERE state = 'streaming'") if primary else []
-    is_safe = len(streams) == len(databases) - 1 and any(database.has_role("sync") for database in databases)
+    # pg_basebackup streams, too, while it rebuilds a standby.
+    sql = "SELECT 1 FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn IS NOT NULL"
+    streams = primary.query(sql) if primary else []
+    standbys = [database for database in databases if database.has_role("replica")]
+    is_safe = len(streams) == len(standbys) == len(databases) - 1 and any(one.has_role("sync") for one in standbys)
     return primary if is_safe else None
 
 
