@@ -33,10 +33,13 @@ bootstrap:
         max_connections: 300
         # Recycled WAL files would keep destroyed data keys.
         wal_recycle: "off"
+        # After repeated loss of the primary, a standby can pause this long before it replays what it has received. That adds to the lag
+        # of gateway processes.
+        wal_retrieve_retry_interval: 500ms
   initdb: [data-checksums, {encoding: UTF8}]
 
 # Then, once: CREATE ROLE cresset LOGIN PASSWORD '...'; CREATE DATABASE cresset OWNER cresset;
-# With gateway processes also: GRANT pg_read_all_stats TO cresset;
+# With gateway processes also: GRANT pg_read_all_stats TO cresset; this shows the hub the queries of all sessions of the cluster.
 postgresql:
   listen: 0.0.0.0:5432
   connect_address: db-1.example:5432

@@ -22,8 +22,9 @@ const TOLERANCE: Duration = Duration::from_secs(2);
 const HISTORY_MAX: usize = 600;
 const COUNTERS_BYTES_MAX: usize = 1 << 16;
 /// A primary that fails in the middle of a WAL record leaves its standbys with bytes that they can never replay. Then the proof is that
-/// recovery waits for more WAL, which only members of `pg_read_all_stats` can see.
-const HAS_REPLAYED: &str = "SELECT coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true) OR EXISTS (
+/// recovery waits for more WAL, which only members of `pg_read_all_stats` can see. A restarted standby has no receive position until it
+/// has replayed its own files.
+const HAS_REPLAYED: &str = "SELECT coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), false) OR EXISTS (
     SELECT FROM pg_stat_activity
     WHERE backend_type = 'startup' AND wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))";
 
@@ -70,7 +71,7 @@ struct State {
 struct Poll {
     started: Instant,
     role: ReadFrom,
-    /// Whether it had replayed every commit that it had received. Only checked while no primary responds.
+    /// Whether it had replayed every commit that it had received.
     has_replayed: bool,
     layout: i32,
     counters: Counters,
@@ -228,32 +229,32 @@ impl State {
 
 /// Polls one server for as long as the follower exists.
 fn watch(follower: &Weak<Follower>, servers: &Servers, server: usize) {
-    let (mut kept, mut sees_primary) = (None, false);
+    let (mut kept, mut was_primary) = (None, false);
     loop {
         let connection = kept.take().map_or_else(|| servers.connect(server, Purpose::Read), Ok);
         let started = Instant::now();
         let polled = connection.and_then(|connection| {
-            let polled = poll(&connection, started, sees_primary)?;
+            let polled = poll(&connection, started, was_primary)?;
+            was_primary = polled.role == ReadFrom::Primary;
             kept = Some(connection);
             Ok(polled)
         });
         let Some(follower) = follower.upgrade() else { return };
         follower.record(server, polled);
-        sees_primary = follower.sees_primary();
         let period = if kept.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
         let is_idle = |state: &mut State| kept.is_none() || state.wanted <= started;
         drop(follower.wanted.wait_timeout_while(follower.state(), period, is_idle));
     }
 }
 
-fn poll(connection: &Connection, started: Instant, sees_primary: bool) -> Result<Poll, Fault> {
+fn poll(connection: &Connection, started: Instant, was_primary: bool) -> Result<Poll, Fault> {
     let sql = format!(
         "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1) FROM writer"
     );
     let (is_standby, layout, epoch, row, has_replayed): (bool, i32, i64, Option<Vec<u8>>, bool) =
         connection.run(CONNECT_TIMEOUT, move |session| {
             // First, so that the snapshot of the counters includes what was replayed.
-            let has_replayed = !sees_primary && session.query_one(HAS_REPLAYED, &[])?.try_get(0)?;
+            let has_replayed = !was_primary && session.query_one(HAS_REPLAYED, &[])?.try_get(0)?;
             let row = session.query_one(&sql, &[&COUNTERS])?;
             Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(3)?, has_replayed))
         })?;
