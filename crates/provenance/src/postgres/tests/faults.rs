@@ -46,7 +46,7 @@ fn a_stale_epoch_writes_nothing() {
     let write = |epoch| {
         let mut writes = Writes::default();
         writes.set(layout::FILES, b"epoch", Some(&[epoch]));
-        stale.run(PATIENCE, move |session| writes.apply(session, i64::from(epoch), "on")).map_err(PostgresError::from)
+        stale.run(WAIT_MAX, move |session| writes.apply(session, i64::from(epoch), "on")).map_err(PostgresError::from)
     };
     write(1).unwrap();
     let (origin, head) = (Origin::new("ee.example", 1).unwrap(), Head { size: TreeSize(1), root: NodeHash([1; 32]) });
@@ -64,7 +64,7 @@ fn a_stale_epoch_writes_nothing() {
         "no longer the writer",
     );
     assert_fails(put(&store, 1), "no longer the writer");
-    assert!(old.wait_lost(PATIENCE).is_some() && matches!(store.trouble(), Some(DiskTrouble::Refused { .. })));
+    assert!(old.wait_lost(WAIT_MAX).is_some() && matches!(store.trouble(), Some(DiskTrouble::Refused { .. })));
     assert_eq!(new.files().get("epoch").unwrap(), Some(vec![2]));
     assert_eq!(open(&new, dir.path()).open_fence(dir.path(), &origin).unwrap().read().unwrap(), Some(value));
 }
@@ -109,14 +109,14 @@ fn a_failover_loses_nothing_and_reads_go_on() {
     let postgres = Postgres::new(&settings).unwrap();
     let replica = postgres.follow(ReadFrom::Standby).unwrap();
     eventually("the standby is read", || {
-        (replica.host() == standby.host() && replica.catch_up(PATIENCE)).then_some(())
+        (replica.host() == standby.host() && replica.catch_up(WAIT_MAX)).then_some(())
     });
 
     // A standby that falls behind gives way to the primary.
     standby.sql("SELECT pg_wal_replay_pause()");
     standby.wait_for("SELECT WHERE pg_get_wal_replay_pause_state() = 'paused'");
     put(&writer, 1).unwrap();
-    assert!(replica.catch_up(PATIENCE));
+    assert!(replica.catch_up(WAIT_MAX));
     assert_eq!(replica.host(), primary.host());
     let reader = Store::open_replica(&replica, dir.path()).unwrap();
     attach_keys(&reader, dir.path());
@@ -124,7 +124,7 @@ fn a_failover_loses_nothing_and_reads_go_on() {
 
     primary.stop();
     standby.sql("SELECT pg_wal_replay_resume()");
-    assert!(lease.wait_lost(PATIENCE).is_some());
+    assert!(lease.wait_lost(WAIT_MAX).is_some());
     eventually("the standby serves everything", || (find(&reader, &[&["value"]]) == [1, 2]).then_some(()));
     eventually("the primary is missed", || (!replica.sees_primary()).then_some(()));
     assert!(matches!(postgres.try_acquire(), Err(PostgresError::Unavailable { .. })));
@@ -132,7 +132,7 @@ fn a_failover_loses_nothing_and_reads_go_on() {
     standby.sql("SELECT pg_promote()");
     let writer = open(&acquire(&Settings { single_server: true, ..settings }), dir.path());
     put(&writer, 3).unwrap();
-    assert!(replica.catch_up(PATIENCE));
+    assert!(replica.catch_up(WAIT_MAX));
     assert_eq!((find(&reader, &[&["value"]]), replica.epoch()), (vec![1, 2, 3], 2));
 
     // The lag grows only when no server can say what is current.
@@ -142,7 +142,7 @@ fn a_failover_loses_nothing_and_reads_go_on() {
 
 #[test]
 fn reads_go_on_when_the_primary_fails_in_the_middle_of_a_wal_record() {
-    const BRIEFLY: Duration = Duration::from_secs(1);
+    const SHORT_WAIT: Duration = Duration::from_secs(1);
     let (Some(mut primary), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
     let standby = primary.add_standby();
     let settings = replicated([&primary, &standby]);
@@ -159,7 +159,7 @@ fn reads_go_on_when_the_primary_fails_in_the_middle_of_a_wal_record() {
     eventually("the standby has part of a record", || {
         let mut session = primary.connect("cresset");
         session.batch_execute("BEGIN; SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000))").unwrap();
-        std::thread::sleep(BRIEFLY);
+        std::thread::sleep(SHORT_WAIT);
         primary.stop();
         let is_partial = standby.sql("SELECT WHERE (pg_last_wal_receive_lsn() - '0/0') % 8192 = 0") == 1;
         if !is_partial {
@@ -168,10 +168,10 @@ fn reads_go_on_when_the_primary_fails_in_the_middle_of_a_wal_record() {
         is_partial.then_some(())
     });
     eventually("the primary is missed", || (!replica.sees_primary()).then_some(()));
-    assert!(!replica.catch_up(BRIEFLY), "a commit is not replayed");
+    assert!(!replica.catch_up(SHORT_WAIT), "a commit is not replayed");
 
     standby.sql("SELECT pg_wal_replay_resume()");
-    assert!(replica.catch_up(PATIENCE));
+    assert!(replica.catch_up(WAIT_MAX));
     let reader = Store::open_replica(&replica, dir.path()).unwrap();
     attach_keys(&reader, dir.path());
     assert_eq!(find(&reader, &[&["value"]]), [1]);

@@ -21,7 +21,7 @@ use crate::test_backend::{acquire, database, eventually};
 use crate::{Store, StoreError};
 use server::Server;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Names the directory of the key database.
 const KEYS_OID: u32 = 100_000;
 
@@ -52,12 +52,12 @@ fn a_replica_follows_the_writer_and_cannot_write() {
     let (writer, replica) = (open(&lease, dir.path()), postgres.follow(ReadFrom::Primary).unwrap());
     let reader = Store::open_replica(&replica, dir.path()).unwrap();
     attach_keys(&reader, dir.path());
-    assert!(replica.catch_up(PATIENCE));
+    assert!(replica.catch_up(WAIT_MAX));
     let [objects, files] = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
     let counters = (Arc::clone(&objects), Arc::clone(&files));
     reader.on_change(move || _ = counters.0.fetch_add(1, Ordering::SeqCst));
     replica.on_change(move |changes| _ = counters.1.fetch_add(usize::from(changes.files), Ordering::SeqCst));
-    let counts = || replica.catch_up(PATIENCE).then(|| [&objects, &files].map(|count| count.load(Ordering::SeqCst)));
+    let counts = || replica.catch_up(WAIT_MAX).then(|| [&objects, &files].map(|count| count.load(Ordering::SeqCst)));
 
     let object = put(&writer, 1).unwrap();
     assert_eq!(counts(), Some([1, 0]));
@@ -69,10 +69,10 @@ fn a_replica_follows_the_writer_and_cannot_write() {
 
     let (position, name) = (reader.sightings_position(), SightingName { event: uuid(1), uuid: uuid(2) });
     writer.add_sightings(&[NewSighting { name, reporter: [0; 16], seen: UnixSeconds(1), sighting: vec![1] }]).unwrap();
-    assert!(replica.catch_up(PATIENCE));
+    assert!(replica.catch_up(WAIT_MAX));
     assert_eq!(reader.sightings_changed_since(position), Some(vec![uuid(1)]));
     writer.remove_sightings().unwrap();
-    assert!(replica.catch_up(PATIENCE));
+    assert!(replica.catch_up(WAIT_MAX));
     assert_eq!(reader.sightings_changed_since(position), None);
 
     let later = LogId([9; 32]);
