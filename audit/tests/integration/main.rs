@@ -1,0 +1,13 @@
+//! The crate's integration tests, in one program so that it is linked once.
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod command;
+mod coverage;
+mod decisions;
+mod evidence;
+mod keys;
+mod omissions;
+mod replay;
+mod wrong;

@@ -1,0 +1,17 @@
+//! The crate's integration tests, in one program so that it is linked once.
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod audience_keys;
+mod backup;
+mod data_keys;
+mod fsck;
+mod full_disk;
+mod key_change;
+mod kill;
+mod large;
+mod log_writer;
+mod restored;
+mod store;
+mod tiles;

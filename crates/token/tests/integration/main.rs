@@ -1,0 +1,8 @@
+//! The crate's integration tests, in one program so that it is linked once.
+
+mod faults;
+mod file_store;
+mod softhsm;
+mod softtoken;
+mod support;
+mod vendors;

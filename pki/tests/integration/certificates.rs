@@ -1,0 +1,227 @@
+//! What the issuing CA publishes and hands out, judged by OpenSSL and by requests that should fail.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::membership::renewal::{RenewalBody, RenewalPossession, RenewalRequest};
+use cresset_protocol::membership::welcome::CertificateDer;
+use cresset_token::KeyStore;
+use cresset_token::csr::HubKeyNames;
+
+use crate::support::{Consortium, Hub, now, openssl};
+
+const AUTHORITY: &str = "--issuing issuing/config.toml --ceremony public";
+const DESK_DEADLINE: Duration = Duration::from_secs(60);
+
+fn enrolled() -> (Consortium, [Hub; 3]) {
+    let consortium = Consortium::found();
+    let hubs = ["AT", "EE", "LU"].map(|country| consortium.request(country));
+    let requests: Vec<_> = ["AT", "EE", "LU"].iter().map(|country| consortium.approve(country)).collect();
+    consortium.next(&requests.join(" "));
+    (consortium, hubs)
+}
+
+fn issue(consortium: &Consortium, country: &str) {
+    consortium.on_chain(&format!("issue {AUTHORITY} --request {country}.request --certificate {country}.pem"), 0);
+}
+
+/// A hub's certificate stands until its hub is revoked; lists have rising numbers and keep what they named.
+#[test]
+fn openssl_accepts_chain_and_revocation_list() {
+    let (consortium, _) = enrolled();
+    issue(&consortium, "AT");
+    issue(&consortium, "EE");
+    let number = || {
+        let shown = consortium.run("inspect public/issuing.crl", 0);
+        shown.split_whitespace().nth(2).unwrap().parse::<u64>().unwrap()
+    };
+    let verify = |country: &str| {
+        format!(
+            "verify -x509_strict -crl_check -CAfile public/root.pem -untrusted public/issuing.pem -CRLfile public/issuing.crl {country}.pem"
+        )
+    };
+    consortium.on_chain(&format!("crl {AUTHORITY}"), 0);
+    let first = number();
+    openssl(&consortium.path("."), &verify("AT"));
+    consortium.on_chain(&format!("crl {AUTHORITY} --revoke AT --reason key-compromise"), 0);
+    consortium.on_chain(&format!("crl {AUTHORITY}"), 0);
+    assert!(number() > first + 1);
+    let shown = consortium.run("inspect public/issuing.crl", 0);
+    assert!(shown.contains("KeyCompromise") && shown.matches("revoked").count() == 1, "{shown}");
+    openssl(&consortium.path("."), &verify("EE"));
+    if let Ok(output) =
+        Command::new("openssl").current_dir(consortium.path(".")).args(verify("AT").split_whitespace()).output()
+    {
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && text.contains("certificate revoked"), "{text}");
+    }
+    consortium.on_chain(&format!("crl {AUTHORITY} --revoke nowhere.example"), 2);
+    // The desk looks into the register: what is missing there is revoked by its file, and is there again.
+    fs::remove_dir_all(consortium.path("issuing/issued")).unwrap();
+    consortium.on_chain(&format!("crl {AUTHORITY} --revoke 0102"), 5);
+    consortium.on_chain(&format!("crl {AUTHORITY} --revoke EE"), 5);
+    consortium.on_chain(&format!("crl {AUTHORITY} --revoke EE.pem"), 0);
+    consortium.on_chain(&format!("crl {AUTHORITY} --revoke EE"), 0);
+    // A list that somebody changed is not continued.
+    let list = fs::read_to_string(consortium.path("public/issuing.crl")).unwrap();
+    let middle = list.len() / 2;
+    let other = if &list[middle..=middle] == "A" { "B" } else { "A" };
+    fs::write(consortium.path("public/issuing.crl"), [&list[..middle], other, &list[middle + 1..]].concat()).unwrap();
+    consortium.on_chain(&format!("crl {AUTHORITY}"), 9);
+}
+
+/// The desk while a test runs.
+struct Desk(Child, SocketAddr);
+
+impl Drop for Desk {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl Desk {
+    fn open(consortium: &Consortium) -> Self {
+        // Free a moment ago, and loopback: nobody else takes it.
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let arguments = format!(
+            "desk {AUTHORITY} --roster public/roster.cbor --consortium public/consortium.id --listen {address}"
+        );
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-pki"));
+        command.current_dir(consortium.path(".")).args(arguments.split_whitespace()).stderr(Stdio::null());
+        let desk = Self(command.spawn().unwrap(), address);
+        let start = Instant::now();
+        while TcpStream::connect(address).is_err() {
+            assert!(start.elapsed() < DESK_DEADLINE, "the desk does not open");
+            std::thread::yield_now();
+        }
+        desk
+    }
+
+    /// Status and body of one request.
+    fn ask(&self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
+        let mut stream = TcpStream::connect(self.1).unwrap();
+        let head = format!(
+            "{method} {path} HTTP/1.1\r\nhost: desk\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
+            body.len()
+        );
+        // It may refuse before it has read everything.
+        let _ = stream.write_all(&[head.as_bytes(), body].concat());
+        let mut answer = Vec::new();
+        let _ = stream.read_to_end(&mut answer);
+        let end = answer.windows(4).position(|window| window == b"\r\n\r\n").unwrap();
+        let status = String::from_utf8_lossy(&answer[9..12]).parse().unwrap();
+        (status, answer[end + 4..].to_vec())
+    }
+
+    fn certificates(&self, request: &RenewalRequest) -> (u16, Vec<u8>) {
+        self.ask("POST", "/v1/certificate", &request.to_bytes())
+    }
+}
+
+fn renewal(hub: &Hub, created: UnixSeconds) -> RenewalRequest {
+    let names = HubKeyNames::standard().unwrap();
+    let body = RenewalBody {
+        consortium: hub.body.consortium,
+        hub: hub.body.hub,
+        created,
+        tls_key: hub.store.p384(&names.tls).unwrap(),
+        log: None,
+        encryption_keys: vec![],
+        next_tls_key: None,
+        next_authentication_key: None,
+    };
+    let message = body.signing_bytes();
+    body.with_possession(RenewalPossession {
+        tls: hub.store.sign_p384(&names.tls, &message).unwrap(),
+        authentication: hub.store.sign_ml_dsa_65(&names.authentication, &message).unwrap(),
+        log: None,
+        next_tls: None,
+        next_authentication: None,
+    })
+}
+
+/// An active hub gets a certificate, and the same one when it asks again; nobody else gets any.
+#[test]
+fn the_desk_serves_active_hubs_only() {
+    let (consortium, hubs) = enrolled();
+    let desk = Desk::open(&consortium);
+    let request = renewal(&hubs[0], now());
+    let (status, answer) = desk.certificates(&request);
+    assert_eq!(status, 200, "{}", String::from_utf8_lossy(&answer));
+    let certificates: Vec<CertificateDer> = codec::decode(&answer, 64 << 10).unwrap();
+    assert_eq!(certificates.len(), 3);
+    assert_eq!(desk.certificates(&request), (200, answer));
+    fs::write(consortium.path("leaf.der"), &certificates[0].0).unwrap();
+    openssl(
+        &consortium.path("."),
+        "verify -x509_strict -verify_hostname at.hub.example -CAfile public/root.pem -untrusted public/issuing.pem leaf.der",
+    );
+
+    let mut forged = renewal(&hubs[0], now());
+    forged.possession = renewal(&hubs[1], now()).possession;
+    assert_eq!(desk.certificates(&forged).0, 403);
+    assert_eq!(desk.certificates(&renewal(&hubs[0], UnixSeconds(now().0 - 15 * crate::support::DAY))).0, 403);
+    assert_eq!(desk.ask("POST", "/v1/certificate", b"none").0, 403);
+    assert_eq!(desk.ask("POST", "/v1/certificate", &vec![0; 1 << 20]).0, 400);
+    assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 404);
+
+    // Revoked by an officer, whose word the desk does not undo.
+    consortium.on_chain(&format!("crl {AUTHORITY} --revoke AT"), 0);
+    assert_eq!(desk.certificates(&request).0, 403);
+    assert_eq!(desk.ask("GET", "/v1/crl", b"").0, 200);
+    // Removed after the desk was opened.
+    assert_eq!(desk.certificates(&renewal(&hubs[2], now())).0, 200);
+    consortium.next("--remove LU --officer officer-1/config.toml");
+    assert_eq!(desk.certificates(&renewal(&hubs[2], now())).0, 403);
+}
+
+/// The issuing CA gets a new certificate for its key, and later a new key: hubs' certificates old and new lead to the one root.
+#[test]
+fn the_issuing_ca_is_renewed_and_replaced() {
+    let (consortium, _) = enrolled();
+    issue(&consortium, "AT");
+    let verify = |issuing: &str, country: &str| {
+        openssl(
+            &consortium.path("."),
+            &format!("verify -x509_strict -CAfile public/root.pem -untrusted {issuing} {country}.pem"),
+        );
+    };
+    let certify = |holder: &str, code: i32| {
+        consortium.run(&format!("issuing request --issuing {holder}/config.toml -o issuing.csr"), 0);
+        let certify = "issuing certify issuing.csr --root root/config.toml --ceremony public --yes -o next.pem";
+        consortium.on_chain(certify, code)
+    };
+    fs::copy(consortium.path("public/issuing.pem"), consortium.path("first.pem")).unwrap();
+    certify("issuing", 0);
+    verify("next.pem", "AT");
+    fs::rename(consortium.path("next.pem"), consortium.path("public/issuing.pem")).unwrap();
+    issue(&consortium, "EE");
+    verify("first.pem", "EE");
+
+    consortium.write_config("issuing-2");
+    assert!(certify("issuing-2", 0).contains("The root certifies"));
+    fs::rename(consortium.path("next.pem"), consortium.path("public/issuing.pem")).unwrap();
+    // The old token serves nobody any more.
+    consortium.on_chain(&format!("issue {AUTHORITY} --request LU.request --certificate LU.pem"), 9);
+    let second = AUTHORITY.replace("issuing/", "issuing-2/");
+    consortium.on_chain(&format!("issue {second} --request LU.request --certificate LU.pem"), 0);
+    verify("public/issuing.pem", "LU");
+    verify("first.pem", "AT");
+
+    // Neither another key than the root's nor a request that somebody changed makes an issuing CA.
+    let other = "issuing certify issuing.csr --root issuing-2/config.toml --ceremony public --yes -o x";
+    consortium.on_chain(other, 7);
+    let mut request = fs::read(consortium.path("issuing.csr")).unwrap();
+    let last = request.len() - 1;
+    request[last] ^= 1;
+    fs::write(consortium.path("issuing.csr"), request).unwrap();
+    consortium.on_chain(&other.replace("issuing-2/", "root/"), 9);
+}

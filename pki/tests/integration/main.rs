@@ -1,0 +1,13 @@
+//! The crate's integration tests, in one program so that it is linked once.
+
+mod associates;
+mod ceremony;
+mod certificates;
+mod consortium;
+mod hostile;
+mod issuing_path;
+mod openings;
+mod roster_life;
+mod support;
+mod tokens;
+mod workdir;

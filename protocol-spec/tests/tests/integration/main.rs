@@ -1,0 +1,9 @@
+//! The crate's integration tests, in one program so that it is linked once.
+
+mod conventions;
+mod formats;
+mod modules;
+mod sync;
+mod text;
+mod vectors;
+mod workspace;
