@@ -20,7 +20,7 @@ use crate::scenario::{
     desk, disk_loss, early_warning, files, first_light, fork, formats, large, members, national, policy,
     policy_examples, renewal, restore, ring, standing, token_faults, upgrade, withdrawal,
 };
-use crate::simulate::{self, Simulate};
+use crate::sim::command::{self as simulate, Simulate};
 use crate::story::Story;
 use crate::token;
 use crate::topology::Topology;

@@ -26,8 +26,6 @@ mod process;
 mod release;
 mod samples;
 mod scenario;
-mod sim;
-mod simulate;
 mod skip;
 mod story;
 mod token;
@@ -35,6 +33,8 @@ mod topology;
 mod torture;
 mod webhook;
 mod withdrawal;
+
+use cresset_sim as sim;
 
 /// A simulation allocates on every event: a fifth of its time with the allocator of the C library.
 #[global_allocator]

@@ -9,7 +9,7 @@ use cresset_spec_tests::workspace;
 use serde_json::Value;
 
 /// What each member may depend on; tests and benches too.
-const DIRECTION: [(&str, &[&str]); 28] = [
+const DIRECTION: [(&str, &[&str]); 29] = [
     ("crates/protocol", &[]),
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
@@ -61,7 +61,8 @@ const DIRECTION: [(&str, &[&str]); 28] = [
     ("pki", &["protocol", "crypto", "token", "policy", "cli"]),
     ("audit", &["protocol", "timestamp", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.
-    ("testnet", &["protocol", "crypto", "token", "policy", "interop", "provenance", "audit"]),
+    ("testnet", &["protocol", "crypto", "token", "policy", "interop", "provenance", "audit", "sim"]),
+    ("testnet/sim", &["protocol"]),
     ("testnet/softtoken", &[]),
     ("testnet/support", &[]),
     ("testnet/oracle", &["protocol", "crypto"]),

@@ -2,25 +2,29 @@
 
 /// The generator.
 #[derive(Clone, Debug)]
-pub(crate) struct SeededRandom {
+pub struct SeededRandom {
     state: u64,
 }
 
 impl SeededRandom {
     /// Starts from a seed.
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
     /// A generator of its own for the n-th part of what a seed decides.
-    pub(crate) fn of(seed: u64, part: u64) -> Self {
+    pub fn of(seed: u64, part: u64) -> Self {
         let mut first = Self::new(seed);
         let mut second = Self::new(first.next() ^ part.wrapping_mul(0xd6e8_feb8_6659_fd93));
         Self { state: second.next() }
     }
 
     /// The next 64 bits.
-    pub(crate) fn next(&mut self) -> u64 {
+    #[expect(
+        clippy::should_implement_trait,
+        reason = "the sequence never ends, so an `Option` would only be unwrapped"
+    )]
+    pub fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -29,27 +33,27 @@ impl SeededRandom {
     }
 
     /// Uniform enough in `0..bound`; `bound` must not be 0.
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
+    pub fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
     /// Uniform enough in the range, which must not be empty.
-    pub(crate) fn within(&mut self, range: std::ops::Range<u64>) -> u64 {
+    pub fn within(&mut self, range: std::ops::Range<u64>) -> u64 {
         range.start + self.below(range.end - range.start)
     }
 
     /// True with a probability of `per_mille` in 1,000.
-    pub(crate) fn chance(&mut self, per_mille: u64) -> bool {
+    pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1_000) < per_mille
     }
 
     /// One of them; there must be one.
-    pub(crate) fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
+    pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.below(of.len() as u64) as usize]
     }
 
     /// 32 bytes.
-    pub(crate) fn bytes32(&mut self) -> [u8; 32] {
+    pub fn bytes32(&mut self) -> [u8; 32] {
         let mut out = [0; 32];
         for chunk in out.chunks_mut(8) {
             chunk.copy_from_slice(&self.next().to_be_bytes());

@@ -3,7 +3,7 @@
 use super::plan::Plan;
 
 /// One a line: hubs, seed, and why it is kept.
-const KEPT: &str = include_str!("kept-seeds.txt");
+const KEPT: &str = include_str!("../kept-seeds.txt");
 
 /// Their plans, each with the reason.
 pub(crate) fn plans() -> impl Iterator<Item = (Plan, &'static str)> {

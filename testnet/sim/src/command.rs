@@ -8,11 +8,11 @@ use anyhow::{Result, bail};
 use clap::Args;
 use serde::Serialize;
 
-use crate::sim::{Failed, Outcome, Plan, SHOWN_DEFAULT, Sabotage, Until, World, kept_plans, run_seeds};
+use crate::{Failed, Outcome, Plan, SHOWN_DEFAULT, Sabotage, Until, World, kept_plans, run_seeds};
 
 /// What to simulate.
 #[derive(Debug, Args)]
-pub(crate) struct Simulate {
+pub struct Simulate {
     /// Hubs.
     #[arg(long, default_value_t = 50)]
     hubs: usize,
@@ -61,7 +61,7 @@ struct Total {
 }
 
 /// Runs it. An invariant that breaks is an error with its seed and what happened before.
-pub(crate) fn run(arguments: &Simulate) -> Result<()> {
+pub fn run(arguments: &Simulate) -> Result<()> {
     if arguments.hubs < 2 {
         bail!("a simulation has at least 2 hubs");
     }

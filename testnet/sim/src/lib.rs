@@ -1,11 +1,14 @@
 //! Simulated hubs: the real writer, sync engine and heartbeat of many hubs in one process, on seeded event queues.
 //!
 //! Databases, fences, tokens, clocks and links are simulated and fail; signatures are a keyed hash. The same seed gives the
-//! same run, on any number of threads. [`judge`] has the invariants, [`faults`] what the world does to its hubs, [`liar`]
+//! same run, on any number of threads. `judge` has the invariants, `faults` what the world does to its hubs, `liar`
 //! what hubs do to each other.
+//!
+//! Internal to `cresset-testnet`. It is a crate of its own because it needs optimising and the scenarios do not.
 
 mod archive;
 mod campaign;
+pub mod command;
 mod crash;
 mod disk;
 mod event;
@@ -23,7 +26,7 @@ mod network_card;
 mod outcome;
 mod plan;
 mod pulse;
-pub(crate) mod random;
+pub mod random;
 mod recovery;
 mod signature;
 mod surroundings;
@@ -34,7 +37,7 @@ pub(crate) use campaign::{Failed, Until, run as run_seeds};
 pub(crate) use kept::plans as kept_plans;
 pub(crate) use outcome::{Outcome, SHOWN_DEFAULT};
 pub(crate) use plan::{Plan, Sabotage};
-pub(crate) use random::SeededRandom;
+pub use random::SeededRandom;
 pub(crate) use world::World;
 
 #[cfg(test)]
