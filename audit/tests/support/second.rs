@@ -30,7 +30,7 @@ fn python(module: &str) -> Option<Command> {
         return None;
     };
     let mut command = Command::new(python);
-    command.args(["-m", module]).env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/python"));
+    command.args(["-m", module]).env("PYTHONPATH", cresset_test_support::repository().join("audit/python"));
     Some(command)
 }
 

@@ -2,17 +2,13 @@
 
 #![warn(missing_docs)]
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use cresset_crypto::Verifier;
 use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use cresset_protocol::signing::LogKeys;
+pub use cresset_test_support::repository as workspace;
 use serde_json::Value;
-
-/// Root of the workspace.
-pub fn workspace() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
 
 /// Text of a file below the workspace's root.
 ///

@@ -5,6 +5,7 @@
 
 #![warn(missing_docs)]
 
+pub mod growth;
 pub mod misp;
 pub mod smtp;
 pub mod timestamps;
@@ -32,13 +33,24 @@ pub fn skip(requirement: &str, what: &str) {
     }
 }
 
+/// The root of the checkout that the test runs in. Cargo reuses a test program from another checkout with the same target
+/// directory, so a path that is compiled in can be stale.
+///
+/// # Panics
+/// If the working directory is outside a checkout.
+pub fn repository() -> PathBuf {
+    let here = std::env::current_dir().expect("the working directory exists");
+    let root = here.ancestors().find(|folder| folder.join("protocol-spec").is_dir());
+    root.expect("tests run inside the repository").to_owned()
+}
+
 /// A file or folder of the third-party test data in `CRESSET_TEST_DATA`, by default `../shared` beside the repository.
 /// Reports a skip if it is missing.
 ///
 /// # Panics
 /// As [`skip`], for the requirement `data`.
 pub fn data(path: &str) -> Option<PathBuf> {
-    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared");
+    let default = || repository().join("../shared");
     let found = std::env::var_os("CRESSET_TEST_DATA").map_or_else(default, PathBuf::from).join(path);
     if !found.exists() {
         skip("data", &format!("the test data `{path}`"));

@@ -96,7 +96,7 @@ fn is_unseen(c: char) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use cresset_test_support::growth::assert_linear;
 
     use super::*;
 
@@ -122,12 +122,10 @@ mod tests {
 
     /// Whoever looks back for each of them needs minutes.
     #[test]
-    fn a_megabyte_of_brackets_takes_no_time() {
-        let began = Instant::now();
+    fn a_megabyte_of_brackets_takes_linear_time() {
         for bracket in [")", "]", "}", "(.)", "/(.)", "[://]"] {
-            refang(&bracket.repeat((1 << 20) / bracket.len()));
+            assert_linear(bracket, 1 << 20, |bytes| drop(refang(&bracket.repeat(bytes / bracket.len()))));
         }
-        assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
     }
 
     #[test]

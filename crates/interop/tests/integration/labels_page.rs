@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 #[test]
 fn the_reference_of_labels_is_up_to_date() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/labels.md");
+    let file = cresset_test_support::repository().join("docs/reference/labels.md");
     let page = std::fs::read_to_string(&file).unwrap();
     let tables = [
         ("read", read_table()),

@@ -102,7 +102,7 @@ fn documents_of_the_corpus_are_marked_as_a_reader_would() {
 
 #[test]
 fn documents_of_our_own_are_marked_as_a_reader_would() {
-    assert_eq!(check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/labels"), &OWN), 0);
+    assert_eq!(check(&cresset_test_support::repository().join("crates/interop/tests/fixtures/labels"), &OWN), 0);
 }
 
 /// Compares every row whose file is there; says how many are not.

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use cresset_interop::misp::{MispFormat, source_of};
 use cresset_interop::{Format, ParseError, Parsed, Warning};
@@ -15,6 +14,7 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::units::UnitRef;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_protocol::suite::Suite;
+use cresset_test_support::growth::assert_linear;
 use serde_json::Value;
 
 /// Everything a recipient does with a view of these units.
@@ -274,7 +274,7 @@ fn a_view_of_another_format_is_not_rebuilt() {
 
 #[test]
 fn the_demo_event_has_55_units_under_mixed_markings() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testnet/fixtures/beacon-event.json");
+    let file = cresset_test_support::repository().join("testnet/fixtures/beacon-event.json");
     let bytes = std::fs::read(file).unwrap();
     let parsed = MispFormat.parse_one(&bytes).unwrap();
     let object = &parsed.object;
@@ -307,36 +307,26 @@ fn an_event_of_20_000_attributes_is_handled_in_time() {
         }
         attribute
     };
-    let original = event(serde_json::json!({ "Attribute": (0..20_000).map(one).collect::<Vec<_>>() }));
-    let bytes = original.to_string().into_bytes();
-    let start = Instant::now();
-    let object = MispFormat.parse(&bytes).unwrap();
-    let parsed = start.elapsed();
-    assert_eq!(rebuilt(&object, &|_| true), original);
-    let released = rebuilt(&object, &|unit| unit.marking.tlp <= Tlp::Green);
-    assert_eq!(released["Event"]["Attribute"].as_array().unwrap().len(), 10_000);
-    println!(
-        "{} bytes: parsed in {parsed:?}, committed, disclosed twice and rebuilt in {:?}",
-        bytes.len(),
-        start.elapsed() - parsed
-    );
-    assert!(start.elapsed() < Duration::from_secs(60));
+    assert_linear("attributes", 20_480, |count| {
+        let original = event(serde_json::json!({ "Attribute": (0..).take(count).map(one).collect::<Vec<_>>() }));
+        let object = MispFormat.parse(original.to_string().as_bytes()).unwrap();
+        assert_eq!(rebuilt(&object, &|_| true), original);
+        let released = rebuilt(&object, &|unit| unit.marking.tlp <= Tlp::Green);
+        assert_eq!(released["Event"]["Attribute"].as_array().unwrap().len(), count / 2);
+    });
 }
 
 #[test]
 fn a_hostile_event_is_refused_before_it_costs_anything() {
-    let start = Instant::now();
-    let deep = format!(r#"{{"Event":{}}}"#, r#"{"Object":["#.repeat(200_000));
-    assert!(MispFormat.parse(deep.as_bytes()).is_err());
-    let wide = format!(
-        r#"{{"Event":{{"uuid":"0b1c2d3e-0000-4000-8000-000000000001","Attribute":[{}0]}}}}"#,
-        "0,".repeat(2_000_000)
-    );
-    assert!(MispFormat.parse(wide.as_bytes()).is_err());
+    let refuse = |text: String| assert!(MispFormat.parse(text.as_bytes()).is_err());
+    assert_linear("depth", 200_000, |depth| refuse(format!(r#"{{"Event":{}}}"#, r#"{"Object":["#.repeat(depth))));
+    assert_linear("width", 2_000_000, |width| {
+        let attributes = "0,".repeat(width);
+        refuse(format!(r#"{{"Event":{{"uuid":"0b1c2d3e-0000-4000-8000-000000000001","Attribute":[{attributes}0]}}}}"#));
+    });
     let groups = (0..100)
         .fold(String::new(), |all, _| format!(r#"{{"distribution":"4","Attribute":[{all}]}}"#).replace("[]", "[0]"));
-    assert!(MispFormat.parse(format!(r#"{{"Event":{groups}}}"#).as_bytes()).is_err());
-    assert!(start.elapsed() < Duration::from_secs(20));
+    refuse(format!(r#"{{"Event":{groups}}}"#));
 }
 
 /// Defaults for unlabelled content are agreed by source, also when an object is published again from its stored copy.

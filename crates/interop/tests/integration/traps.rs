@@ -175,10 +175,10 @@ fn victims_in_objects_are_victims() {
 /// Elements without UUIDs in a class of their own, each of which once looked for its place from the beginning.
 #[test]
 fn the_work_grows_with_the_document_alone() {
-    let mut event = event((&["tlp:clear"], 3), (&[], 5));
     let red = json!({ "type": "text", "value": "x", "Tag": [{ "name": "tlp:red" }] });
-    event["Attribute"] = json!(vec![red; 100_000]);
-    let started = std::time::Instant::now();
-    MispFormat.parse(event.to_string().as_bytes()).unwrap();
-    assert!(started.elapsed().as_secs() < 20, "{:?}", started.elapsed());
+    cresset_test_support::growth::assert_linear("attributes", 100_000, |count| {
+        let mut event = event((&["tlp:clear"], 3), (&[], 5));
+        event["Attribute"] = json!(vec![&red; count]);
+        MispFormat.parse(event.to_string().as_bytes()).unwrap();
+    });
 }

@@ -367,11 +367,11 @@ async fn a_silent_connection_takes_no_place_and_ends_soon() {
         local_addr: "/ip4/192.0.2.1/tcp/1".parse().unwrap(),
         send_back_addr: "/ip4/192.0.2.2/tcp/2".parse().unwrap(),
     };
-    let start = std::time::Instant::now();
     let (_silent, stream) = wire();
-    let outcome = authenticate(&listener, &places, stream, &endpoint).await;
-    assert!(matches!(outcome, Err(HandshakeError::TimedOut)));
-    assert!(start.elapsed() < Duration::from_secs(HANDSHAKE_SECONDS_MAX));
+    // Two timers of one runtime fire in order, however late.
+    let before_the_limit = Duration::from_secs(HANDSHAKE_SECONDS_MAX - 1);
+    let outcome = tokio::time::timeout(before_the_limit, authenticate(&listener, &places, stream, &endpoint)).await;
+    assert!(matches!(outcome, Ok(Err(HandshakeError::TimedOut))));
 }
 
 #[tokio::test(flavor = "multi_thread")]

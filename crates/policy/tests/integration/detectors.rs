@@ -330,10 +330,9 @@ fn the_work_grows_with_the_text_alone() {
         "GEHEIMNIS:",
         "a.b.",
     ] {
-        let text = pattern.repeat(BYTES / pattern.len());
-        let started = std::time::Instant::now();
-        examined([vec![event(&text)], nested.clone()].concat());
-        assert!(started.elapsed().as_secs() < 20, "{pattern}: {:?}", started.elapsed());
+        cresset_test_support::growth::assert_linear(pattern, BYTES, |bytes| {
+            examined([vec![event(&pattern.repeat(bytes / pattern.len()))], nested.clone()].concat());
+        });
     }
 }
 

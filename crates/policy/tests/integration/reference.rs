@@ -16,7 +16,7 @@ const CASES: u64 = 100_000;
 
 #[test]
 fn random_cases_agree_with_the_reference() {
-    let program = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/reference/reference.py");
+    let program = cresset_test_support::repository().join("crates/policy/tests/reference/reference.py");
     if !runs_python() {
         return;
     }

@@ -112,17 +112,29 @@ fn resolved() -> BTreeMap<String, BTreeSet<String>> {
     features
 }
 
-/// Packages that a build of all members compiles. The resolved graph above also has what only an inactive feature names.
-fn linked() -> BTreeSet<String> {
+/// Packages that a build of the selected members compiles, each with its features. The resolved graph above also has what only an
+/// inactive feature names.
+fn compiled(selection: &[&str]) -> BTreeSet<(String, String)> {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--workspace", "--locked", "--prefix", "none", "--edges", "normal,build,dev", "--format", "{p}"])
+        .args(["tree", "--locked", "--prefix", "none", "--edges", "normal,build,dev", "--format", "{p}|{f}|"])
         .args(["--target", "x86_64-unknown-linux-gnu"])
+        .args(selection)
         .current_dir(workspace())
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let listed = String::from_utf8(output.stdout).unwrap();
-    listed.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
+    let packages = listed.lines().filter_map(|line| line.rsplit_once('|')?.0.split_once('|'));
+    packages.map(|(package, features)| (package.to_owned(), features.to_owned())).collect()
+}
+
+#[test]
+fn testing_one_crate_compiles_no_dependency_again() {
+    let selected = compiled(&["--package", "cresset-features"]);
+    let is_selected = |package: &String| selected.iter().any(|(other, _)| other == package);
+    let mut missing = &compiled(&[]) - &selected;
+    missing.retain(|(package, _)| is_selected(package));
+    assert!(missing.is_empty(), "testnet/features/Cargo.toml must enable these features: {missing:?}");
 }
 
 #[test]
@@ -154,6 +166,13 @@ fn tests_find_third_party_data_in_one_way() {
 }
 
 #[test]
+fn no_test_depends_on_the_path_where_it_was_built() {
+    let arguments = ["grep", "-l", concat!("CARGO_", "MANIFEST_DIR"), "--", "*.rs", ":!protocol-spec/fuzz"];
+    let output = Command::new("git").args(arguments).current_dir(workspace()).output().unwrap();
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), "", "use `cresset_test_support::repository`");
+}
+
+#[test]
 fn every_scenario_has_its_turn() {
     let cli = cresset_spec_tests::text("testnet/src/cli.rs");
     let (_, variants) = cli.split_once("enum Scenario {").unwrap();
@@ -179,7 +198,8 @@ fn no_module_is_called_after_nothing() {
 
 #[test]
 fn nothing_classical_or_unmaintained_is_linked() {
-    let linked = linked();
+    let compiled = compiled(&["--workspace"]);
+    let linked: BTreeSet<&str> = compiled.iter().filter_map(|(package, _)| package.split(' ').next()).collect();
     assert!(linked.contains("aws-lc-sys"), "the tree was not read");
     for banned in BANNED {
         assert!(!linked.contains(banned), "{banned} is in the dependency tree");

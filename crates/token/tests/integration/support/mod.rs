@@ -161,7 +161,7 @@ pub(crate) struct TestModule {
 impl TestModule {
     /// The module behind a shim from `testnet/shim`, which is compiled here.
     pub(crate) fn behind(self, shim: &str) -> Self {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../testnet/shim/{shim}.c"));
+        let source = cresset_test_support::repository().join(format!("testnet/shim/{shim}.c"));
         let path = self.directory.join(format!("{shim}.so"));
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", "-o"]).arg(&path).arg(source);
@@ -199,7 +199,7 @@ impl TestModule {
 /// the one that `testnet/softtoken/build.sh` left for these sources.
 pub(crate) fn softtoken() -> Option<TestModule> {
     let built = || {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testnet/softtoken/build.sh");
+        let script = cresset_test_support::repository().join("testnet/softtoken/build.sh");
         let path = Command::new(script).arg("--path").output().ok()?.stdout;
         PathBuf::from(String::from_utf8(path).ok()?.trim()).canonicalize().ok()
     };
