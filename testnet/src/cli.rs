@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, Subcommand, ValueEnum};
+use cresset_test_support::ports;
 
 use crate::console;
 use crate::founding;
@@ -73,6 +74,12 @@ enum Command {
         /// Directory of the network.
         #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
         dir: PathBuf,
+    },
+    /// Print loopback ports that are free and that no other test on this machine gets.
+    Ports {
+        /// How many.
+        #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
+        count: u16,
     },
     /// Run a story from nothing to its end.
     Scenario {
@@ -209,6 +216,7 @@ fn run(command: Command) -> Result<()> {
         Command::Up { hubs, dir, group, samples, month } => up(hubs, &dir, &group, Content { samples, month }),
         Command::Down { dir, keep } => down(&dir, keep),
         Command::Status { dir } => status(&dir),
+        Command::Ports { count } => print_ports(count),
         Command::Scenario { scenario: Scenario::FirstLight, dir, keep, seed, .. } => {
             in_directory(dir, "first-light", keep, |directory| first_light::run(directory, seed))
         }
@@ -358,6 +366,12 @@ fn status(directory: &Path) -> Result<()> {
             Err(_) => println!("{:<12} does not answer (log file: {})", site.name, site.log().display()),
         }
     }
+    Ok(())
+}
+
+fn print_ports(count: u16) -> Result<()> {
+    let taken: Vec<String> = (0..count).map(|_| Ok(ports::take()?.to_string())).collect::<Result<_>>()?;
+    println!("{}", taken.join(" "));
     Ok(())
 }
 

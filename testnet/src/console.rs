@@ -4,9 +4,10 @@ use std::fs::OpenOptions;
 use std::io::Write;
 
 use anyhow::{Context, Result};
+use cresset_test_support::ports;
 
 use crate::hub::Hub;
-use crate::topology::{HubSite, free_ports};
+use crate::topology::HubSite;
 
 /// The account that suggested commands sign in with.
 pub(crate) const DUTY_OFFICER: &str = "duty-officer";
@@ -20,7 +21,7 @@ const ACCOUNTS: [(&str, &[&str]); 3] = [
 
 /// Gives a hub that has not started yet a console on a free loopback port.
 pub(crate) fn configure(site: &HubSite) -> Result<()> {
-    let [port] = free_ports()?;
+    let port = ports::take()?;
     let file = OpenOptions::new().append(true).open(site.config());
     file.and_then(|mut file| write!(file, "\n[console]\nlisten = \"127.0.0.1:{port}\"\n"))
         .with_context(|| format!("cannot write `{}`", site.config().display()))

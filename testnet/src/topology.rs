@@ -1,14 +1,13 @@
 //! The directory of a test network: one folder per hub and officer, free loopback ports, generated configuration.
 
-use std::collections::BTreeSet;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail};
+use cresset_test_support::ports;
 use serde::{Deserialize, Serialize};
 
 /// Countries that demonstrations use, in the order in which hubs are numbered.
@@ -153,7 +152,7 @@ impl HubSite {
     pub(crate) fn create(root: &Path, country: &str, name: &str) -> Result<Self> {
         let directory = root.join(country.to_lowercase());
         make_token_folder(&directory)?;
-        let [port, metrics_port, national_port] = free_ports()?;
+        let [port, metrics_port, national_port] = ports::take_many()?;
         Ok(Self {
             country: country.to_owned(),
             name: name.to_owned(),
@@ -196,7 +195,7 @@ impl HubSite {
 
     /// The same hub in another folder, with ports of its own: what a forgotten stand-by is.
     pub(crate) fn twin(&self, directory: PathBuf) -> Result<Self> {
-        let [port, metrics_port, national_port] = free_ports()?;
+        let [port, metrics_port, national_port] = ports::take_many()?;
         Ok(Self { directory, port, metrics_port, national_port, pid: None, ..self.clone() })
     }
 
@@ -276,20 +275,4 @@ pub(crate) fn make_token_folder(directory: &Path) -> Result<()> {
 fn create_directory(path: &Path) -> Result<()> {
     let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
     created.with_context(|| format!("cannot create `{}`", path.display()))
-}
-
-/// Ports that were free a moment ago. None is returned twice by one process: its hub may not have bound it yet.
-pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N]> {
-    static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let mut returned = RETURNED.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut ports = [0; N];
-    for port in &mut ports {
-        *port = loop {
-            let candidate = TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port();
-            if returned.insert(candidate) {
-                break candidate;
-            }
-        };
-    }
-    Ok(ports)
 }

@@ -9,11 +9,11 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use cresset_test_support::ports;
 use rcgen::generate_simple_self_signed;
 
 use crate::eventually::eventually;
 use crate::process::{Daemon, mortal_command, run};
-use crate::topology::free_ports;
 
 const SUBSCRIBERS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -25,7 +25,7 @@ pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f6
     else {
         return Ok(None);
     };
-    let [port] = free_ports()?;
+    let port = ports::take()?;
     let [certificate, key, config, input, log] =
         ["pem", "key", "conf", "txt", "log"].map(|extension| directory.join(format!("mosquitto.{extension}")));
     let certified = generate_simple_self_signed(["127.0.0.1".to_owned()])?;

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use cresset_test_support::ports;
 use jiff::Timestamp;
 
 use crate::answers::EvidenceItem;
@@ -17,7 +18,7 @@ use crate::process::{Lifetime, Programs, run as run_program};
 use crate::scenario::way_back;
 use crate::story::Story;
 use crate::token;
-use crate::topology::{HubSite, Topology, free_ports};
+use crate::topology::{HubSite, Topology};
 
 /// The hub that runs twice.
 const AUSTRIA: usize = 0;
@@ -60,7 +61,7 @@ fn divide(topology: &mut Topology) -> Result<()> {
     for (n, site) in topology.hubs.iter_mut().enumerate() {
         site.network = HALVES[usize::from(n > LUXEMBOURG && n % 2 == 1)].to_owned();
     }
-    let [port, _] = free_ports()?;
+    let port = ports::take()?;
     topology.hubs[AUSTRIA].elsewhere = Some((port, HALVES[1].to_owned()));
     topology.save()
 }

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cresset_test_support::ports;
 
 use crate::audit;
 use crate::founding::{self, Founded};
@@ -18,7 +19,7 @@ use crate::network::Network;
 use crate::preload::ShiftedClock;
 use crate::process::{Daemon, Lifetime, Programs};
 use crate::story::Story;
-use crate::topology::{HubSite, Topology, free_ports};
+use crate::topology::{HubSite, Topology};
 use crate::torture::clients::{Clients, Heard};
 
 const HUBS: usize = 5;
@@ -112,7 +113,7 @@ struct Office<'a> {
 
 impl<'a> Office<'a> {
     fn open(programs: &'a Programs, topology: &'a Topology, founded: &'a Founded) -> Result<Self> {
-        let [port, _] = free_ports()?;
+        let port = ports::take()?;
         let mut office = Self { programs, topology, consortium: &founded.consortium, version: 1, port, desk: None };
         founding::show_desk(topology, &founding::roster_file(topology, 1))?;
         office.open_desk()?;

@@ -7,6 +7,7 @@
 
 pub mod growth;
 pub mod misp;
+pub mod ports;
 pub mod smtp;
 pub mod timestamps;
 

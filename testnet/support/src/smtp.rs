@@ -44,7 +44,8 @@ impl SmtpServer {
              -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE"
         );
         assert!(succeeds("openssl", &root) && succeeds("openssl", &leaf), "openssl makes no certificate");
-        let mut server = Self { directory: directory.to_owned(), security, port: 0, child: None };
+        let port = crate::ports::take().expect("a port is free");
+        let mut server = Self { directory: directory.to_owned(), security, port, child: None };
         fs::write(server.password_file(), "a password for tests").expect("the directory is writable");
         server.resume();
         Some(server)
@@ -70,8 +71,8 @@ impl SmtpServer {
         let log = fs::File::create(self.directory.join("server.log")).expect("the directory is writable");
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn().expect("Python starts");
         let stdout = self.child.insert(child).stdout.take().expect("the output is piped");
-        let port = BufReader::new(stdout).lines().next().and_then(|line| line.ok()?.parse().ok());
-        self.port = port.expect("the server listens; see server.log");
+        let greeting = BufReader::new(stdout).lines().next().and_then(Result::ok);
+        assert_eq!(greeting.as_deref(), Some("listening"), "see server.log");
     }
 
     /// The keys of a `[[notify]]` section that lead to it, without `to`.

@@ -60,8 +60,8 @@ async def serve(port: int, security: str) -> None:
         )
 
     loop = asyncio.get_running_loop()
-    server = await loop.create_server(session, "127.0.0.1", port, ssl=tls if security == "tls" else None)
-    print(server.sockets[0].getsockname()[1], flush=True)
+    await loop.create_server(session, "127.0.0.1", port, ssl=tls if security == "tls" else None)
+    print("listening", flush=True)
     await loop.run_in_executor(None, sys.stdin.read)
 
 
