@@ -2,7 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
 
+use std::collections::BTreeSet;
+
 use assert_cmd::Command;
+use cresset_test_support::ports;
 
 fn testnet(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-testnet"));
@@ -63,6 +66,23 @@ fn missing_programs_are_named_with_what_to_do() {
     let message = String::from_utf8(output).unwrap();
     assert!(message.contains("`cresset` is not in") && message.contains("hint: make build"), "{message}");
     assert!(!path.exists());
+}
+
+/// None of the ports is bound, so only the shared counter keeps the callers apart.
+#[test]
+fn concurrent_processes_and_threads_get_different_ports() {
+    const CALLERS: usize = 8;
+    const EACH: usize = 25;
+    let in_process = || -> Vec<u16> {
+        stdout(&["ports", &EACH.to_string()]).split_whitespace().map(|port| port.parse().unwrap()).collect()
+    };
+    let in_thread = || ports::take_many::<EACH>().unwrap().to_vec();
+    let taken: BTreeSet<u16> = std::thread::scope(|scope| {
+        let callers: Vec<_> = (0..CALLERS).flat_map(|_| [scope.spawn(in_process), scope.spawn(in_thread)]).collect();
+        callers.into_iter().flat_map(|caller| caller.join().unwrap()).collect()
+    });
+    assert_eq!(taken.len(), 2 * CALLERS * EACH);
+    assert!(taken.iter().all(|port| ports::RANGE.contains(port)), "{taken:?}");
 }
 
 #[test]

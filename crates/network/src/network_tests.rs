@@ -106,9 +106,8 @@ impl Running {
 /// A consortium whose hubs listen on free loopback ports.
 fn on_loopback(n: u8) -> (Consortium, Vec<SocketAddr>) {
     let mut consortium = Consortium::found(n);
-    // Held together so that no two are the same; free again when this returns.
-    let sockets: Vec<_> = (0..n).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    let addresses: Vec<_> = sockets.iter().map(|socket| socket.local_addr().unwrap()).collect();
+    let address = |_| SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
+    let addresses: Vec<_> = (0..n).map(address).collect();
     for (hub, address) in addresses.iter().enumerate() {
         consortium.set_endpoint(hub, *address);
     }

@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -89,8 +89,7 @@ impl Drop for Desk {
 
 impl Desk {
     fn open(consortium: &Consortium) -> Self {
-        // Free a moment ago, and loopback: nobody else takes it.
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::take().unwrap()));
         let arguments = format!(
             "desk {AUTHORITY} --roster public/roster.cbor --consortium public/consortium.id --listen {address}"
         );
