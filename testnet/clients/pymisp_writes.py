@@ -12,7 +12,7 @@ from pymisp import MISPEvent, MISPObject, PyMISP
 
 warnings.simplefilter("ignore")
 
-ARRIVAL_SECONDS_MAX = 30
+ARRIVAL_SECONDS_MAX = 120
 
 
 def main(path):

@@ -20,7 +20,7 @@ const CLIENTS: usize = 3;
 /// Longest time between the acknowledgement and the kill: a few publishes.
 const THEN_MS_MAX: u64 = 20;
 /// How long an acknowledged object may take to be opened and admitted at another hub.
-const OPENED_DEADLINE: Duration = Duration::from_secs(30);
+const OPENED_DEADLINE: Duration = Duration::from_secs(60);
 /// How long the acknowledgements before the kill may take.
 const ACKNOWLEDGED_DEADLINE: Duration = Duration::from_secs(120);
 

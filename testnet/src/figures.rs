@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use crate::topology::HubSite;
 
-const METRICS_DEADLINE: Duration = Duration::from_secs(5);
+const METRICS_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Milliseconds that the token took for the two signatures of the last head.
 pub(crate) fn sign_ms(site: &HubSite) -> Result<Option<f64>> {

@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn every_shipped_example_is_checked() {
-        let shipped = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/policies")).unwrap();
+        let shipped = std::fs::read_dir(cresset_test_support::repository().join("docs/guides/policies")).unwrap();
         let shipped: BTreeSet<String> =
             shipped.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         assert_eq!(shipped, EXAMPLES.iter().chain(&LAST_EXAMPLES).map(|(name, ..)| (*name).to_owned()).collect());

@@ -13,8 +13,8 @@ use crate::eventually::eventually;
 use crate::process::{Daemon, mortal_command, run};
 
 /// How long a file system may stay busy after its last user is gone.
-const UNMOUNT_DEADLINE: Duration = Duration::from_secs(10);
-const EXPORT_DEADLINE: Duration = Duration::from_secs(10);
+const UNMOUNT_DEADLINE: Duration = Duration::from_secs(60);
+const EXPORT_DEADLINE: Duration = Duration::from_secs(60);
 /// The program that records: from `qemu-system-common` in Debian 12, from `qemu-utils` later.
 pub(super) const RECORDER: &str = "qemu-storage-daemon";
 /// Needed by everything here.

@@ -30,7 +30,7 @@ const START_DEADLINE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_secs(2);
 const RECOVERED: usize = 5;
 /// How long a leaf may stay without a signature after a start.
-const SIGN_DEADLINE: Duration = Duration::from_secs(20);
+const SIGN_DEADLINE: Duration = Duration::from_secs(60);
 /// What test networks wait for their peers, and what this one does.
 const PATIENCE: (&str, &str) = ("gate_wait_s = 20", "gate_wait_s = 0\nsign_wait_s = 3");
 

@@ -131,7 +131,7 @@ impl Tale<'_, '_> {
             self.reinstate(&suspended)?;
         }
         story.say(&format!("{runs} more suspensions by {OFFICERS} officers, each lifted again."));
-        cuts.judge(story)
+        cuts.tell(story)
     }
 
     /// Hands a suspension to some hub, and waits until every other one has cut the victim off.
@@ -178,7 +178,7 @@ impl Tale<'_, '_> {
             self.network.stop(victim)?;
             self.network.restart(victim)?;
         }
-        cuts.judge(story)?;
+        cuts.tell(story)?;
         for (before, victim) in removed.iter().enumerate() {
             let hub = self.network.hub(*victim);
             ensure!(hub.status()?.peers == 0, "{} is connected again", hub.site.name);
