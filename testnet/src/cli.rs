@@ -7,28 +7,18 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, Subcommand, ValueEnum};
 use cresset_test_support::ports;
 
-use crate::console;
-use crate::founding;
+use crate::detached;
 use crate::full_size;
-use crate::hub::Hub;
 use crate::load;
-use crate::month;
-use crate::network::Network;
-use crate::process::{self, Lifetime, Programs};
 use crate::release::{self, ReleaseCommand};
-use crate::samples;
 use crate::scenario::{
     desk, disk_loss, early_warning, files, first_light, fork, formats, large, members, national, policy,
     policy_examples, renewal, restore, ring, standing, token_faults, upgrade, withdrawal,
 };
 use crate::sim::command::{self as simulate, Simulate};
-use crate::story::Story;
-use crate::token;
-use crate::topology::Topology;
+use crate::topology::{absolute, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
-
-/// Officers of every test network: the smallest number with a quorum below it.
-const OFFICERS: usize = 3;
+use crate::up;
 
 /// Real and simulated networks of hubs on this machine, for demonstrations and tests.
 ///
@@ -43,23 +33,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Found a consortium, enrol hubs and leave them running.
-    Up {
-        /// Hubs.
-        #[arg(long, default_value_t = 3)]
-        hubs: usize,
-        /// Directory of the network; must not exist.
-        #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
-        dir: PathBuf,
-        /// Name of the sharing group, which has every hub in it.
-        #[arg(long, value_name = "NAME", default_value = "demo")]
-        group: String,
-        /// Add accounts at every hub and publish a sample event.
-        #[arg(long)]
-        samples: bool,
-        /// Begin a month ago, and fill that month with invented traffic in all formats. Needs a C compiler.
-        #[arg(long)]
-        month: bool,
-    },
+    Up(up::Options),
     /// Stop the hubs that `up` left running and remove the network.
     Down {
         /// Directory of the network.
@@ -73,6 +47,16 @@ enum Command {
     Status {
         /// Directory of the network.
         #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
+        dir: PathBuf,
+    },
+    /// Stop, start or configure one hub of those that `up` founded, and print its description as JSON.
+    Hub {
+        /// The hub's country, such as AT.
+        country: String,
+        #[command(subcommand)]
+        action: detached::Action,
+        /// Directory of the network.
+        #[arg(long, global = true, value_name = "DIRECTORY", default_value_os_t = default_directory())]
         dir: PathBuf,
     },
     /// Print loopback ports that are free and that no other test on this machine gets.
@@ -213,9 +197,10 @@ pub(crate) fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<()> {
     match command {
-        Command::Up { hubs, dir, group, samples, month } => up(hubs, &dir, &group, Content { samples, month }),
-        Command::Down { dir, keep } => down(&dir, keep),
-        Command::Status { dir } => status(&dir),
+        Command::Up(options) => up::run(&options),
+        Command::Down { dir, keep } => detached::down(&dir, keep),
+        Command::Status { dir } => detached::status(&dir),
+        Command::Hub { country, action, dir } => detached::act(&dir, &country, &action),
         Command::Ports { count } => print_ports(count),
         Command::Scenario { scenario: Scenario::FirstLight, dir, keep, seed, .. } => {
             in_directory(dir, "first-light", keep, |directory| first_light::run(directory, seed))
@@ -290,85 +275,6 @@ fn run(command: Command) -> Result<()> {
     }
 }
 
-/// What `up` puts into the hubs.
-#[derive(Clone, Copy)]
-struct Content {
-    samples: bool,
-    month: bool,
-}
-
-fn up(hubs: usize, directory: &Path, group: &str, content: Content) -> Result<()> {
-    let mut programs = Programs::with_any_token()?;
-    let mut topology = Topology::create(&absolute(directory)?, hubs, OFFICERS)?;
-    programs.clock = content.month.then(|| month::clock(&topology.root)).transpose()?;
-    let story = Story::new();
-    let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
-    let group = founding::GroupPlan { name: group, members: &members };
-    let founded = founding::found(&story, &programs, &topology, Some(group))?;
-    let group = founded.group.context("the roster has no group")?;
-    story.say(&format!("The sharing group has the UUID {}.", crate::fixture::hyphenated(&group)?));
-    topology.hubs.iter().try_for_each(console::configure)?;
-    let mut network = story.step("Start the hubs", || {
-        let mut network = Network::start(&programs, &topology, Lifetime::Detached)?;
-        network.wait_until_connected()?;
-        for hub in network.hubs() {
-            console::add_accounts(hub)?;
-            story.say(&format!("{}: cresset --config {}", hub.site.name, hub.site.config().display()));
-        }
-        Ok(network)
-    })?;
-    // Saved now, so that `down` finds the hubs if the rest is interrupted.
-    let mut running = topology.clone();
-    running.hubs.iter_mut().enumerate().for_each(|(n, site)| site.pid = network.pid(n));
-    running.save()?;
-    if let Some(clock) = &programs.clock {
-        story.step("Share a month of invented traffic", || month::pass(&mut network, clock, &group))?;
-    }
-    if content.samples {
-        story.step("Add accounts and an event", || samples::add(&story, &mut network, &topology, &group))?;
-    }
-    let pids = network.detach();
-    topology.hubs.iter_mut().zip(pids).for_each(|(site, pid)| site.pid = pid);
-    topology.consortium = Some(founded.consortium);
-    topology.save()?;
-    println!("\nTry:\n    export PATH={}:$PATH", programs.directory().display());
-    samples::suggestions(&topology, content.samples).iter().for_each(|line| println!("    {line}"));
-    println!("`doctor` opens the token, and needs {} in front.", token::environment_hint());
-    println!("Stop and remove everything: cresset-testnet down --dir {}", topology.root.display());
-    Ok(())
-}
-
-fn down(directory: &Path, keep: bool) -> Result<()> {
-    let mut topology = Topology::load(&absolute(directory)?)?;
-    for site in &mut topology.hubs {
-        if let Some(pid) = site.pid.take() {
-            process::stop_detached(pid, &site.config()).with_context(|| format!("{} does not stop", site.name))?;
-            println!("{} stopped.", site.name);
-        }
-    }
-    topology.save()?;
-    if !keep {
-        std::fs::remove_dir_all(&topology.root)
-            .with_context(|| format!("cannot remove `{}`", topology.root.display()))?;
-    }
-    Ok(())
-}
-
-fn status(directory: &Path) -> Result<()> {
-    let programs = Programs::with_keys_in_files()?;
-    let topology = Topology::load(&absolute(directory)?)?;
-    for site in &topology.hubs {
-        match Hub::new(&programs, site).status() {
-            Ok(status) => println!(
-                "{:<12} {} peers, {} leaves, {} objects, gate {}",
-                site.name, status.peers, status.size, status.objects, status.gate
-            ),
-            Err(_) => println!("{:<12} does not answer (log file: {})", site.name, site.log().display()),
-        }
-    }
-    Ok(())
-}
-
 fn print_ports(count: u16) -> Result<()> {
     let taken: Vec<String> = (0..count).map(|_| Ok(ports::take()?.to_string())).collect::<Result<_>>()?;
     println!("{}", taken.join(" "));
@@ -398,12 +304,4 @@ fn in_directory(
         Err(error) => return Err(error),
     }
     Ok(())
-}
-
-fn default_directory() -> PathBuf {
-    std::env::temp_dir().join("cresset-testnet")
-}
-
-fn absolute(path: &Path) -> Result<PathBuf> {
-    std::path::absolute(path).with_context(|| format!("`{}` is no path", path.display()))
 }

@@ -3,12 +3,14 @@
 //! Real hubs are the shipped programs as child processes, driven through their command lines as an operator would. Each hub
 //! and officer has a software token of its own. Nothing here belongs on a machine that holds real keys: the PINs are fixed.
 
+mod accounts;
 mod answers;
 mod audit;
 mod cli;
-mod console;
 mod control;
 mod crash;
+mod description;
+mod detached;
 mod disk;
 mod eventually;
 mod figures;
@@ -31,6 +33,7 @@ mod story;
 mod token;
 mod topology;
 mod torture;
+mod up;
 mod webhook;
 mod withdrawal;
 

@@ -1,11 +1,10 @@
 //! Child processes: programs that run to their end, and daemons that end with this process.
 
 use std::fs::File;
-use std::io::Read;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::thread::JoinHandle;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -22,7 +21,7 @@ const SERVICE: &str = include_str!("../../deploy/systemd/cresset.service");
 const SOFTHSM: [&str; 3] =
     ["/usr/lib/softhsm/libsofthsm2.so", "/usr/lib64/pkcs11/libsofthsm2.so", "/usr/local/lib/softhsm/libsofthsm2.so"];
 /// How long a daemon may take to end after SIGTERM.
-const STOP_DEADLINE: Duration = Duration::from_secs(20);
+pub(crate) const STOP_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Whether a daemon ends with this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,16 +146,16 @@ pub(crate) fn run(command: &mut Command, accepted: &[i32]) -> Result<Output> {
 
 /// Runs a command to its end, and kills it after [`COMMAND_DEADLINE`].
 pub(crate) fn output(command: &mut Command) -> Result<Output> {
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    // Both pipes are drained while the child runs, or a chatty one would never end.
-    let (stdout, stderr) = (drain(child.stdout.take()), drain(child.stderr.take()));
-    let ended = eventually("it to end", COMMAND_DEADLINE, || Ok(child.try_wait()?));
-    if ended.is_err() {
-        child.kill()?;
-        child.wait()?;
-    }
-    let text = |reader: JoinHandle<Vec<u8>>| reader.join().unwrap_or_default();
-    Ok(Output { status: ended?, stdout: text(stdout), stderr: text(stderr) })
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let process = Pid::from_child(&child);
+    // A thread waits, because polling would add its pause to each of the thousands of commands in a run.
+    let (sender, ended) = mpsc::channel();
+    std::thread::spawn(move || sender.send(child.wait_with_output()));
+    let Ok(output) = ended.recv_timeout(COMMAND_DEADLINE) else {
+        kill_process(process, Signal::KILL)?;
+        bail!("waited {} s in vain for it to end", COMMAND_DEADLINE.as_secs());
+    };
+    Ok(output?)
 }
 
 /// A command as people would type it, without its environment.
@@ -164,28 +163,6 @@ fn describe(command: &Command) -> String {
     let parts = std::iter::once(command.get_program()).chain(command.get_args());
     let words: Vec<_> = parts.map(|part| part.to_string_lossy().into_owned()).collect();
     format!("`{}`", words.join(" "))
-}
-
-fn drain(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {
-    std::thread::spawn(move || {
-        let mut bytes = Vec::new();
-        // What a broken pipe gave so far is all that there is.
-        let _ = pipe.map(|mut pipe| pipe.read_to_end(&mut bytes));
-        bytes
-    })
-}
-
-/// Ends a daemon that an earlier process left running, if it still is the same one.
-pub(crate) fn stop_detached(pid: u32, config: &Path) -> Result<()> {
-    // Process ids are used again: only a process with this configuration on its command line is ours.
-    let is_ours = || {
-        let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let line = String::from_utf8_lossy(&line);
-        line.split('\0').any(|argument| Path::new(argument) == config)
-    };
-    let Some(process) = i32::try_from(pid).ok().and_then(Pid::from_raw).filter(|_| is_ours()) else { return Ok(()) };
-    kill_process(process, Signal::TERM)?;
-    eventually("the daemon to end", STOP_DEADLINE, || Ok((!is_ours()).then_some(())))
 }
 
 /// A running daemon. Dropping it kills the process, so that nothing is left behind.

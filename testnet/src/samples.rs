@@ -1,32 +1,15 @@
-//! `cresset-testnet up --samples`: accounts and an event to try things with.
+//! `cresset-testnet up --samples`: an event, and commands to try.
 
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use anyhow::Result;
 
-use anyhow::{Context, Result};
-use serde::Deserialize;
-
+use crate::accounts::DUTY_OFFICER;
 use crate::fixture::{self, BEACON_UUID, GREEN_VALUE};
-use crate::hub::Hub;
 use crate::network::Network;
 use crate::story::Story;
 use crate::topology::Topology;
 
-/// Accounts of every hub, with their options. Each sees a different part of the sample event.
-const ACCOUNTS: [(&str, &[&str]); 3] = [
-    ("misp", &["--kind", "organisation", "--organisation", "National CERT", "--publishes"]),
-    ("analyst", &["--kind", "person", "--organisation", "National CERT", "--cleared"]),
-    ("hospital", &["--kind", "constituent", "--organisation", "City Hospital", "--contributes"]),
-];
-
-/// Adds the accounts at every hub, and publishes the sample event from the first hub to the group and the last hub.
-pub(crate) fn add(story: &Story, network: &mut Network<'_>, topology: &Topology, group: &str) -> Result<()> {
-    for hub in network.hubs() {
-        for (name, options) in ACCOUNTS {
-            add_account(hub, name, options)?;
-        }
-    }
-    story.say("Every hub has the accounts misp, analyst and hospital. Their API keys are NAME.key in its directory.");
+/// Publishes the sample event from the first hub to the group and the last hub.
+pub(crate) fn publish(story: &Story, network: &mut Network<'_>, topology: &Topology, group: &str) -> Result<()> {
     let event = fixture::write_beacon(&topology.root, group)?;
     let mut options = vec!["--group", group];
     if let [_, .., last] = topology.hubs.as_slice() {
@@ -44,7 +27,7 @@ pub(crate) fn suggestions(topology: &Topology, has_samples: bool) -> Vec<String>
     let (from, to) = (first.country.to_lowercase(), last.country.to_lowercase());
     let mut lines =
         vec![format!("cd {}", topology.root.display()), format!("cresset --config {from}/cresset.toml peers")];
-    lines.push(format!("cresset --config {from}/cresset.toml console link {}", crate::console::DUTY_OFFICER));
+    lines.push(format!("cresset --config {from}/cresset.toml console link {DUTY_OFFICER}"));
     if has_samples {
         lines.extend([
             format!("cresset --config {from}/cresset.toml marking beacon-event.json"),
@@ -55,17 +38,4 @@ pub(crate) fn suggestions(topology: &Topology, has_samples: bool) -> Vec<String>
         ]);
     }
     lines
-}
-
-fn add_account(hub: Hub<'_>, name: &str, options: &[&str]) -> Result<()> {
-    #[derive(Deserialize)]
-    struct Added {
-        key: String,
-    }
-    let output = hub.run(&[&["--json", "account", "add", name], options].concat(), &[0])?;
-    let added: Added = serde_json::from_slice(&output.stdout).context("`account add` printed no key")?;
-    let path = hub.site.directory.join(format!("{name}.key"));
-    let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
-    file.and_then(|mut file| writeln!(file, "{}", added.key))
-        .with_context(|| format!("cannot write `{}`", path.display()))
 }

@@ -14,32 +14,38 @@ const INDENT: &str = "    ";
 pub(crate) struct Story {
     began: Instant,
     steps: Cell<usize>,
+    print: fn(&str),
 }
 
 impl Story {
     pub(crate) fn new() -> Self {
-        Self { began: Instant::now(), steps: Cell::new(0) }
+        Self { began: Instant::now(), steps: Cell::new(0), print: |line| println!("{line}") }
+    }
+
+    /// Leaves the standard output to a program that reads it.
+    pub(crate) fn on_stderr() -> Self {
+        Self { print: |line| eprintln!("{line}"), ..Self::new() }
     }
 
     /// Tells a step: its title, what it says while it runs, its seconds.
     pub(crate) fn step<T>(&self, title: &str, body: impl FnOnce() -> Result<T>) -> Result<T> {
         self.steps.set(self.steps.get() + 1);
         let number = self.steps.get();
-        println!("\n{number:>2}. {title}");
+        (self.print)(&format!("\n{number:>2}. {title}"));
         let began = Instant::now();
         let value = body().with_context(|| format!("step {number}, `{title}`"))?;
-        println!("{INDENT}[{:.1} s]", began.elapsed().as_secs_f64());
+        (self.print)(&format!("{INDENT}[{:.1} s]", began.elapsed().as_secs_f64()));
         Ok(value)
     }
 
     /// A paragraph, wrapped.
     pub(crate) fn say(&self, text: &str) {
-        wrap(text, WIDTH - INDENT.len()).iter().for_each(|line| println!("{INDENT}{line}"));
+        wrap(text, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
     }
 
     /// Rows in columns as wide as their widest cell; the last column is wrapped under itself.
     pub(crate) fn table(&self, rows: &[Vec<String>]) {
-        render(rows, WIDTH - INDENT.len()).iter().for_each(|line| println!("{INDENT}{line}"));
+        render(rows, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
     }
 
     /// Seconds since the story began.

@@ -16,8 +16,8 @@ const SOFTHSM_VARIABLE: &str = "SOFTHSM2_CONF";
 
 /// The variables that let a command typed by hand find the token in the directory `HUB`.
 pub(crate) fn environment_hint() -> String {
-    let file = configuration_file(Path::new("HUB"));
-    format!("{CONFIGURATION_VARIABLE}={} {SOFTHSM_VARIABLE}={}", file.display(), softhsm_file(&file).display())
+    let variables = environment(&configuration_file(Path::new("HUB")));
+    variables.map(|(name, file)| format!("{name}={}", file.display())).join(" ")
 }
 
 /// The module's configuration file for the token of a folder.
@@ -53,7 +53,12 @@ pub(crate) fn write_configuration(path: &Path, directories: &[&Path]) -> Result<
 
 /// Lets a command see the tokens of a configuration file, and no others.
 pub(crate) fn with_token<'a>(command: &'a mut Command, configuration: &Path) -> &'a mut Command {
-    command.env(CONFIGURATION_VARIABLE, configuration).env(SOFTHSM_VARIABLE, softhsm_file(configuration))
+    command.envs(environment(configuration))
+}
+
+/// The variables that do so.
+pub(crate) fn environment(configuration: &Path) -> [(&'static str, PathBuf); 2] {
+    [(CONFIGURATION_VARIABLE, configuration.to_owned()), (SOFTHSM_VARIABLE, softhsm_file(configuration))]
 }
 
 fn softhsm_file(configuration: &Path) -> PathBuf {

@@ -1,5 +1,6 @@
 //! The directory of a test network: one folder per hub and officer, free loopback ports, generated configuration.
 
+use std::collections::BTreeMap;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write;
 use std::net::Ipv4Addr;
@@ -87,6 +88,15 @@ pub(crate) struct HubSite {
     pub(crate) metrics_port: u16,
     /// Port of the national side.
     pub(crate) national_port: u16,
+    /// Port of the console, if it has one.
+    #[serde(default)]
+    pub(crate) console_port: Option<u16>,
+    /// API keys of the accounts that `up` added, by name.
+    #[serde(default)]
+    pub(crate) accounts: BTreeMap<String, String>,
+    /// For a second machine of a hub: the folder of the first, which has the token and the certificate.
+    #[serde(skip)]
+    pub(crate) first_machine: Option<PathBuf>,
     /// PostgreSQL servers that hold it; none for the embedded store.
     #[serde(default)]
     pub(crate) postgres: Vec<String>,
@@ -163,6 +173,9 @@ impl HubSite {
             elsewhere: None,
             metrics_port,
             national_port,
+            console_port: None,
+            accounts: BTreeMap::new(),
+            first_machine: None,
             postgres: std::env::var(POSTGRES_VARIABLE)
                 .iter()
                 .flat_map(|hosts| hosts.split_terminator(','))
@@ -199,6 +212,38 @@ impl HubSite {
         Ok(Self { directory, port, metrics_port, national_port, pid: None, ..self.clone() })
     }
 
+    /// A second machine of the hub, as a standby or a gateway process needs it: the same token, an empty disk and other ports.
+    pub(crate) fn add_machine(&self, directory: PathBuf) -> Result<Self> {
+        let created = DirBuilder::new().mode(0o700).create(&directory);
+        created.with_context(|| format!("cannot create `{}`", directory.display()))?;
+        let console_port = self.console_port.map(|_| ports::take()).transpose()?;
+        let machine = Self { console_port, first_machine: Some(self.directory.clone()), ..self.twin(directory)? };
+        let mut text = std::fs::read_to_string(self.config())?;
+        for (old, new) in self.ports().zip(machine.ports()) {
+            text = text.replace(&format!("127.0.0.1:{old}"), &format!("127.0.0.1:{new}"));
+        }
+        for name in ["data", "api.sock", "software-keys"] {
+            let [old, new] = [self, &machine].map(|site| site.directory.join(name).display().to_string());
+            text = text.replace(&old, &new);
+        }
+        std::fs::write(machine.config(), text)?;
+        Ok(machine)
+    }
+
+    fn ports(&self) -> impl Iterator<Item = u16> {
+        [self.port, self.metrics_port, self.national_port].into_iter().chain(self.console_port)
+    }
+
+    /// The folder with its token.
+    pub(crate) fn token_directory(&self) -> &Path {
+        self.first_machine.as_ref().unwrap_or(&self.directory)
+    }
+
+    /// The certificate of its national side, which every machine of the hub shows.
+    pub(crate) fn certificate(&self) -> PathBuf {
+        self.token_directory().join("data/national/certificate.pem")
+    }
+
     /// Its log file.
     pub(crate) fn log(&self) -> PathBuf {
         self.directory.join("hub.log")
@@ -206,8 +251,21 @@ impl HubSite {
 
     /// Adds a `[[notify]]` section to its configuration.
     pub(crate) fn add_channel(&self, name: &str, settings: &str) -> Result<()> {
-        let mut file = OpenOptions::new().append(true).open(self.config())?;
-        Ok(writeln!(file, "\n[[notify]]\nname = {name:?}\n{settings}")?)
+        self.append_config(&format!("[[notify]]\nname = {name:?}\n{settings}"))
+    }
+
+    /// Adds a console on a port of its own to its configuration, and returns the port.
+    pub(crate) fn add_console(&self) -> Result<u16> {
+        let port = ports::take()?;
+        self.append_config(&format!("[console]\nlisten = \"127.0.0.1:{port}\""))?;
+        Ok(port)
+    }
+
+    /// Adds lines to the end of its configuration.
+    pub(crate) fn append_config(&self, lines: &str) -> Result<()> {
+        let file = OpenOptions::new().append(true).open(self.config());
+        file.and_then(|mut file| writeln!(file, "\n{lines}"))
+            .with_context(|| format!("cannot write `{}`", self.config().display()))
     }
 
     /// Writes the configuration of a hub whose keys are in its folder, on a softtoken or in files.
@@ -270,6 +328,16 @@ pub(crate) fn make_token_folder(directory: &Path) -> Result<()> {
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(0o600).open(pin_file(directory));
     file.and_then(|mut file| file.write_all(DEMONSTRATION_PIN.as_bytes())).context("cannot write the PIN file")
+}
+
+/// Where `up` puts a network unless it is told otherwise.
+pub(crate) fn default_directory() -> PathBuf {
+    std::env::temp_dir().join("cresset-testnet")
+}
+
+/// Configurations name files by their full paths.
+pub(crate) fn absolute(path: &Path) -> Result<PathBuf> {
+    std::path::absolute(path).with_context(|| format!("`{}` is not a path", path.display()))
 }
 
 fn create_directory(path: &Path) -> Result<()> {

@@ -95,4 +95,7 @@ fn only_kills_know_three_hubs() {
 fn wrong_usage_ends_with_2() {
     failure(&["scenario", "no-such-story"], 2);
     failure(&[], 2);
+    failure(&["ports", "0"], 2);
+    assert!(failure(&["up", "--account", "soc"], 2).contains("a name and options"));
+    assert!(failure(&["up", "--account", "../soc --kind person"], 2).contains("key file"));
 }

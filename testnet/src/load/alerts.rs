@@ -19,9 +19,9 @@ use crate::control::Control;
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::topology::Topology;
+use crate::topology::{HubSite, Topology};
 use crate::webhook::Webhook;
-use crate::{console, figures, fixture};
+use crate::{accounts, figures, fixture};
 
 pub(super) const HUBS: usize = 10;
 /// After each alert, so that its nine receipts, which follow by a quarter of a second, do not count against the next sample.
@@ -52,9 +52,9 @@ pub(crate) struct Phase {
 
 /// Gives every hub but the first a webhook and a console, before the hubs start.
 pub(super) fn configure(runtime: &Runtime, topology: &Topology, directory: &Path) -> Result<Vec<Webhook>> {
-    let configure = |site| {
+    let configure = |site: &HubSite| {
         let webhook = runtime.block_on(Webhook::start(directory))?;
-        console::configure(site)?;
+        site.add_console()?;
         site.add_channel("chat", &webhook.settings()).map(|()| webhook)
     };
     topology.hubs.iter().skip(1).map(configure).collect()
@@ -166,9 +166,9 @@ struct Page {
 
 impl Console {
     fn sign_in(runtime: &Runtime, hub: Hub<'_>) -> Result<Self> {
-        console::add_accounts(hub)?;
+        accounts::add_staff(hub)?;
         let link: Value =
-            serde_json::from_slice(&hub.run(&["--json", "console", "link", console::DUTY_OFFICER], &[0])?.stdout)?;
+            serde_json::from_slice(&hub.run(&["--json", "console", "link", accounts::DUTY_OFFICER], &[0])?.stdout)?;
         let (url, code) =
             link["url"].as_str().and_then(|link| link.split_once("/signin/link?code=")).context("invalid link")?;
         // The console is plain HTTP on loopback, but the client cannot be built without TLS settings.

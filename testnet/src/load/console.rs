@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
 use super::{events, percentile};
-use crate::console::{self, DUTY_OFFICER};
+use crate::accounts::{self, DUTY_OFFICER};
 use crate::founding;
 use crate::hub::Hub;
 use crate::network::Network;
@@ -89,14 +89,14 @@ pub(super) fn measure(
 ) -> Result<Pages> {
     ensure!(held >= WITHDRAWN + VALUES, "the console needs {} events or more", WITHDRAWN + VALUES);
     founding::found(story, programs, topology, None)?;
-    topology.hubs.iter().try_for_each(console::configure)?;
+    topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
     let mut network = Network::start(programs, topology, Lifetime::Story)?;
     network.wait_until_connected()?;
     network.stop(PEER)?;
     story.step(&format!("Publish {held} events"), || {
         runtime.block_on(events::publish(network.hub(HUB).site, 0..held, |n| events::event(n, attributes, None)))
     })?;
-    console::add_accounts(network.hub(HUB))?;
+    accounts::add_staff(network.hub(HUB))?;
     let pages = story.step("Sign in and ask for every page", || runtime.block_on(visit(network.hub(HUB), held)))?;
     network.stop_all()?;
     Ok(Pages { events: held, pages })

@@ -39,7 +39,7 @@ impl Client {
         arguments.extend(options.split_whitespace());
         let added: Added = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(hub.site.data().join("national/certificate.pem"))?)?;
+        roots.add(CertificateDer::from_pem_file(hub.site.certificate())?)?;
         let provider = rustls::crypto::aws_lc_rs::default_provider();
         let tls = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
         let tls = tls.with_root_certificates(roots).with_no_client_auth();

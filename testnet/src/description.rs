@@ -1,0 +1,45 @@
+//! The JSON that tells scripts about a test network, so that none of them parses a configuration or guesses a path.
+
+use serde_json::{Value, json};
+
+use crate::token;
+use crate::topology::{HubSite, Topology};
+
+/// The whole network, with the name and UUID of its sharing group.
+pub(crate) fn of_network(topology: &Topology, group: &str, group_uuid: &str) -> Value {
+    json!({
+        "directory": topology.root,
+        "consortium": topology.consortium,
+        "group": { "name": group, "uuid": group_uuid },
+        "hubs": topology.hubs.iter().map(of_hub).collect::<Vec<_>>(),
+    })
+}
+
+/// One hub.
+pub(crate) fn of_hub(site: &HubSite) -> Value {
+    let url = |scheme: &str, port: u16| format!("{scheme}://127.0.0.1:{port}");
+    let environment = token::environment(&token::configuration_file(site.token_directory()));
+    json!({
+        "name": site.name,
+        "country": site.country,
+        "directory": site.directory,
+        "config": site.config(),
+        "socket": site.socket(),
+        "log": site.log(),
+        "pid": site.pid,
+        "environment": environment.into_iter().map(|(name, file)| (name, json!(file))).collect::<Value>(),
+        "certificate": site.certificate(),
+        "urls": {
+            "national": url("https", site.national_port),
+            "metrics": url("http", site.metrics_port),
+            "console": site.console_port.map(|port| url("http", port)),
+        },
+        "ports": {
+            "peers": site.port,
+            "national": site.national_port,
+            "metrics": site.metrics_port,
+            "console": site.console_port,
+        },
+        "accounts": site.accounts,
+    })
+}

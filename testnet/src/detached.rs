@@ -1,0 +1,131 @@
+//! Commands for the hubs that `up` left running: `status`, `hub` and `down`.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::Subcommand;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::description;
+use crate::eventually::eventually;
+use crate::hub::Hub;
+use crate::network::Network;
+use crate::process::{Lifetime, Programs, STOP_DEADLINE};
+use crate::topology::{HubSite, Topology, absolute};
+
+/// What to do with one hub.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Action {
+    /// Stop it in order, and wait until it has ended.
+    Stop,
+    /// End it with SIGKILL, as in a crash.
+    Kill,
+    /// Start it, and wait until it answers.
+    Start,
+    /// Stop it and start it again.
+    Restart,
+    /// Append to its configuration. If it runs, tell it to reload.
+    Configure {
+        /// The lines to append.
+        toml: String,
+    },
+    /// Prepare a second machine for it, with the same token, an empty disk and other ports. Starts nothing.
+    AddMachine {
+        /// Directory of that machine; must not exist.
+        directory: PathBuf,
+    },
+}
+
+/// Acts on the hub of a country, and prints its description.
+pub(crate) fn act(directory: &Path, country: &str, action: &Action) -> Result<()> {
+    let mut topology = Topology::load(&absolute(directory)?)?;
+    let n = topology.hubs.iter().position(|site| site.country.eq_ignore_ascii_case(country));
+    let n = n.with_context(|| format!("the network in `{}` has no hub `{country}`", directory.display()))?;
+    let mut site = topology.hubs[n].clone();
+    match action {
+        Action::Stop => end(&mut site, Signal::TERM)?,
+        Action::Kill => end(&mut site, Signal::KILL)?,
+        Action::Start => start(&topology, &mut site)?,
+        Action::Restart => {
+            end(&mut site, Signal::TERM)?;
+            start(&topology, &mut site)?;
+        }
+        Action::Configure { toml } => {
+            site.append_config(toml)?;
+            process_of(&site).map(|process| kill_process(process, Signal::HUP)).transpose()?;
+        }
+        Action::AddMachine { directory } => {
+            println!("{:#}", description::of_hub(&site.add_machine(absolute(directory)?)?));
+            return Ok(());
+        }
+    }
+    topology.hubs[n] = site;
+    topology.save()?;
+    println!("{:#}", description::of_hub(&topology.hubs[n]));
+    Ok(())
+}
+
+/// Stops every hub, and removes the network unless it is to be kept.
+pub(crate) fn down(directory: &Path, keep: bool) -> Result<()> {
+    let mut topology = Topology::load(&absolute(directory)?)?;
+    for site in topology.hubs.iter_mut().filter(|site| site.pid.is_some()) {
+        end(site, Signal::TERM)?;
+        println!("{} stopped.", site.name);
+    }
+    topology.save()?;
+    if !keep {
+        std::fs::remove_dir_all(&topology.root)
+            .with_context(|| format!("cannot remove `{}`", topology.root.display()))?;
+    }
+    Ok(())
+}
+
+/// Prints a line for each hub.
+pub(crate) fn status(directory: &Path) -> Result<()> {
+    let programs = Programs::with_keys_in_files()?;
+    let topology = Topology::load(&absolute(directory)?)?;
+    for site in &topology.hubs {
+        match Hub::new(&programs, site).status() {
+            Ok(status) => println!(
+                "{:<12} {} peers, {} leaves, {} objects, gate {}",
+                site.name, status.peers, status.size, status.objects, status.gate
+            ),
+            Err(_) => println!("{:<12} does not answer (log file: {})", site.name, site.log().display()),
+        }
+    }
+    Ok(())
+}
+
+fn start(topology: &Topology, site: &mut HubSite) -> Result<()> {
+    ensure!(process_of(site).is_none(), "{} is already running", site.name);
+    // The hub's configuration names its token.
+    let programs = Programs::with_keys_in_files()?;
+    let alone = Topology { hubs: vec![site.clone()], ..topology.clone() };
+    site.pid = Network::start(&programs, &alone, Lifetime::Detached)?.detach().pop().flatten();
+    Ok(())
+}
+
+fn end(site: &mut HubSite, signal: Signal) -> Result<()> {
+    if let Some(process) = process_of(site) {
+        kill_process(process, signal)?;
+        eventually("the daemon to end", STOP_DEADLINE, || Ok(has_ended(process).then_some(())))
+            .with_context(|| format!("{} does not stop", site.name))?;
+    }
+    site.pid = None;
+    Ok(())
+}
+
+/// Process ids are used again: only a process with the hub's configuration on its command line is the hub.
+fn process_of(site: &HubSite) -> Option<Pid> {
+    let pid = site.pid?;
+    let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    let is_hub = String::from_utf8_lossy(&line).split('\0').any(|argument| Path::new(argument) == site.config());
+    Pid::from_raw(i32::try_from(pid).ok()?).filter(|_| is_hub)
+}
+
+/// Ports and file locks are free only when the last thread has ended. A zombie that nobody reaps holds none.
+fn has_ended(process: Pid) -> bool {
+    let Ok(threads) = std::fs::read_dir(format!("/proc/{}/task", process.as_raw_nonzero())) else { return true };
+    let mut states = threads.flatten().filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+    states.all(|status| status.contains("State:\tZ"))
+}

@@ -1,0 +1,108 @@
+//! `cresset-testnet up`: founds a network and leaves its hubs running.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use clap::Args;
+
+use crate::accounts::Account;
+use crate::founding::{self, GroupPlan};
+use crate::network::Network;
+use crate::process::{Lifetime, Programs};
+use crate::story::Story;
+use crate::topology::{Topology, absolute, default_directory};
+use crate::{description, fixture, month, samples, token};
+
+/// Officers of every test network: the smallest number with a quorum below it.
+const OFFICERS: usize = 3;
+
+/// What to found.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Hubs.
+    #[arg(long, default_value_t = 3)]
+    hubs: usize,
+    /// Directory of the network; must not exist.
+    #[arg(long, value_name = "DIRECTORY", default_value_os_t = default_directory())]
+    dir: PathBuf,
+    /// Name of the sharing group, which has every hub in it.
+    #[arg(long, value_name = "NAME", default_value = "demo")]
+    group: String,
+    /// Add accounts at every hub and publish a sample event.
+    #[arg(long)]
+    samples: bool,
+    /// Begin a month ago, and fill that month with invented traffic in all formats. Needs a C compiler.
+    #[arg(long)]
+    month: bool,
+    /// Add this account at every hub, as in "soc@bank.example --kind constituent". Can be repeated.
+    #[arg(long = "account", value_name = "NAME OPTIONS")]
+    accounts: Vec<Account>,
+    /// Print the hubs, their addresses and API keys as JSON. Progress goes to standard error.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Founds the network, starts it and says how to use it.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let mut programs = Programs::with_any_token()?;
+    let mut topology = Topology::create(&absolute(&options.dir)?, options.hubs, OFFICERS)?;
+    programs.clock = options.month.then(|| month::clock(&topology.root)).transpose()?;
+    let story = if options.json { Story::on_stderr() } else { Story::new() };
+    let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
+    let founded =
+        founding::found(&story, &programs, &topology, Some(GroupPlan { name: &options.group, members: &members }))?;
+    let group = founded.group.context("the roster has no group")?;
+    let group_uuid = fixture::hyphenated(&group)?;
+    story.say(&format!("The sharing group has the UUID {group_uuid}."));
+    topology.consortium = Some(founded.consortium);
+    for site in &mut topology.hubs {
+        site.console_port = Some(site.add_console()?);
+    }
+
+    let mut running = topology.clone();
+    let mut network = story.step("Start the hubs", || {
+        let mut network = Network::start(&programs, &topology, Lifetime::Detached)?;
+        // Saved now, so that `down` finds the hubs if the rest is interrupted.
+        running.hubs.iter_mut().enumerate().for_each(|(n, site)| site.pid = network.pid(n));
+        running.save()?;
+        network.wait_until_connected()?;
+        add_accounts(&network, &mut running, &[&Account::staff()[..], &options.accounts].concat())?;
+        for site in &topology.hubs {
+            story.say(&format!("{}: cresset --config {}", site.name, site.config().display()));
+        }
+        Ok(network)
+    })?;
+    if let Some(clock) = &programs.clock {
+        story.step("Share a month of invented traffic", || month::pass(&mut network, clock, &group))?;
+    }
+    if options.samples {
+        story.step("Add accounts and an event", || {
+            add_accounts(&network, &mut running, &Account::samples())?;
+            story.say(
+                "Every hub has the accounts misp, analyst and hospital. Their API keys are NAME.key in its directory.",
+            );
+            samples::publish(&story, &mut network, &topology, &group)
+        })?;
+    }
+    running.save()?;
+    network.detach();
+
+    if options.json {
+        println!("{:#}", description::of_network(&running, &options.group, &group_uuid));
+        return Ok(());
+    }
+    println!("\nTry:\n    export PATH={}:$PATH", programs.directory().display());
+    samples::suggestions(&running, options.samples).iter().for_each(|line| println!("    {line}"));
+    println!("`doctor` opens the token, and needs {} in front.", token::environment_hint());
+    println!("Stop and remove everything: cresset-testnet down --dir {}", running.root.display());
+    Ok(())
+}
+
+fn add_accounts(network: &Network<'_>, running: &mut Topology, accounts: &[Account]) -> Result<()> {
+    for (hub, site) in network.hubs().zip(&mut running.hubs) {
+        for account in accounts {
+            site.accounts.insert(account.name.clone(), account.add(hub)?);
+        }
+    }
+    Ok(())
+}
