@@ -2,33 +2,43 @@
 SHELL := /bin/bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/cresset/target
 export PATH := $(CURDIR)/.ci/bin:/usr/lib/ccache:$(PATH)
-export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
-export CRESSET_BIN := $(CARGO_TARGET_DIR)/release
+
+# Two profiles (.ci/README.md): a quick one for the demo and the tests, and the optimised one for packages and benchmarks.
+export CRESSET_BIN := $(CARGO_TARGET_DIR)/debug
+OPTIMISED_BIN := $(CARGO_TARGET_DIR)/release
+CARGO_QUICK := . .ci/env.bash && cargo
+CARGO_OPTIMISED := env -u ROCKSDB_LIB_DIR cargo
+WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
+WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs softtoken demo console package install test-install test-monitoring test test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
+.PHONY: help setup build programs optimised softtoken demo console package install test-install test-monitoring test test-long test-clients test-cluster guides reference lint fuzz-check docs deny bench bench-postgres bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
 
-setup: ## system packages and the Rust version check
+setup: ## system packages, the Rust version check and, with micromamba, a prebuilt RocksDB
 	@./.ci/setup
+	@./.ci/prebuilt-rocksdb install
 
 # With tests: one feature set for demo, test and CI, so that nothing is compiled twice. Benches are left to clippy and `make bench`.
-build: setup ## all programs
-	cargo build --release --locked --bins --tests
+build: setup ## all programs and tests
+	$(CARGO_QUICK) build --locked --bins --tests
 
 softtoken: setup ## the PKCS#11 software token for demonstrations and tests
 	@testnet/softtoken/build.sh >/dev/null
 
 # One small test target keeps the dependencies' features as `build` has them, so that `make test` reuses all of this.
 programs: setup ## the four programs, without the tests
-	cargo build --release --locked --bins --test releases
+	$(CARGO_QUICK) build --locked --bins --test releases
+
+optimised: setup ## the four programs as they are shipped
+	$(CARGO_OPTIMISED) build --release --locked --bins
 
 demo: ## three national hubs share an event, crash, recover and are audited
-	@echo "[1/2] Building the programs. A first build takes about half an hour on two cores; RocksDB (librocksdb-sys) is half of it."
+	@echo "[1/2] Building the programs. A first build takes 10 to 15 minutes on two cores."
 	@$(MAKE) --no-print-directory programs
-	@echo "[2/2] Running the demo, about two minutes."
+	@echo "[2/2] Running the demo, about a minute."
 	@$(CRESSET_BIN)/cresset-testnet scenario first-light
 
 CONSOLE_DIR ?= $(or $(TMPDIR),/tmp)/cresset-console
@@ -40,9 +50,9 @@ console: programs ## three hubs with a month of invented traffic; prints a link 
 	@$(CRESSET_BIN)/cresset --config "$(CONSOLE_DIR)/at/cresset.toml" console link duty-officer
 
 # BIN=DIRECTORY packages or installs programs that are already built.
-BIN ?= $(CRESSET_BIN)
+BIN ?= $(OPTIMISED_BIN)
 PREFIX ?= /usr/local
-BUILD_UNLESS_GIVEN := $(if $(filter file,$(origin BIN)),programs)
+BUILD_UNLESS_GIVEN := $(if $(filter file,$(origin BIN)),optimised)
 
 package: $(BUILD_UNLESS_GIVEN) ## Debian packages and a tarball in dist/
 	deploy/package/build "$(BIN)" dist
@@ -57,51 +67,51 @@ test-monitoring: ## the alert rules and their tests (promtool, from Debian's pro
 	promtool check rules deploy/prometheus/rules.yml
 	promtool test rules deploy/prometheus/rules-test.yml
 
-test: build softtoken ## all tests, the demo and one more scenario in rotation
-	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/test
+test: $(if $(P),setup,build softtoken) ## all tests, the demo and one scenario in rotation; P=hub tests one crate, T=TEXT the tests so named
+	@$(if $(P),./.ci/test-crate "$(P)" $(T),$(WITH_TOKEN) ./.ci/test)
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
-	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/test-long
+	@$(WITH_TOKEN) ./.ci/test-long
 
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI)
-	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/test-clients
+	@$(WITH_TOKEN) ./.ci/test-clients
 
-test-cluster: programs ## real databases, object stores and search engines on loopback; ONLY="failover lake" selects
-	@ONLY="$(ONLY)" ./.ci/test-cluster
+test-cluster: optimised ## real databases, object stores and search engines on loopback; ONLY="failover lake" selects
+	@CRESSET_BIN=$(OPTIMISED_BIN) ONLY="$(ONLY)" ./.ci/test-cluster
 
 guides: build softtoken ## found a consortium and enrol hubs from the text of the guides
-	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/guides
+	@$(WITH_TOKEN) ./.ci/guides
 
 reference: programs ## regenerate the reference pages of the manual from the programs
 	./.ci/reference
 
 oracle: softtoken ## tests against OpenSSL 3.6 (links OpenSSL, built apart)
-	cargo test --release -p cresset-oracle
+	$(CARGO_QUICK) test -p cresset-oracle
 
 lint: setup ## formatting, clippy, shellcheck, ruff and mypy
 	cargo fmt --all --check
-	cargo clippy --release --all-targets -- -D warnings
+	$(CARGO_QUICK) clippy --locked --all-targets -- -D warnings
 	./.ci/lint-scripts
 
 fuzz-check: setup ## the fuzz targets still compile; FUZZ=--all-features includes hello, frames and bundle
-	cargo check --release --locked --quiet --manifest-path protocol-spec/fuzz/Cargo.toml $(FUZZ)
+	$(CARGO_QUICK) check --locked --quiet --manifest-path protocol-spec/fuzz/Cargo.toml $(FUZZ)
 
 docs: setup ## API documentation, warnings are errors
-	RUSTDOCFLAGS="-D warnings" cargo doc --release --no-deps --quiet
+	export RUSTDOCFLAGS="-D warnings"; $(CARGO_QUICK) doc --no-deps --quiet
 
 deny: setup ## bans, licences, sources, advisories
 	@./.ci/deny
 
-bench: build softtoken ## real hubs beside peers and limits of the same run; LOAD="--only reads --events 100000" selects
+bench: optimised ## real hubs beside peers and limits of the same run; LOAD="--only reads --events 100000" selects
 	@./.ci/setup mosquitto mosquitto-clients
-	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench $(LOAD)
-	@[ -n "$(LOAD)" ] || CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench-taxii
+	@$(WITH_OPTIMISED) ./.ci/bench $(LOAD)
+	@[ -n "$(LOAD)" ] || $(WITH_OPTIMISED) ./.ci/bench-taxii
 
-bench-postgres: programs softtoken ## a hub on PostgreSQL beside an embedded one; LOAD="--events 100000" sets the size
-	@CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh) ./.ci/bench-postgres $(LOAD)
+bench-postgres: optimised ## a hub on PostgreSQL beside an embedded one; LOAD="--events 100000" sets the size
+	@$(WITH_OPTIMISED) ./.ci/bench-postgres $(LOAD)
 
-bench-micro: build ## single components, with criterion
-	cargo bench --profile release --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
+bench-micro: setup ## single components, with criterion
+	$(CARGO_OPTIMISED) bench --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
 
-bench-large: build ## growth of the store up to ten million leaves, and the audit of one million (minutes, and 8 GiB of disk)
-	CRESSET_BENCH_LARGE=1 cargo bench --profile release --bench growth --bench scale
+bench-large: setup ## growth of the store up to ten million leaves, and the audit of one million (minutes, and 8 GiB of disk)
+	CRESSET_BENCH_LARGE=1 $(CARGO_OPTIMISED) bench --bench growth --bench scale

@@ -1,6 +1,10 @@
 # shellcheck shell=bash
-# Source this to build and run as `make` does: the same target directory, RocksDB and programs, so that nothing is compiled twice.
+# Source this to build and run as `make test` does: the same target directory, RocksDB and programs, so that nothing is compiled twice.
 
-cresset_cache=${XDG_CACHE_HOME:-$HOME/.cache}/cresset
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cresset_cache/target}
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/cresset/target}
 export CRESSET_BIN=${CRESSET_BIN:-$CARGO_TARGET_DIR/debug}
+
+cresset_ci=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+[[ :$PATH: == *":$cresset_ci/bin:"* ]] || export PATH=$cresset_ci/bin:/usr/lib/ccache:$PATH
+if cresset_rocksdb=$("$cresset_ci/prebuilt-rocksdb" path); then export ROCKSDB_LIB_DIR=$cresset_rocksdb; fi
+unset cresset_ci cresset_rocksdb

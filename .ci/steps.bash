@@ -1,11 +1,11 @@
 # shellcheck shell=bash
 # Sourced by the test scripts: named steps with their seconds, and one list of skips for a whole run.
 
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/cresset/target}
-export CRESSET_BIN=${CRESSET_BIN:-$CARGO_TARGET_DIR/release}
+# shellcheck source=.ci/env.bash
+. .ci/env.bash
 export CRESSET_TEST_DATA=${CRESSET_TEST_DATA:-$(cd .. && pwd)/shared}
 
-failed=()
+failed=() times=()
 owns_skips=
 if [ -z "${CRESSET_SKIPS:-}" ]; then
   CRESSET_SKIPS=$(mktemp)
@@ -15,25 +15,23 @@ fi
 
 # step NAME COMMAND...: a failure is remembered, and later steps still run.
 step() {
-  local name=$1 start=$SECONDS
+  local name=$1 start=$SECONDS status=0 outcome=ok
   shift
   echo "== $name"
-  if "$@"; then
-    echo "== $name: ok, $((SECONDS - start)) s"
-  else
-    echo "== $name: FAILED, $((SECONDS - start)) s"
-    failed+=("$name")
-    return 1
-  fi
+  "$@" || { status=1 outcome=FAILED; failed+=("$name"); }
+  echo "== $name: $outcome, $((SECONDS - start)) s"
+  times+=("$(printf '%6d s  %-6s  %s' $((SECONDS - start)) $outcome "$name")")
+  return $status
 }
 
-# Ends the script. The outermost script lists the skips.
+# Ends the script with a table of its steps. The outermost script also lists the skips.
 finish() {
   if [ -n "$owns_skips" ]; then
     echo "skipped: $(sort -u "$CRESSET_SKIPS" | wc -l)"
     sort -u "$CRESSET_SKIPS" | sed 's/^/  /'
     rm -f "$CRESSET_SKIPS"
   fi
+  [ ${#times[@]} -le 1 ] || printf '%s\n' "${times[@]}"
   echo "${0##*/}: $SECONDS s"
   [ ${#failed[@]} -eq 0 ] && exit 0
   echo "failed: ${failed[*]}"

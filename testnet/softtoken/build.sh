@@ -2,7 +2,8 @@
 # Builds the software token once per state of its sources and prints the path of the module.
 # usage: CRESSET_SOFTTOKEN=$(testnet/softtoken/build.sh)
 #        testnet/softtoken/build.sh --path     prints where the module is or would be, without building
-# The first build compiles OpenSSL (about six CPU minutes; needs perl, make, libclang); later calls only print the path.
+#        testnet/softtoken/build.sh --release  the same as without arguments, but optimised, for benchmarks
+# The first build compiles OpenSSL (some minutes; needs perl, make, libclang); later calls only print the path.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -17,13 +18,15 @@ locked() {
 }
 
 key=$({ locked; cat "$here/Cargo.toml" "$here/src/lib.rs"; } | sha256sum | cut -c1-16)
-module=$target/softtoken/$key/libcresset_softtoken.so
+profile=dev folder=debug
+[[ ${1:-} != --release ]] || profile=release folder=release
+module=$target/softtoken/$folder-$key/libcresset_softtoken.so
 
 if [[ ! -f $module && ${1:-} != --path ]]; then
-    CARGO_TARGET_DIR=$target cargo build --manifest-path "$root/Cargo.toml" --locked --release -p cresset-softtoken >&2
+    CARGO_TARGET_DIR=$target cargo build --manifest-path "$root/Cargo.toml" --locked --profile $profile -p cresset-softtoken >&2
     mkdir -p "$(dirname "$module")"
     # Copied under another name first: a test that looks while we copy must not load half a file.
-    cp "$target/release/libcresset_softtoken.so" "$module.$$"
+    cp "$target/$folder/libcresset_softtoken.so" "$module.$$"
     mv "$module.$$" "$module"
 fi
 printf '%s\n' "$module"
