@@ -5,7 +5,7 @@
 . .ci/env.bash
 export CRESSET_TEST_DATA=${CRESSET_TEST_DATA:-$(cd .. && pwd)/shared}
 
-failed=() times=()
+failed=() times=() beside=()
 owns_skips=
 if [ -z "${CRESSET_SKIPS:-}" ]; then
   CRESSET_SKIPS=$(mktemp)
@@ -15,17 +15,55 @@ fi
 
 # step NAME COMMAND...: a failure is remembered, and later steps still run.
 step() {
-  local name=$1 start=$SECONDS status=0 outcome=ok
-  shift
-  echo "== $name"
-  "$@" || { status=1 outcome=FAILED; failed+=("$name"); }
-  echo "== $name: $outcome, $((SECONDS - start)) s"
-  times+=("$(printf '%6d s  %-6s  %s' $((SECONDS - start)) $outcome "$name")")
-  return $status
+  local start=$SECONDS status=0
+  echo "== $1"
+  "${@:2}" || status=$?
+  record_step "$1" $status $((SECONDS - start))
+}
+
+# step_beside NAME COMMAND...: the same in the background, for a step that mostly waits. `finish` prints its output.
+step_beside() {
+  local log
+  log=$(mktemp)
+  (
+    start=$SECONDS status=0
+    "${@:2}" >"$log" 2>&1 </dev/null || status=$?
+    echo $((SECONDS - start)) >"$log.seconds"
+    exit $status
+  ) &
+  beside+=("$! $log $1")
+}
+
+record_step() { # NAME STATUS SECONDS
+  local outcome=ok
+  [ "$2" -eq 0 ] || { outcome=FAILED; failed+=("$1"); }
+  echo "== $1: $outcome, $3 s"
+  times+=("$(printf '%6d s  %-6s  %s' "$3" $outcome "$1")")
+  [ "$2" -eq 0 ]
+}
+
+wait_for_steps() {
+  local one pid log name status
+  for one in "${beside[@]}"; do
+    read -r pid log name <<<"$one"
+    status=0
+    wait "$pid" || status=$?
+    echo "== $name (beside the other steps)"
+    cat "$log"
+    record_step "$name" $status "$(cat "$log.seconds")" || true
+    rm -f "$log" "$log.seconds"
+  done
+  beside=()
+}
+
+# turn COUNT: which of COUNT entries this commit runs. The same commit gets the same one, so that a failure can be repeated.
+turn() {
+  echo $((${CRESSET_TURN:-$(git rev-list --count HEAD 2>/dev/null || echo 0)} % $1))
 }
 
 # Ends the script with a table of its steps. The outermost script also lists the skips.
 finish() {
+  wait_for_steps
   if [ -n "$owns_skips" ]; then
     echo "skipped: $(sort -u "$CRESSET_SKIPS" | wc -l)"
     sort -u "$CRESSET_SKIPS" | sed 's/^/  /'
