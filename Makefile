@@ -60,8 +60,10 @@ package: $(BUILD_UNLESS_GIVEN) ## Debian packages and a tarball in dist/
 install: $(BUILD_UNLESS_GIVEN) ## install below PREFIX (default /usr/local)
 	for part in cresset cresset-pki cresset-audit; do DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" deploy/package/stage "$(BIN)" $$part || exit; done
 
-test-install: package ## the packages under systemd in a fresh Debian 12 (root, debootstrap, systemd-container)
-	deploy/package/test-install dist
+test-install: package ## lintian, then the packages under systemd in a fresh Debian 12 (root); OLDER=DIRECTORY has packages to upgrade from
+	@./.ci/setup lintian debootstrap systemd-container iproute2 procps
+	lintian --fail-on error dist/*.deb
+	deploy/package/test-install dist $(OLDER)
 
 test-monitoring: ## the alert rules and their tests (promtool, from Debian's prometheus)
 	promtool check rules deploy/prometheus/rules.yml
