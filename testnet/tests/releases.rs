@@ -9,14 +9,18 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
 }
 
+/// A release from before a feature has no transcript of it.
 fn check(transcript: &str) {
     let folders = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path());
-    let releases: Vec<PathBuf> = folders.filter(|path| path.join("files.tar.gz").exists()).collect();
+    let has_transcript = |path: &PathBuf| path.join(transcript).with_extension("transcript").exists();
+    let releases: Vec<PathBuf> = folders.filter(|path| !path.ends_with("recipe")).filter(has_transcript).collect();
     assert!(!releases.is_empty());
     for release in releases {
         let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-testnet"));
         let output = command.args(["release", "check", "--only", transcript]).arg(&release).output().unwrap();
         assert!(output.status.success(), "{}:\n{}", release.display(), String::from_utf8_lossy(&output.stderr));
+        // It names what was checked, or skipped for want of PostgreSQL.
+        print!("{}", String::from_utf8_lossy(&output.stdout));
     }
 }
 
@@ -46,4 +50,7 @@ transcripts! {
     the_backup_restores: "backup",
     the_bundles_give_their_verdict: "audit",
     the_pki_files_still_work: "pki",
+    cursors_connectors_and_the_lake_continue: "positions",
+    the_https_api_and_the_console_keep_their_answers: "gateways",
+    the_postgresql_dump_opens_whole: "postgres",
 }

@@ -1,16 +1,28 @@
 //! Turns answers into facts: lines that stay true while an interface only grows.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::transcript::Facts;
 
-/// The path and type of every field; nothing if the text is not JSON. Fields at or below a `pinned` path give their value instead,
-/// with array positions.
-pub(super) fn of_json_text(text: &[u8], pinned: &[&str]) -> Facts {
+/// The path and type of every field. Fields at or below a `pinned` path give their value instead, with array positions. A pinned
+/// `PATH#` gives the length of that array, which shows that something is absent.
+pub(super) fn of_json(value: &Value, pinned: &[&str]) -> Facts {
     let mut facts = Facts::new();
-    if let Ok(value) = serde_json::from_slice(text) {
-        walk(&value, "", false, pinned, &mut facts);
-    }
+    walk(value, "", false, pinned, &mut facts);
+    facts
+}
+
+/// The same for a text; nothing if it is not JSON.
+pub(super) fn of_json_text(text: &[u8], pinned: &[&str]) -> Facts {
+    serde_json::from_slice(text).map(|value| of_json(&value, pinned)).unwrap_or_default()
+}
+
+/// The lines of a text as the array `.lines`, each as JSON if it is an object, and whether the text has each pinned `~WORD`.
+pub(super) fn of_text(text: &str, pinned: &[&str]) -> Facts {
+    let parse = |line| serde_json::from_str(line).ok().filter(Value::is_object).unwrap_or_else(|| json!(line));
+    let mut facts = of_json(&json!({ "lines": Vec::from_iter(text.lines().map(parse)) }), pinned);
+    let words = pinned.iter().filter_map(|pin| pin.strip_prefix('~'));
+    facts.extend(words.map(|word| format!("{} {word}", if text.contains(word) { "has" } else { "lacks" })));
     facts
 }
 
@@ -26,6 +38,9 @@ fn walk(value: &Value, path: &str, exact: bool, pinned: &[&str], facts: &mut Fac
             for (position, item) in items.iter().enumerate() {
                 let path = if exact { format!("{path}[{position}]") } else { format!("{path}[]") };
                 walk(item, &path, exact, pinned, facts);
+            }
+            if pinned.iter().any(|pin| pin.strip_suffix('#') == Some(path)) {
+                facts.insert(format!("{path}# = {}", items.len()));
             }
             format!("{path} array")
         }
@@ -117,6 +132,14 @@ mod tests {
         let facts = of_json_text(br#"{"size": 3, "peers": [{"up": true}], "event": {"tags": ["a"]}}"#, &[".event"]);
         let expected =
             [".event.tags array", ".event.tags[0] = \"a\"", ".peers array", ".peers[].up bool", ".size number"];
+        assert_eq!(Vec::from_iter(facts), expected);
+    }
+
+    #[test]
+    fn a_text_gives_its_lines_their_number_and_the_words_asked_for() {
+        let facts = of_text("{\"ip\": \"192.0.2.1\"}\n# end\n", &[".lines#", ".lines[].ip", "~end", "~red"]);
+        let expected =
+            [".lines array", ".lines# = 2", ".lines[] string", ".lines[].ip = \"192.0.2.1\"", "has end", "lacks red"];
         assert_eq!(Vec::from_iter(facts), expected);
     }
 

@@ -6,10 +6,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cresset_test_support::timestamps::{OpensslAuthority, P384};
+use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
-use super::call::https;
-use super::workspace::{ARCHIVE, Frozen, MANIFEST, ROOT_PLACEHOLDER, replace_in_toml};
+use super::history;
+use super::http::https;
+use super::partners::Partners;
+use super::workspace::{ARCHIVE, Frozen, MANIFEST, OFFICERS, ROOT_PLACEHOLDER, Workspace, replace_in_toml};
 use crate::founding::{self, GroupPlan};
 use crate::hub::Hub;
 use crate::network::Network;
@@ -25,13 +29,20 @@ const GROUP: GroupPlan<'_> = GroupPlan { name: "Beacon", members: &["AT", "LU"] 
 /// Receipts and opening backups are written every ten minutes; the clock skips one such slot.
 const SLOT_SECONDS: i64 = 610;
 const DEADLINE: Duration = Duration::from_secs(120);
+/// The hub in PostgreSQL, as `pg_dump` writes it.
+const DUMP: &str = "postgres.dump";
+/// Makes Luxembourg's copies of the samples other objects, with other values.
+const SAMPLE_CHANGES: [(&str, &str); 4] =
+    [(".example", ".lu.example"), ("5f1c7a20", "5f1c7a21"), ("7c2f6a54", "7c2f6a55"), ("2026-0042", "2026-0043")];
 /// Accounts at Austria's hub, with the options of `cresset account add`.
-const ACCOUNTS: [(&str, &str); 6] = [
+const ACCOUNTS: [(&str, &str); 8] = [
     ("misp", "--kind organisation --publishes"),
     ("analyst", "--kind person --cleared"),
     ("soc", "--kind constituent --need-to-know --contributes --administers --sector energy --group Beacon"),
     ("feed", "--kind constituent --read-only"),
     ("auditor", "--kind auditor"),
+    ("duty", "--kind person --cleared --publishes"),
+    ("export", "--kind organisation --read-only"),
     ("former", "--kind constituent"),
 ];
 /// Names of files that are left out: logs, and what only describes the machine that froze the release.
@@ -40,8 +51,11 @@ const LEFT_OUT: [&str; 7] =
 
 /// Writes the archive into the release's folder. `root` is the directory for the network.
 pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
-    let topology = Topology::create(root, 3, 3)?;
-    let clock = ShiftedClock::create(root.parent().context("the network's directory has no parent")?)?;
+    let topology = Topology::create(root, 3, OFFICERS)?;
+    let scratch = root.parent().context("the network's directory has no parent")?;
+    // The story begins one slot ago and ends in the present, where the time-stamp authority is.
+    let clock = ShiftedClock::create(scratch)?.for_all_programs();
+    clock.set_to(clock.now()? - SLOT_SECONDS)?;
     let mut programs = programs.clone();
     programs.clock = Some(clock.clone());
     let story = Story::new();
@@ -49,19 +63,33 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     let group = founded.group.context("the roster has no group")?;
     run(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
     let inputs = root.join("inputs");
+    copy_samples(&recipe.join("../../samples"), &inputs)?;
+    let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
+    std::fs::copy(authority.root(), root.join("time-stamp-authority.pem"))?;
 
     let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
     network.wait_until_connected()?;
-    let mut variables = story.step("Publish and add accounts", || {
+    let variables = story.step("Publish and add accounts", || {
         publish(&mut network, &inputs, &group)?;
         add_accounts(&network.hub(AUSTRIA))
     })?;
+    let site = &topology.hubs[AUSTRIA];
+    network.stop(AUSTRIA)?;
+    let partners = Partners::connect(root, site, Some(authority))?;
+    network.restart(AUSTRIA)?;
+    network.wait_until_connected()?;
+    let frozen = Frozen { time: jiff::Timestamp::now().as_second(), variables };
+    let mut workspace = Workspace::new(programs.clone(), root, site.clone(), frozen, Some(partners));
+    story.step("Run the history", || history::run(&mut workspace, &topology, &recipe.join("history.calls")))?;
     let until = story.step("Export the bundles", || {
         let published = network.hub(AUSTRIA).status()?.size;
         clock.set_to(clock.now()? + SLOT_SECONDS)?;
         network.wait(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.status()?.backed_up >= published).then_some(())))?;
         let until = clock.now()?.unsigned_abs();
         audit::wait_until_witnessed(&programs, &network, &root.join("bundles"), &founded.consortium, until)?;
+        for hub in network.hubs() {
+            hub.export(&root.join(format!("bundles/{}.tar", hub.site.country.to_lowercase())))?;
+        }
         Ok(until)
     })?;
     network.hub(AUSTRIA).backup(&root.join("backup"))?;
@@ -70,10 +98,43 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     network.stop_all()?;
     founding::revoke(&programs, &topology, &founded.consortium, 1, "EE")?;
 
-    variables.extend([("consortium".to_owned(), founded.consortium), ("until".to_owned(), until.to_string())]);
-    std::fs::write(root.join(MANIFEST), serde_json::to_vec_pretty(&Frozen { time: clock.now()?, variables })?)?;
-    topology.hubs.iter().skip(1).try_for_each(|site| std::fs::remove_dir_all(site.data()))?;
-    pack(root, &release.join(ARCHIVE))
+    workspace
+        .frozen
+        .variables
+        .extend([("consortium".to_owned(), founded.consortium), ("until".to_owned(), until.to_string())]);
+    workspace.frozen.time = clock.now()?;
+    std::fs::write(root.join(MANIFEST), serde_json::to_vec_pretty(&workspace.frozen)?)?;
+    let archive = release.join(ARCHIVE);
+    pack(root, &archive)?;
+    story.step("Move a copy of the hub to PostgreSQL, and dump it", || {
+        dump(&programs, release, &scratch.join("copy"), &root.join(DUMP))
+    })?;
+    pack(root, &archive)
+}
+
+/// Writes the samples of every format into `at/` and, changed, into `lu/`.
+fn copy_samples(samples: &Path, inputs: &Path) -> Result<()> {
+    for sample in audit::files_below(samples)? {
+        let text = std::fs::read_to_string(&sample)?;
+        let changed = SAMPLE_CHANGES.iter().fold(text.clone(), |text, (from, to)| text.replace(from, to));
+        for (hub, text) in [("at", text), ("lu", changed)] {
+            std::fs::create_dir_all(inputs.join(hub))?;
+            std::fs::write(inputs.join(hub).join(sample.strip_prefix(samples)?), text)?;
+        }
+    }
+    Ok(())
+}
+
+/// The dump holds what the migration copied, and an event that the hub wrote to PostgreSQL itself.
+fn dump(programs: &Programs, release: &Path, directory: &Path, file: &Path) -> Result<()> {
+    let mut copy = Workspace::unpack(programs, release, directory)?;
+    let event = fixture::write_small(directory, "on-postgres")?.1;
+    copy.move_to_postgres(None)?;
+    run(copy.command("cresset").args(["migrate", "--to", "postgres", "--config"]).arg(copy.site.config()), &[0])?;
+    copy.start(true)?;
+    run(copy.command("cresset").arg("publish").arg(event).arg("--config").arg(copy.site.config()), &[0])?;
+    copy.stop()?;
+    copy.postgres()?.dump(file)
 }
 
 /// Leaves Austria with own and received objects up to TLP:RED, and with something in each of its queues.
@@ -94,7 +155,9 @@ fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> 
     luxembourg.publish(Path::new(&input("layers.json")), &["--to", "AT", "--group", GROUP.name])?;
     luxembourg.publish(&fixture::write_small(inputs, "received")?.1, &[])?;
     network.hub(2).publish(&fixture::write_small(inputs, "in-review")?.1, &[])?;
-    fixture::write_small(inputs, "new")?;
+    for name in ["new", "kept", "destroyed", "mistake", "at-misp", "after-cursors", "by-misp"] {
+        fixture::write_small(inputs, name)?;
+    }
     network.wait_until_equal()?;
     let red = fixture::layer_value("red");
     network.wait(AUSTRIA, "the TLP:RED value", DEADLINE, |hub| Ok((hub.search(&red)? > 0).then_some(())))
@@ -129,16 +192,20 @@ fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
 fn pack(root: &Path, archive: &Path) -> Result<()> {
     let path = root.to_string_lossy();
     replace_in_toml(root, &path, ROOT_PLACEHOLDER)?;
+    // Every directory of this run is below the parent, and a dump has bytes in hexadecimal.
+    let scratch = root.parent().unwrap_or(root).to_string_lossy();
+    let spellings = [HEXLOWER.encode(scratch.as_bytes()), scratch.into_owned()];
     for file in audit::files_below(root)? {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         if LEFT_OUT.contains(&name.as_ref()) || name.starts_with("LOG.old") || name.ends_with(".softhsm") {
             std::fs::remove_file(&file)?;
         } else {
-            let has_path = std::fs::read(&file)?.windows(path.len()).any(|part| part == path.as_bytes());
+            let content = String::from_utf8_lossy(&std::fs::read(&file)?).into_owned();
+            let has_path = spellings.iter().any(|path| content.contains(path));
             ensure!(!has_path, "`{}` holds a path of this machine", file.display());
         }
     }
     let mut tar = Command::new("tar");
-    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-czf"]).arg(archive).arg(".");
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-cJf"]).arg(archive).arg(".");
     run(tar.current_dir(root), &[0]).map(drop)
 }

@@ -6,17 +6,25 @@
 mod call;
 mod facts;
 mod freeze;
+mod history;
+mod http;
+mod lake;
+mod partners;
+mod postgres;
 mod transcript;
 mod workspace;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 
-use self::transcript::Transcript;
+use self::transcript::{Facts, Transcript, holds};
+pub(crate) use self::workspace::Unpacked;
 use self::workspace::Workspace;
+use crate::eventually::eventually;
 use crate::process::Programs;
 
 /// Facts that later versions drop on purpose, in a release's folder.
@@ -25,6 +33,8 @@ const CORRECTIONS: &str = "corrections.txt";
 const TRANSCRIPT: &str = "transcript";
 /// Missing facts that an error lists.
 const MISSING_SHOWN: usize = 40;
+/// How long a hub gets for its background work before an `eventually` call is recorded. A check waits for the facts instead.
+const SETTLE: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReleaseCommand {
@@ -56,17 +66,28 @@ pub(crate) fn run(command: &ReleaseCommand, scratch: &Path) -> Result<()> {
     }
 }
 
+/// The folders of the frozen releases in a directory, by name.
+pub(crate) fn frozen_in(directory: &Path) -> Result<Vec<PathBuf>> {
+    let entries = std::fs::read_dir(directory).with_context(|| format!("cannot read `{}`", directory.display()))?;
+    let mut folders = entries.map(|entry| std::path::absolute(entry?.path())).collect::<Result<Vec<_>, _>>()?;
+    folders.retain(|folder| workspace::archive_in(folder).is_some());
+    ensure!(!folders.is_empty(), "`{}` holds no frozen release", directory.display());
+    folders.sort();
+    Ok(folders)
+}
+
 fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
     let recipe = release.with_file_name("recipe");
     std::fs::create_dir_all(release)?;
     std::fs::create_dir_all(scratch)?;
-    if !release.join(workspace::ARCHIVE).exists() {
+    if workspace::archive_in(release).is_none() {
         freeze::archive(programs, &recipe, release, &scratch.join("network"))?;
     }
     for (name, calls) in transcripts(&recipe)? {
         let file = release.join(&name).with_extension(TRANSCRIPT);
         if !file.exists() {
             let recorded = replay(&calls, programs, release, &scratch.join(&name))?;
+            recorded.check_pins().with_context(|| name.clone())?;
             std::fs::write(&file, recorded.to_string())?;
             println!("{name}: recorded {} facts of {} calls", recorded.fact_count(), recorded.steps.len());
         }
@@ -82,6 +103,10 @@ fn check(release: &Path, only: Option<&str>, scratch: &Path) -> Result<()> {
     selected.retain(|(name, _)| only.is_none_or(|only| only == name));
     ensure!(!selected.is_empty(), "`{}` has no such transcript", release.display());
     for (name, recorded) in selected {
+        if recorded.steps.iter().any(|(call, _)| call.starts_with("postgres ")) && postgres::programs().is_none() {
+            crate::skip::skip(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
+            continue;
+        }
         let mut missing = recorded.missing_from(&replay(&recorded, &programs, release, &scratch.join(&name))?);
         missing.retain(|fact| !corrections.contains(fact.as_str()));
         ensure!(
@@ -100,7 +125,23 @@ fn check(release: &Path, only: Option<&str>, scratch: &Path) -> Result<()> {
 /// Runs a transcript's calls on a fresh copy of the release's files.
 fn replay(calls: &Transcript, programs: &Programs, release: &Path, directory: &Path) -> Result<Transcript> {
     let mut workspace = Workspace::unpack(programs, release, directory)?;
-    calls.record(|line| call::run(&mut workspace, line).with_context(|| format!("`{line}`")))
+    calls.record(|line, recorded| observe(&mut workspace, line, recorded).with_context(|| format!("`{line}`")))
+}
+
+fn observe(workspace: &mut Workspace, line: &str, recorded: &Facts) -> Result<Facts> {
+    if line.starts_with(call::EVENTUALLY) {
+        if recorded.is_empty() {
+            std::thread::sleep(SETTLE);
+        }
+        let settled = eventually("the recorded answer", call::DEADLINE, || {
+            Ok(Some(call::run(workspace, line)?).filter(|now| recorded.iter().all(|fact| holds(fact, now))))
+        });
+        // Otherwise one more answer shows which facts are missing.
+        if settled.is_ok() {
+            return settled;
+        }
+    }
+    call::run(workspace, line)
 }
 
 /// The transcripts of a folder, by name.
@@ -110,9 +151,19 @@ fn transcripts(folder: &Path) -> Result<Vec<(String, Transcript)>> {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == TRANSCRIPT) {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            found.push((name, Transcript::parse(&std::fs::read_to_string(&path)?)?));
+            found.push((name, Transcript::parse(&with_includes(&path)?)?));
         }
     }
     found.sort_by(|(a, _), (b, _)| a.cmp(b));
     Ok(found)
+}
+
+/// The text of a file, with each line `include FILE` replaced by the text of that file beside it.
+fn with_includes(path: &Path) -> Result<String> {
+    let read = |path: &Path| std::fs::read_to_string(path).with_context(|| format!("cannot read `{}`", path.display()));
+    let expand = |line: &str| match line.strip_prefix("include ") {
+        Some(name) => read(&path.with_file_name(name)),
+        None => Ok(format!("{line}\n")),
+    };
+    read(path)?.lines().map(expand).collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 /// What was observed of one answer.
 pub(super) type Facts = BTreeSet<String>;
@@ -28,9 +28,9 @@ impl Transcript {
         Ok(Self { steps })
     }
 
-    /// The same calls with the facts that `observe` gives for them.
-    pub(super) fn record(&self, mut observe: impl FnMut(&str) -> Result<Facts>) -> Result<Self> {
-        let steps = self.steps.iter().map(|(call, _)| Ok((call.clone(), observe(call)?)));
+    /// The same calls with the facts that `observe` gives for them. It is told those recorded so far.
+    pub(super) fn record(&self, mut observe: impl FnMut(&str, &Facts) -> Result<Facts>) -> Result<Self> {
+        let steps = self.steps.iter().map(|(call, facts)| Ok((call.clone(), observe(call, facts)?)));
         Ok(Self { steps: steps.collect::<Result<_>>()? })
     }
 
@@ -43,15 +43,30 @@ impl Transcript {
         lost.collect()
     }
 
+    /// Refuses a pinned path that an answer lacks: its call would seem to prove a value, and would not.
+    pub(super) fn check_pins(&self) -> Result<()> {
+        for (call, facts) in &self.steps {
+            let pins = call.split_once(" => ").map_or("", |(_, pins)| pins).split_whitespace();
+            for pin in pins.filter(|pin| pin.starts_with('.')) {
+                ensure!(facts.iter().any(|fact| fact.starts_with(pin)), "`{call}` gives no `{pin}`");
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn fact_count(&self) -> usize {
         self.steps.iter().map(|(_, facts)| facts.len()).sum()
     }
 }
 
-/// A field that was null only has to exist.
-fn holds(fact: &str, now: &Facts) -> bool {
+/// A field that was null only has to exist, unless it is pinned.
+pub(super) fn holds(fact: &str, now: &Facts) -> bool {
     let is_field = |other: &String, path| other.strip_prefix(path).is_some_and(|rest| rest.starts_with([' ', '.']));
-    now.contains(fact) || fact.strip_suffix(" null").is_some_and(|path| now.iter().any(|other| is_field(other, path)))
+    now.contains(fact)
+        || fact
+            .strip_suffix(" null")
+            .filter(|path| !path.ends_with(" ="))
+            .is_some_and(|path| now.iter().any(|other| is_field(other, path)))
 }
 
 impl fmt::Display for Transcript {
@@ -75,5 +90,18 @@ mod tests {
         let later = Transcript::parse("$ status\nexit 0\n.peers string\n$ peers\nexit 0\n.new bool\n").unwrap();
         assert_eq!(released.missing_from(&later), ["status: .peers number"]);
         assert_eq!(Transcript::parse(&released.to_string()).unwrap(), released);
+    }
+
+    #[test]
+    fn a_pinned_null_must_stay_null() {
+        let released = Transcript::parse("$ poll => .error\n.error = null\n.next null\n").unwrap();
+        let later = Transcript::parse("$ poll => .error\n.error = \"refused\"\n.next string\n").unwrap();
+        assert_eq!(released.missing_from(&later), ["poll => .error: .error = null"]);
+    }
+
+    #[test]
+    fn a_pin_that_matches_nothing_is_refused() {
+        assert!(Transcript::parse("$ show => .native\n.native.id = 1\n").unwrap().check_pins().is_ok());
+        assert!(Transcript::parse("$ show => .native\nexit 5\n").unwrap().check_pins().is_err());
     }
 }

@@ -1,6 +1,7 @@
 //! An unpacked release: its files in a scratch directory, a clock set to the time of freezing, and its hub.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -8,65 +9,141 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+use super::http::Session;
+use super::partners::{self, Partners};
+use super::postgres::Server;
 use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::explain;
 use crate::preload::ShiftedClock;
 use crate::process::{Daemon, Lifetime, Programs, run};
-use crate::topology::HubSite;
+use crate::topology::{COUNTRIES, HubSite, Topology};
 
 /// The files of a release. An archive keeps the modes of key files and empty directories, which Git does not.
-pub(super) const ARCHIVE: &str = "files.tar.gz";
+/// Unlike gzip, xz finds what the hubs' copies of each other's logs have in common.
+pub(super) const ARCHIVE: &str = "files.tar.xz";
+/// The same of release 0.1.0.
+const GZIP_ARCHIVE: &str = "files.tar.gz";
 /// [`Frozen`] as JSON, inside the archive.
 pub(super) const MANIFEST: &str = "frozen.json";
 /// Stands for the directory of the archive's files in its TOML files.
 pub(super) const ROOT_PLACEHOLDER: &str = "@ROOT@";
+/// Officers of the archived consortium.
+pub(super) const OFFICERS: usize = 3;
 const START_DEADLINE: Duration = Duration::from_secs(60);
 
 /// What calls need to know about the files.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Frozen {
-    /// POSIX seconds at which the hub was stopped.
+    /// POSIX seconds at which the hubs were stopped.
     pub(super) time: i64,
-    /// What `{name}` stands for in calls: the consortium id, and account ids and keys.
+    /// What `{name}` stands for in calls: the consortium id, account keys, and the ids and cursors that clients were given.
     pub(super) variables: BTreeMap<String, String>,
 }
 
-pub(super) struct Workspace {
-    pub(super) root: PathBuf,
-    pub(super) frozen: Frozen,
-    /// The archived hub, on free ports.
-    pub(super) site: HubSite,
-    programs: Programs,
-    daemon: Option<Daemon>,
+/// The files of a release in a directory, with a configuration for each hub whose data they hold.
+pub(crate) struct Unpacked {
+    /// The hubs, on free ports. They are on a network of their own, so they do not dial the roster's endpoints, which are ports of
+    /// the machine that froze the release.
+    pub(crate) topology: Topology,
+    /// The programs, on a clock that starts at the time of freezing: then no roster, certificate or account key has expired.
+    pub(crate) programs: Programs,
+    frozen: Frozen,
 }
 
-impl Workspace {
-    pub(super) fn unpack(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
+impl Unpacked {
+    /// Unpacks the archive of a release's folder into `root`.
+    pub(crate) fn create(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
         std::fs::create_dir_all(root)?;
-        run(Command::new("tar").arg("-xzf").arg(release.join(ARCHIVE)).arg("--no-same-owner").current_dir(root), &[0])?;
+        let archive = archive_in(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
+        run(Command::new("tar").arg("-xf").arg(archive).arg("--no-same-owner").current_dir(root), &[0])?;
         replace_in_toml(root, ROOT_PLACEHOLDER, &root.to_string_lossy())?;
         let frozen: Frozen = serde_json::from_slice(&std::fs::read(root.join(MANIFEST))?)?;
-        // Rosters, certificates and account keys expire; at the time of freezing they never do.
-        let clock = ShiftedClock::create(root)?;
+        let clock = ShiftedClock::create(root)?.for_all_programs();
         clock.set_to(frozen.time)?;
         let mut programs = programs.clone();
         programs.clock = Some(clock);
 
-        let mut site = HubSite::create(&root.join("site"), "AT", "Austria")?;
-        site.directory = root.join("at");
-        // The roster's endpoints are ports of the machine that froze it: a hub on another network does not dial them.
-        "offline".clone_into(&mut site.network);
-        site.write_config(&None)?;
-        let config = std::fs::read_to_string(site.config())?;
-        std::fs::write(site.config(), config.replace("gate_wait_s = 20", "gate_wait_s = 0"))?;
-        Ok(Self { root: root.to_owned(), frozen, site, programs, daemon: None })
+        let has_data = |(country, _): &&(&str, &str)| root.join(country.to_lowercase()).join("data").exists();
+        let mut topology =
+            Topology::create(&root.join("site"), COUNTRIES.iter().take_while(has_data).count(), OFFICERS)?;
+        let archived = |folder: &mut PathBuf| *folder = root.join(folder.file_name().unwrap_or_default());
+        root.clone_into(&mut topology.root);
+        topology.consortium = frozen.variables.get("consortium").cloned();
+        topology
+            .officers
+            .iter_mut()
+            .chain([&mut topology.root_authority, &mut topology.issuing_authority])
+            .for_each(archived);
+        for site in &mut topology.hubs {
+            archived(&mut site.directory);
+            "unpacked".clone_into(&mut site.network);
+            site.postgres.clear();
+            site.write_config(&None)?;
+            // At its start the hub reaches no other, so it need not wait for one.
+            let config = std::fs::read_to_string(site.config())?.replace("gate_wait_s = 20", "gate_wait_s = 0");
+            std::fs::write(site.config(), config + "\n[withdrawal]\nstart_wait = \"0s\"\n")?;
+        }
+        Ok(Self { topology, programs, frozen })
+    }
+}
+
+/// Where calls run.
+pub(super) struct Workspace {
+    pub(super) root: PathBuf,
+    pub(super) frozen: Frozen,
+    /// The hub that calls go to.
+    pub(super) site: HubSite,
+    pub(super) session: Option<Session>,
+    programs: Programs,
+    // Dropped in this order: the hub ends before its servers.
+    daemon: Option<Daemon>,
+    partners: Option<Partners>,
+    postgres: Option<Server>,
+}
+
+impl Workspace {
+    /// For a hub that is configured already. `programs` must have a clock.
+    pub(super) fn new(
+        programs: Programs,
+        root: &Path,
+        site: HubSite,
+        frozen: Frozen,
+        partners: Option<Partners>,
+    ) -> Self {
+        Self { root: root.to_owned(), frozen, site, session: None, programs, daemon: None, partners, postgres: None }
+    }
+
+    /// A fresh copy of a release, with its first hub and the servers that this hub's connectors call.
+    pub(super) fn unpack(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
+        let Unpacked { topology, programs, frozen } = Unpacked::create(programs, release, root)?;
+        let site = topology.hubs.into_iter().next().context("the archive holds no data directory")?;
+        let has_connectors = root.join(partners::CONNECTORS).exists();
+        let partners = has_connectors.then(|| Partners::connect(root, &site, None)).transpose()?;
+        Ok(Self::new(programs, root, site, frozen, partners))
+    }
+
+    pub(super) fn partners(&self) -> Result<&Partners> {
+        self.partners.as_ref().context("this release has no connectors")
+    }
+
+    /// Starts a PostgreSQL server, restores a dump into it if one is given, and makes it the hub's back end.
+    pub(super) fn move_to_postgres(&mut self, dump: Option<&str>) -> Result<()> {
+        let server = Server::start(&self.root.with_extension("postgres"))?;
+        dump.map(|dump| server.restore(&self.root.join(dump))).transpose()?;
+        std::fs::File::options().append(true).open(self.site.config())?.write_all(server.settings().as_bytes())?;
+        self.postgres = Some(server);
+        Ok(())
+    }
+
+    pub(super) fn postgres(&self) -> Result<&Server> {
+        self.postgres.as_ref().context("no PostgreSQL server runs")
     }
 
     /// One of the programs, in the workspace and on its clock.
     pub(super) fn command(&self, program: &str) -> Command {
         let mut command = self.programs.command(program);
-        command.current_dir(&self.root).envs(self.programs.clock.iter().flat_map(ShiftedClock::environment));
+        command.current_dir(&self.root);
         command
     }
 
@@ -89,6 +166,11 @@ impl Workspace {
     pub(super) fn stop(&mut self) -> Result<()> {
         self.daemon.take().context("the hub does not run")?.stop()
     }
+}
+
+/// The archive in a release's folder, if there is one.
+pub(super) fn archive_in(release: &Path) -> Option<PathBuf> {
+    [ARCHIVE, GZIP_ARCHIVE].into_iter().map(|name| release.join(name)).find(|archive| archive.exists())
 }
 
 /// Replaces a text in every TOML file below a directory.

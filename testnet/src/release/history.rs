@@ -1,0 +1,49 @@
+//! Runs `recipe/history.calls`: the calls that fill the hubs of a release before they are frozen.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::call;
+use super::transcript::{Facts, Transcript};
+use super::workspace::Workspace;
+use crate::eventually::eventually;
+use crate::topology::Topology;
+
+/// Facts of a call that succeeded.
+const SUCCESSES: [&str; 3] = ["exit 0", "status 200", "status 202"];
+
+/// Runs each call at the hub whose country stands before it. A call must succeed and give the facts below it; `PATH = {name}`
+/// instead keeps the value as a variable.
+pub(super) fn run(workspace: &mut Workspace, topology: &Topology, file: &Path) -> Result<()> {
+    for (line, expected) in Transcript::parse(&std::fs::read_to_string(file)?)?.steps {
+        let (country, call) = line.split_once(' ').unwrap_or_default();
+        let site = topology.hubs.iter().find(|site| site.country == country);
+        workspace.site = site.with_context(|| format!("`{line}` names no hub"))?.clone();
+        let done = if call.starts_with(call::EVENTUALLY) {
+            eventually("its facts", call::DEADLINE, || step(workspace, call, &expected).map(Some))
+        } else {
+            step(workspace, call, &expected)
+        };
+        done.with_context(|| format!("`{line}`"))?;
+    }
+    Ok(())
+}
+
+fn step(workspace: &mut Workspace, call: &str, expected: &Facts) -> Result<()> {
+    let facts = call::run(workspace, call)?;
+    let is_outcome = |fact: &&String| fact.starts_with("exit ") || fact.starts_with("status ");
+    if let Some(outcome) = facts.iter().find(is_outcome).filter(|outcome| !SUCCESSES.contains(&outcome.as_str())) {
+        bail!("it ended with {outcome}");
+    }
+    for fact in expected {
+        let Some((path, name)) = fact.strip_suffix('}').and_then(|fact| fact.split_once('{')) else {
+            ensure!(facts.contains(fact), "`{fact}` is not among {facts:?}");
+            continue;
+        };
+        let value = facts.iter().find_map(|fact| fact.strip_prefix(path));
+        let value = value.with_context(|| format!("`{path}` is not among {facts:?}"))?;
+        workspace.frozen.variables.insert(name.to_owned(), value.trim_matches('"').to_owned());
+    }
+    Ok(())
+}

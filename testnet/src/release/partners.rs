@@ -1,0 +1,156 @@
+//! The servers that the connectors of a frozen hub call, on loopback.
+//!
+//! Stored positions belong to a URL, and ports change from run to run. So the connectors keep one URL, and reach it through a
+//! proxy that answers every request itself: with a file of the archive, as a webhook, or as a search engine.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::{Context, Result};
+use cresset_test_support::timestamps::OpensslAuthority;
+use rcgen::{CertifiedKey, generate_simple_self_signed};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::{Value, json};
+
+use super::workspace::ROOT_PLACEHOLDER;
+use crate::misp::Servers;
+use crate::topology::HubSite;
+
+/// The sections of the hub's configuration, in the archive. `@EGRESS@` stands for the keys that lead to the proxy.
+pub(super) const CONNECTORS: &str = "inputs/connectors.toml";
+/// The files that are served, in the archive.
+const FILES: &str = "inputs/partners";
+/// A webhook that is away while the release is frozen, so that its notices wait in the archive.
+const AWAY: &str = "/hooks/away";
+/// When the TAXII collection got its objects.
+const ADDED: &str = "2026-11-20T09:00:00.000000Z";
+
+pub(super) struct Partners {
+    server: Arc<Server>,
+    misp: Servers,
+}
+
+struct Server {
+    files: PathBuf,
+    tls: Arc<ServerConfig>,
+    /// Present only while the release is frozen.
+    authority: Option<OpensslAuthority>,
+    seen: Mutex<Vec<(String, Value)>>,
+}
+
+impl Partners {
+    /// Starts the servers, and adds them and a console to the configuration of a hub whose archive is in `root`.
+    pub(super) fn connect(root: &Path, site: &HubSite, authority: Option<OpensslAuthority>) -> Result<Self> {
+        let directory = root.with_extension("partners");
+        std::fs::create_dir(&directory)?;
+        let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+        let certificate = directory.join("certificate.pem");
+        std::fs::write(&certificate, cert.pem())?;
+        let key = PrivateKeyDer::try_from(signing_key.serialize_der()).map_err(anyhow::Error::msg)?;
+        let tls =
+            ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+        let tls = Arc::new(tls.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key)?);
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+
+        let address = listener.local_addr()?;
+        let egress = format!("proxy = \"http://{address}\"\nca = {certificate:?}\nnetworks = [\"127.0.0.1\"]");
+        let mut sections = std::fs::read_to_string(root.join(CONNECTORS))?;
+        if authority.is_some() {
+            sections.push_str("\n[timestamps]\nurl = \"https://127.0.0.1/tsa\"\nevery = \"10s\"\n@EGRESS@\n");
+        }
+        let sections = sections.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()).replace("@EGRESS@", &egress);
+        let mut config = std::fs::File::options().append(true).open(site.config())?;
+        config.write_all(sections.as_bytes())?;
+        crate::console::configure(site)?;
+        let misp = Servers::start(&directory, &["national".to_owned()])?;
+        misp.all[0].connect(site, "0")?;
+        // This server starts empty in every run, which must not withdraw what it once gave.
+        writeln!(config, "withdraw = false")?;
+
+        let server = Arc::new(Server { files: root.join(FILES), tls, authority, seen: Mutex::default() });
+        let accepting = server.clone();
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let server = accepting.clone();
+                // The hub reports a connection that fails.
+                std::thread::spawn(move || server.serve(stream));
+            }
+        });
+        Ok(Self { server, misp })
+    }
+
+    /// The `requests` whose target begins with a text, each with its `target` and JSON `body`.
+    /// Each document of a bulk request counts as one.
+    pub(super) fn seen(&self, prefix: &str) -> Value {
+        let seen = self.server.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let matching = seen.iter().filter(|(target, _)| target.starts_with(prefix));
+        json!({ "requests": Vec::from_iter(matching.map(|(target, body)| json!({ "target": target, "body": body }))) })
+    }
+
+    /// Publishes the event in a file at the MISP server.
+    pub(super) fn publish_at_misp(&self, file: &Path) -> Result<()> {
+        self.misp.all[0].publish(serde_json::from_slice(&std::fs::read(file)?)?)
+    }
+}
+
+impl Server {
+    fn serve(&self, mut stream: TcpStream) -> Result<()> {
+        read_request(&mut BufReader::new(&stream))?;
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+        let mut tls = BufReader::new(StreamOwned::new(ServerConnection::new(self.tls.clone())?, stream));
+        let (target, body) = read_request(&mut tls)?;
+        let (status, answer) = self.answer(&target, &body);
+        let head = format!(
+            "HTTP/1.1 {status} \r\nConnection: close\r\nContent-Length: {}\r\nX-TAXII-Date-Added-Last: {ADDED}\r\n\r\n",
+            answer.len()
+        );
+        tls.get_mut().write_all(&[head.into_bytes(), answer].concat())?;
+        tls.get_mut().conn.send_close_notify();
+        Ok(tls.get_mut().flush()?)
+    }
+
+    fn answer(&self, target: &str, body: &[u8]) -> (u16, Vec<u8>) {
+        let path = target.split('?').next().unwrap_or_default();
+        if path.ends_with("/_bulk") {
+            return (200, self.index(path, body));
+        }
+        self.record(target, body);
+        match (path, &self.authority) {
+            ("/tsa", Some(authority)) => (200, authority.respond(body)),
+            (AWAY, Some(_)) => (503, Vec::new()),
+            _ if path.starts_with("/hooks/") || path.ends_with("/_flush") || path.ends_with("/_forcemerge") => {
+                (200, b"{}".to_vec())
+            }
+            _ => std::fs::read(self.files.join(path.trim_matches('/'))).map_or((404, Vec::new()), |file| (200, file)),
+        }
+    }
+
+    /// Accepts every document of a bulk request, in which each follows a line with its action.
+    fn index(&self, path: &str, body: &[u8]) -> Vec<u8> {
+        let mut items = Vec::new();
+        for document in body.split(|byte| *byte == b'\n').skip(1).step_by(2) {
+            self.record(path, document);
+            items.push(json!({ "index": { "status": 201 } }));
+        }
+        json!({ "items": items }).to_string().into_bytes()
+    }
+
+    fn record(&self, target: &str, body: &[u8]) {
+        let request = (target.to_owned(), serde_json::from_slice(body).unwrap_or_default());
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner).push(request);
+    }
+}
+
+/// The target and the body of an HTTP request.
+fn read_request(stream: &mut impl BufRead) -> Result<(String, Vec<u8>)> {
+    let head: Vec<String> = stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let target = head.first().and_then(|line| line.split(' ').nth(1)).context("no request")?;
+    let length = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+    let mut body = Vec::new();
+    stream.take(length.unwrap_or(0)).read_to_end(&mut body)?;
+    Ok((target.to_owned(), body))
+}

@@ -1,0 +1,88 @@
+//! A PostgreSQL server for one transcript. It listens on a socket in its own directory only.
+
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use crate::eventually::eventually;
+use crate::process::{Daemon, mortal_command, run};
+
+/// PostgreSQL refuses to run as root.
+const NOBODY: u32 = 65_534;
+const START_DEADLINE: Duration = Duration::from_secs(60);
+
+/// The directory of the newest installed PostgreSQL.
+pub(super) fn programs() -> Option<PathBuf> {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").exists()).max()
+}
+
+/// It runs until it is dropped.
+pub(super) struct Server {
+    programs: PathBuf,
+    directory: PathBuf,
+    daemon: Option<Daemon>,
+}
+
+impl Server {
+    /// Starts a server with the user and the database `cresset`, in a new directory.
+    pub(super) fn start(directory: &Path) -> Result<Self> {
+        let programs = programs().context("PostgreSQL is missing\nhint: .ci/setup postgresql")?;
+        std::fs::create_dir(directory)?;
+        if rustix::process::geteuid().is_root() {
+            std::os::unix::fs::chown(directory, Some(NOBODY), Some(NOBODY))?;
+        }
+        let mut server = Self { programs, directory: directory.to_owned(), daemon: None };
+        let options = ["--no-sync", "--no-locale", "--auth=trust", "--username=cresset", "--wal-segsize=1", "data"];
+        run(server.unprivileged("initdb").args(options), &[0])?;
+        let mut command = server.unprivileged("postgres");
+        command.args(["-D", "data", "-h", "", "-B", "16MB", "-k"]).arg(directory);
+        server.daemon = Some(Daemon::start(&mut command, &directory.join("log"))?);
+        eventually("PostgreSQL", START_DEADLINE, || run(server.client("createdb").arg("cresset"), &[0]).map(Some))?;
+        Ok(server)
+    }
+
+    /// The `[storage]` section of a hub in this server.
+    pub(super) fn settings(&self) -> String {
+        format!(
+            "\n[storage]\nbackend = \"postgres\"\nsingle_server = true\nadvertise = \"127.0.0.1\"\n\n[storage.database]\nhosts = [{:?}]\n",
+            self.directory
+        )
+    }
+
+    pub(super) fn dump(&self, file: &Path) -> Result<()> {
+        // Uncompressed, so that it can be searched for paths; the archive is compressed as a whole.
+        let options = ["--format=custom", "--compress=0", "--dbname=cresset", "--file"];
+        run(self.client("pg_dump").args(options).arg(file), &[0]).map(drop)
+    }
+
+    pub(super) fn restore(&self, file: &Path) -> Result<()> {
+        run(self.client("pg_restore").args(["--single-transaction", "--dbname=cresset"]).arg(file), &[0]).map(drop)
+    }
+
+    fn client(&self, program: &str) -> Command {
+        let mut command = Command::new(self.programs.join(program));
+        command.arg("--username=cresset").arg("--host").arg(&self.directory);
+        command
+    }
+
+    fn unprivileged(&self, program: &str) -> Command {
+        let mut command = mortal_command(&self.programs.join(program));
+        if rustix::process::geteuid().is_root() {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        command.current_dir(&self.directory);
+        command
+    }
+}
+
+impl Drop for Server {
+    /// Unlike a killed server, a stopped one frees its shared memory. If this fails, dropping the daemon kills it.
+    fn drop(&mut self) {
+        let _ = run(self.unprivileged("pg_ctl").args(["stop", "--no-wait", "--mode=immediate", "--pgdata=data"]), &[0]);
+        let _ = self.daemon.take().map(Daemon::stop);
+    }
+}
