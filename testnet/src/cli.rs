@@ -87,9 +87,13 @@ enum Command {
         /// Parts of `restore`, separated by commas; all if absent.
         #[arg(long, value_name = "PARTS", value_delimiter = ',')]
         only: Vec<restore::Part>,
-        /// Directory with the programs that `upgrade` starts from; the current ones if absent.
+        /// Directory with the programs that `upgrade` starts from; the current ones if absent. Repeat it, oldest first, to run
+        /// hubs of different releases side by side.
         #[arg(long, value_name = "DIRECTORY")]
-        from: Option<PathBuf>,
+        from: Vec<PathBuf>,
+        /// Directory with the frozen releases whose data `upgrade` goes on with; testnet/releases if absent.
+        #[arg(long, value_name = "DIRECTORY")]
+        releases: Option<PathBuf>,
     },
     /// Break things until something gives.
     Torture {
@@ -177,7 +181,7 @@ enum Scenario {
     Files,
     /// A sample of every format and the test corpus cross two hubs; no TLP:RED part does.
     Formats,
-    /// Three hubs are upgraded one by one while all publish; nothing acknowledged is lost, and the audit is clean.
+    /// Three hubs are upgraded one by one while all publish, and the hubs of each frozen release go on; the audits are clean.
     Upgrade,
     /// Personal data is withdrawn; it stays gone at a hub that was away and at hubs restored from older backups.
     Withdrawal,
@@ -248,8 +252,8 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Scenario { scenario: Scenario::Ring, dir, keep, .. } => in_directory(dir, "ring", keep, ring::run),
         Command::Scenario { scenario: Scenario::Large, dir, keep, .. } => in_directory(dir, "large", keep, large::run),
-        Command::Scenario { scenario: Scenario::Upgrade, dir, keep, from, .. } => {
-            in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, from.as_deref()))
+        Command::Scenario { scenario: Scenario::Upgrade, dir, keep, from, releases, .. } => {
+            in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))
         }
         Command::Torture { torture, rounds, seed, hubs, dir, keep } => {
             in_directory(dir, "torture", keep, |directory| {

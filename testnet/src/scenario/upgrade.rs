@@ -1,6 +1,9 @@
-//! A rolling upgrade: three hubs move to the current programs one by one while all of them publish.
+//! A rolling upgrade: three hubs move to the current programs one by one while all of them publish. Then the hubs that each frozen
+//! release stored go on with the current programs.
 
-use std::path::Path;
+mod stored;
+
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -15,10 +18,12 @@ use crate::network::Network;
 use crate::process::{Lifetime, Programs, run as run_program};
 use crate::story::Story;
 use crate::topology::Topology;
-use crate::{audit, fixture};
+use crate::{audit, fixture, release, skip};
 
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
+/// Where the frozen releases are, from the root of the repository.
+const RELEASES: &str = "testnet/releases";
 /// Publishes that every hub acknowledges in each mix of versions.
 const PUBLISHES_PER_STAGE: usize = 5;
 /// Bounds the load if a stage never ends.
@@ -34,18 +39,27 @@ struct Load {
     red: Vec<String>,
 }
 
-/// Runs the scenario in a new directory. `from` holds the programs that the hubs start with.
-pub(crate) fn run(directory: &Path, from: Option<&Path>) -> Result<()> {
+/// Runs the scenario in a new directory. The hubs start with the programs in `from`, in turn; `releases` holds the frozen releases.
+pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -> Result<()> {
+    ensure!(from.len() <= HUBS, "there are {HUBS} hubs, so --from can be given {HUBS} times at most");
     let current = Programs::with_keys_in_files()?;
-    let old = from.map_or_else(|| Ok(current.clone()), Programs::in_directory)?;
-    match from {
-        Some(from) => println!("Three hubs are upgraded one by one, from the programs in {}.", from.display()),
-        None => println!("No --from DIRECTORY: the hubs are only restarted one by one, with the current programs."),
+    let old = from.iter().map(|from| Programs::in_directory(from)).collect::<Result<Vec<_>>>()?;
+    let releases = frozen_releases(releases)?;
+    if old.is_empty() {
+        println!("No --from DIRECTORY: the first three hubs are only restarted one by one, with the current programs.");
     }
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = Story::new();
-    let consortium = founding::found(&story, &old, &topology, None)?.consortium;
-    let mut network = Network::start(&old, &topology, Lifetime::Story)?;
+    // The oldest programs make the files, because the newer ones can read them.
+    let oldest = old.first().unwrap_or(&current);
+    let consortium = founding::found(&story, oldest, &topology, None)?.consortium;
+    let mut network = Network::start(oldest, &topology, Lifetime::Story)?;
+    for (n, programs) in old.iter().cycle().take(HUBS).enumerate() {
+        if programs.directory() != oldest.directory() {
+            replace_programs(&mut network, n, programs)?;
+        }
+        story.say(&format!("{} runs the programs in {}.", topology.hubs[n].name, programs.directory().display()));
+    }
     network.wait_until_connected()?;
 
     let loads = story.step("Replace each hub's program while all publish", || {
@@ -55,13 +69,35 @@ pub(crate) fn run(directory: &Path, from: Option<&Path>) -> Result<()> {
         raise_wire_version(&story, &mut network, &Office { programs: &current, topology: &topology }, &consortium)
     })?;
     story.step("Nothing acknowledged is lost", || check(&story, &mut network, &loads))?;
-    story.step("An auditor replays the logs from their first leaf", || {
-        let until = jiff::Timestamp::now().as_second().unsigned_abs();
+    let until = jiff::Timestamp::now().as_second().unsigned_abs();
+    // The upgraded hubs need a minute to confirm each other's logs, which these steps fill.
+    for release in &releases {
+        let name = release.file_name().unwrap_or_default();
+        story.step(&format!("The current programs go on with what release {} stored", name.display()), || {
+            stored::go_on(&story, &current, release, &directory.join(name))
+        })?;
+    }
+    story.step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
         audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until)?;
         story.say("WITNESSED.");
         Ok(())
     })?;
     network.stop_all()
+}
+
+/// An operator who rehearses an upgrade with installed programs has no frozen releases.
+fn frozen_releases(named: Option<&Path>) -> Result<Vec<PathBuf>> {
+    if named.is_none() && !Path::new(RELEASES).exists() {
+        skip::skip("going on with the data of earlier releases", &format!("--releases or `{RELEASES}`"), "releases")?;
+        return Ok(Vec::new());
+    }
+    release::frozen_in(named.unwrap_or(Path::new(RELEASES)))
+}
+
+fn replace_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Programs) -> Result<()> {
+    network.stop(n)?;
+    network.set_programs(n, programs);
+    network.restart(n)
 }
 
 fn upgrade_under_load<'a>(
@@ -87,9 +123,7 @@ fn upgrade_under_load<'a>(
         let clients: Vec<_> = clients.collect();
         let upgraded = stage().and_then(|()| {
             (0..HUBS).try_for_each(|n| {
-                network.stop(n)?;
-                network.set_programs(n, current);
-                network.restart(n)?;
+                replace_programs(network, n, current)?;
                 network.wait_until_connected()?;
                 stage()?;
                 let hub = network.hub(n);

@@ -1,0 +1,73 @@
+//! The current programs go on with the hubs of a frozen release: they connect, publish, and pass an audit from the first leaf.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::crash::{self, Promises};
+use crate::founding::{Office, keyholder};
+use crate::network::Network;
+use crate::process::{Lifetime, Programs, run};
+use crate::release::Unpacked;
+use crate::story::Story;
+use crate::topology::Topology;
+use crate::{audit, fixture};
+
+/// The archived policy of the first hub sends whatever comes from the third to a person, so only two hubs publish.
+const PUBLISHERS_MAX: usize = 2;
+/// Hubs confirm each other's logs within a minute; the clock skips it.
+const CONFIRMATION_SECONDS: i64 = 61;
+
+/// Unpacks the release into `root`, and runs every hub whose data it holds.
+pub(super) fn go_on(story: &Story, current: &Programs, release: &Path, root: &Path) -> Result<()> {
+    let Unpacked { topology, programs, .. } = Unpacked::create(current, release, root)?;
+    let consortium = topology.consortium.as_deref().context("the archive names no consortium")?;
+    let mut network = Network::start(&programs, &topology, Lifetime::Story)?;
+    let stored = network.hubs().map(|hub| Ok(hub.status()?.size)).sum::<Result<u64>>()?;
+    let roster = list_new_endpoints(&programs, &topology, consortium)?;
+    network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
+    network.wait_until_connected()?;
+
+    for n in 0..topology.hubs.len().min(PUBLISHERS_MAX) {
+        let event = fixture::write_small(root, &format!("upgraded-{n}"))?.1;
+        let objects = network.hub(n).publish(&event, &["--lane", "urgent"])?.objects;
+        network.wait_until_equal()?;
+        crash::check_promises(&mut network, n, &Promises { objects, unanswered: 0 })?;
+    }
+    let names = Vec::from_iter(topology.hubs.iter().map(|site| site.name.as_str())).join(", ");
+    story.say(&format!(
+        "{names}: {stored} leaves at the start. A new roster is in force, and new events are at every hub."
+    ));
+
+    let bundles = root.join("new-bundles");
+    if let [site] = topology.hubs.as_slice() {
+        // Nobody is there to confirm the new leaves.
+        network.hub(0).export(&bundles)?;
+        let replay = audit::replay(&programs, &[bundles], consortium, None)?;
+        ensure!(replay.verdict == "SIGNED-ONLY", "the audit is {}:{}", replay.verdict, replay.findings());
+        story
+            .say(&format!("From the first leaf: SIGNED-ONLY, since the release kept the data of {} alone.", site.name));
+    } else {
+        let clock = programs.clock.as_ref().context("the programs have no clock")?;
+        let until = clock.now()?;
+        clock.set_to(until + CONFIRMATION_SECONDS)?;
+        audit::wait_until_witnessed(&programs, &network, &bundles, consortium, until.unsigned_abs())?;
+        story.say("From the first leaf: WITNESSED.");
+    }
+    network.stop_all()
+}
+
+/// The archived officers sign a roster with the hubs' ports on this machine; gives its file.
+fn list_new_endpoints(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
+    let (office, body) = (Office { programs, topology }, topology.root.join("roster-2.body.cbor"));
+    let mut next = programs.command("cresset-pki");
+    next.args(["roster", "next", "--out"]).arg(&body);
+    // An officer's key opens the sharing groups, which the next version carries over.
+    next.arg("--officer").arg(keyholder(&topology.officers[0]));
+    for site in &topology.hubs {
+        next.arg("--endpoints").arg(format!("{}={}:{}@{}", site.country, site.address(), site.port, site.network));
+    }
+    run(office.with_chain(&mut next, 1, consortium), &[0])?;
+    office.sign_and_assemble(&body, 2, consortium)?;
+    Ok(office.roster(2))
+}
