@@ -68,7 +68,7 @@ pub(super) fn https(site: &HubSite, time: i64, key: &str, request: &str, body: &
         }
     }
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(site.data().join("national/certificate.pem"))?)?;
+    roots.add(CertificateDer::from_pem_file(site.certificate())?)?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let tls = ClientConfig::builder_with_details(provider, Arc::new(FixedTime(time.unsigned_abs())));
     let tls = Arc::new(tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth());

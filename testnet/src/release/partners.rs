@@ -63,13 +63,12 @@ impl Partners {
             sections.push_str("\n[timestamps]\nurl = \"https://127.0.0.1/tsa\"\nevery = \"10s\"\n@EGRESS@\n");
         }
         let sections = sections.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()).replace("@EGRESS@", &egress);
-        let mut config = std::fs::File::options().append(true).open(site.config())?;
-        config.write_all(sections.as_bytes())?;
-        crate::console::configure(site)?;
+        site.append_config(&sections)?;
+        site.add_console()?;
         let misp = Servers::start(&directory, &["national".to_owned()])?;
         misp.all[0].connect(site, "0")?;
         // This server starts empty in every run, which must not withdraw what it once gave.
-        writeln!(config, "withdraw = false")?;
+        site.append_config("withdraw = false")?;
 
         let server = Arc::new(Server { files: root.join(FILES), tls, authority, seen: Mutex::default() });
         let accepting = server.clone();

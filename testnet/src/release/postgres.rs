@@ -48,7 +48,7 @@ impl Server {
     /// The `[storage]` section of a hub in this server.
     pub(super) fn settings(&self) -> String {
         format!(
-            "\n[storage]\nbackend = \"postgres\"\nsingle_server = true\nadvertise = \"127.0.0.1\"\n\n[storage.database]\nhosts = [{:?}]\n",
+            "[storage]\nbackend = \"postgres\"\nsingle_server = true\nadvertise = \"127.0.0.1\"\n\n[storage.database]\nhosts = [{:?}]\n",
             self.directory
         )
     }

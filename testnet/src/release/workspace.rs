@@ -1,7 +1,6 @@
 //! An unpacked release: its files in a scratch directory, a clock set to the time of freezing, and its hub.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -131,7 +130,7 @@ impl Workspace {
     pub(super) fn move_to_postgres(&mut self, dump: Option<&str>) -> Result<()> {
         let server = Server::start(&self.root.with_extension("postgres"))?;
         dump.map(|dump| server.restore(&self.root.join(dump))).transpose()?;
-        std::fs::File::options().append(true).open(self.site.config())?.write_all(server.settings().as_bytes())?;
+        self.site.append_config(&server.settings())?;
         self.postgres = Some(server);
         Ok(())
     }
