@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -25,6 +26,8 @@ const RESTORED: usize = 2;
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(60);
+/// What a hub allows one account. It delays each "not found", so asking in turn would mostly wait.
+const CONCURRENT_REQUESTS: usize = 3;
 /// In the title and in both values of the event.
 const CANARY: &str = "canary-erika";
 const GREEN_VALUE: &str = "canary-erika.example.org";
@@ -185,6 +188,7 @@ impl Run<'_> {
             found.extend((hub.search(value)? > 0).then(|| format!("search {value}")));
         }
         let description: Value = serde_json::from_slice(&hub.run(&["openapi"], &[0])?.stdout)?;
+        let mut requests = Vec::new();
         for (path, methods) in description["paths"].as_object().context("no routes")? {
             let method = match (methods.get("get"), path.ends_with("restSearch") || path.ends_with("/index")) {
                 (_, true) if methods.get("post").is_some() => Method::POST,
@@ -194,9 +198,13 @@ impl Run<'_> {
             let fill =
                 |part: &str| part.split_once('}').map_or(part.to_owned(), |(_, rest)| format!("{}{rest}", self.uuid));
             let target = path.split('/').skip(1).map(fill).collect::<Vec<_>>().join("/");
-            let answer = self.runtime.block_on(ask(&self.clients[n], method, &target))?;
-            found.extend(has_canary(&answer).then_some(target));
+            requests.push(async move {
+                let answer = ask(&self.clients[n], method, &target).await?;
+                anyhow::Ok(has_canary(&answer).then_some(target))
+            });
         }
+        let answers = stream::iter(requests).buffer_unordered(CONCURRENT_REQUESTS).try_collect::<Vec<_>>();
+        found.extend(self.runtime.block_on(answers)?.into_iter().flatten());
         Ok(found)
     }
 
