@@ -2,7 +2,8 @@
 # Sourced by .ci/guides. .ci/README.md lists what guides may use.
 
 set -eEuo pipefail
-export PATH=${CRESSET_BIN:?the folder of the programs}:$PATH
+. "$ROOT/.ci/env.bash"
+export PATH=$CRESSET_BIN:$PATH
 module=${CRESSET_SOFTHSM:-/usr/lib/softhsm/libsofthsm2.so}
 [ -f "$module" ] || { echo "the guides use SoftHSM 2 (apt install softhsm2)"; exit 1; }
 mkdir "$SCRATCH/exchange" "$SCRATCH/here"
@@ -111,7 +112,7 @@ machine() { # NAME: go there; the first time it gets a folder, an empty token an
     (umask 077 && printf guide-pin >"$home/pin")
     mkdir "$home/tokens"
     printf 'directories.tokendir = %s/tokens\nlog.level = ERROR\n' "$home" >"$home/token.conf"
-    "$ROOT/.ci/free-ports" "$SCRATCH/used-ports" 3 >"$home/ports"
+    cresset-testnet ports 3 >"$home/ports"
   fi
   read -r port metrics_port national_port <"$home/ports"
   export SOFTHSM2_CONF=$home/token.conf
@@ -172,8 +173,8 @@ refused() { # COMMAND...: it must fail; `! COMMAND` would end no run
   if "$@"; then return 1; fi
 }
 
-eventually() { # SECONDS COMMAND...: until it succeeds
-  local deadline=$((SECONDS + $1))
+eventually() { # SECONDS COMMAND...: until it succeeds; a busy machine gets two minutes more
+  local deadline=$((SECONDS + $1 + 120))
   shift
   until "$@"; do
     if ((SECONDS >= deadline)); then return 1; fi

@@ -12,7 +12,7 @@ import sys
 import urllib.request
 from pathlib import Path
 
-from taxii_support import Hub, eventually, hubs, program
+from harness import Hub, eventually, hubs, program
 
 HERE = Path(__file__).resolve().parent
 CORPUS = Path(os.environ.get("CRESSET_TEST_DATA", HERE.parents[2] / "shared")) / "corpus/csaf"
@@ -105,10 +105,10 @@ def downloader_verifies(hub: Hub, folder: Path, count: int) -> list[Path]:
 
 def main() -> None:
     examples = sorted((CORPUS / "examples20/csaf_2.0/examples/csaf").glob("**/*.json"))
-    with hubs() as (austria, luxembourg, folder):
+    with hubs("analyst@cert.example --kind person --cleared") as (austria, luxembourg, folder):
         validator_agrees(austria)
         austria.run("publish", "--label", "clear", SAMPLE, *examples)
-        luxembourg.reload_with("\n[csaf_provider]\npublic = true\n")
+        luxembourg.act("configure", "[csaf_provider]\npublic = true\n")
         eventually("the public provider", lambda: is_public(luxembourg, len(examples)))
         files = downloader_verifies(luxembourg, folder / "mirror", len(examples))
 
@@ -117,7 +117,7 @@ def main() -> None:
             original = json.loads(file.read_text())
             original["document"].setdefault("distribution", {}).setdefault("tlp", {"label": "WHITE"})
             assert served[original["document"]["tracking"]["id"]] == original, f"{file.name} has changed"
-        key = luxembourg.account("analyst@cert.example", "--kind person --cleared")
+        key = luxembourg.keys["analyst@cert.example"]
         redacted = folder / "redacted.json"
         redacted.write_text(get(luxembourg, "/csaf/green/2026/excert-2026-0042.json", key))
         assert "red-canary" not in redacted.read_text()
@@ -125,9 +125,9 @@ def main() -> None:
         print(f"{len(examples)} examples crossed two hubs unchanged; the validator accepts all that is served")
 
         source = f'name = "lu"\nurl = "{luxembourg.url}"\nca = "{luxembourg.certificate}"\nnetworks = ["127.0.0.0/8"]\n'
-        austria.reload_with(f"\n[[csaf]]\n{source}")
-        log, expected = austria.config.with_name("hub.log"), rf"fetched advisories.*skipped\W+{len(examples)}\W+failed\W+0"
-        eventually("the fetcher", lambda: re.search(expected, log.read_text()))
+        austria.act("configure", f"[[csaf]]\n{source}")
+        expected = rf"fetched advisories.*skipped\W+{len(examples)}\W+failed\W+0"
+        eventually("the fetcher", lambda: re.search(expected, austria.log.read_text()))
         print("fetcher: verified the other hub's files, and left the operator's advisories alone")
 
 

@@ -2,27 +2,23 @@
 """Two hubs share events, and one keeps a lake for a constituent. Engines must find in it what that account's API serves."""
 
 import argparse
-import glob
 import json
 import os
 import shutil
 import signal
-import socket
 import ssl
-import struct
 import subprocess
 import sys
 import time
 import urllib.request
 import uuid
-from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 
 import duckdb
+from harness import Hub, eventually, hubs, program
 from lake_expected import QUERIES, TLP, Report, strictest
 from lake_support import SHIPPED, Bucket, Directory, DuckDb, Trino, statements
-from taxii_support import Hub, eventually, hubs, program
 
 SAMPLES = Path(__file__).resolve().parent.parent / "samples"
 ACCOUNT = "analytics@bank.example"
@@ -37,20 +33,14 @@ def domain(name: str, days_ago: int | None = None, tlp: str | None = None) -> di
     return attribute | ({"Tag": [{"name": tlp}]} if tlp else {})
 
 
-def pid_of(hub: Hub) -> int:
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.connect(hub.socket)
-        return struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
-
-
 class Check:
     def __init__(self, other: Hub, hub: Hub, folder: Path, target: Directory | Bucket) -> None:
         self.other, self.hub, self.folder, self.target = other, hub, folder, target
         self.engines: list[DuckDb | Trino] = [DuckDb(target)]
-        self.key = hub.account(ACCOUNT, "--kind constituent --need-to-know")
+        self.key = hub.keys[ACCOUNT]
         self.published: set[str] = set()
         tables = f'[[lake]]\nname = "tables"\naccount = "{ACCOUNT}"\nevery = "1s"\n{target.settings("tables")}'
-        hub.reload_with(f'\n{tables}\n[[lake]]\nname = "log"\ncontent = "log"\nevery = "1s"\n{target.settings("log")}')
+        hub.act("configure", f'{tables}\n[[lake]]\nname = "log"\ncontent = "log"\nevery = "1s"\n{target.settings("log")}')
         hub.run("config", "check")
 
     def api(self, path: str, body: dict | None = None) -> bytes:
@@ -121,11 +111,11 @@ class Check:
         for engine in self.engines:
             assert engine.query("SELECT count(*) FROM alerts") == [(0,)]
 
-    def kill_in_mid_export(self, stack: ExitStack) -> None:
+    def kill_in_mid_export(self) -> None:
         def is_writing() -> bool:
             return any(part["objects"] is None for part in json.loads(self.target.read("tables/_manifest.json"))["parts"])
 
-        pid = pid_of(self.hub)
+        pid = self.hub.pid
         for attempt in range(KILLS_TRIED_MAX):
             event = self.publish(self.other, [domain(f"bulk-{attempt}-{n}", n % 20) for n in range(500)])
             deadline = time.monotonic() + 15
@@ -137,16 +127,10 @@ class Check:
             os.kill(pid, signal.SIGCONT)
         else:
             raise AssertionError("no export was caught under way")
-        os.kill(pid, signal.SIGKILL)
+        self.hub.act("kill")
         self.publish(self.other, [domain("both", 2), domain("meanwhile", 1)])
-        log = stack.enter_context((self.folder / "restarted.log").open("w"))
-        eventually("the hub to end", lambda: not glob.glob(f"/proc/{pid}/task/*/fd/0"))
-        token = {"KRYOPTIC_CONF": self.hub.config.with_name("token.conf"), "SOFTHSM2_CONF": self.hub.config.with_name("token.softhsm")}
-        command = [program("cresset"), "--config", self.hub.config, "run"]
-        process = stack.enter_context(subprocess.Popen(command, env=os.environ | token, stdout=log, stderr=log))
-        stack.callback(process.terminate)
-        eventually("the hub to start", lambda: process.poll() is not None or self.lakes())
-        assert process.poll() is None, (self.folder / "restarted.log").read_text()
+        self.hub.act("start")
+        eventually("the lakes after the start", self.lakes)
         self.compare("killed in mid-export")
         self.other.run("withdraw", event, "--class", "error", "--reason", "a test")
         eventually("the withdrawal", lambda: all(report.event != event for report in self.reports()))
@@ -190,7 +174,7 @@ class Check:
 
     def audit_log(self) -> None:
         def audit(directory: Path) -> dict:
-            roster = ["--consortium", next((self.folder / "hubs").rglob("consortium.id")), "--bundle", self.folder / "bundle"]
+            roster = ["--consortium", self.hub.network.consortium, "--bundle", self.folder / "bundle"]
             done = subprocess.run([program("cresset-audit"), "--json", "tiles", directory, *roster], capture_output=True, check=False)
             assert done.returncode in (0, 9), done
             return json.loads(done.stdout)
@@ -233,7 +217,8 @@ class Check:
             "NoSuchBucket": bucket.settings("b", bucket="absent"),
             "key_file": bucket.settings("c", key_file="wrong.key"),
         }
-        self.hub.reload_with("".join(f'\n[[lake]]\nname = "bad-{n}"\naccount = "{ACCOUNT}"\n{one}' for n, one in enumerate(cases.values())))
+        lakes = (f'[[lake]]\nname = "bad-{n}"\naccount = "{ACCOUNT}"\n{one}' for n, one in enumerate(cases.values()))
+        self.hub.act("configure", "\n".join(lakes))
         eventually("the errors", lambda: sum(bool(lake["target"]["error"]) for lake in self.lakes().values()) == len(cases))
         failed = [check["finding"] for check in self.hub.run("doctor", codes=(1,))["checks"] if check["verdict"] == "fail"]
         for number, word in enumerate(cases):
@@ -249,14 +234,14 @@ def main() -> None:
     arguments = parser.parse_args()
     # An exception stops the hubs; the signal alone would leave them running.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with hubs() as (other, hub, folder), ExitStack() as stack:
+    with hubs(f"{ACCOUNT} --kind constituent --need-to-know") as (other, hub, folder):
         target = Bucket(folder, *arguments.s3[:4]) if arguments.s3 else Directory(folder)
         check = Check(other, hub, folder, target)
         check.settle()
         if arguments.trino:
             check.engines.append(Trino(arguments.trino))
         check.share()
-        check.kill_in_mid_export(stack)
+        check.kill_in_mid_export()
         check.erase()
         if arguments.s3:
             check.pause_server(int(arguments.s3[4]))

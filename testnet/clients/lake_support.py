@@ -7,7 +7,7 @@ import urllib.request
 from pathlib import Path
 
 import duckdb
-from taxii_support import eventually
+from harness import eventually
 
 SHIPPED = Path(__file__).resolve().parents[2] / "deploy/lake"
 BUCKET = "cresset"

@@ -9,54 +9,30 @@ Needs CRESSET_BIN, and the third-party test data in CRESSET_TEST_DATA (default: 
 import json
 import os
 import shutil
-import subprocess
 import sys
-import tempfile
 import time
 import warnings
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import stix2
 import stix2validator
+from harness import Hub, hubs
 from stix2validator.validator import validate_instance
 
 ROOT = Path(__file__).resolve().parents[2]
 SAMPLES = ROOT / "testnet/samples"
 CORPUS = Path(os.environ.get("CRESSET_TEST_DATA", ROOT.parent / "shared")) / "corpus"
-PROGRAMS = Path(os.environ["CRESSET_BIN"])
 CROSSING_S_MAX = 5
 WAIT_S = "120"
 
 
-class Hub:
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-
-    def run(self, *arguments: str | Path) -> Any:
-        command = [PROGRAMS / "cresset", "--config", self.folder / "cresset.toml", "--json", *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, f"{arguments}: {done.returncode} {done.stdout[:2000]} {done.stderr}"
-        return json.loads(done.stdout)
-
-    def publish(self, file: Path, *options: str) -> list[str]:
-        return [published["uuid"] for published in self.run("publish", file, *options)["objects"]]
-
-    def document(self, uuid: str, *options: str) -> Any:
-        return self.run("show", uuid, "--wait", WAIT_S, *options)["native"]
+def publish(hub: Hub, file: Path, *options: str) -> list[str]:
+    return [published["uuid"] for published in hub.run("publish", file, *options)["objects"]]
 
 
-@contextmanager
-def hubs() -> Iterator[tuple[Hub, Hub]]:
-    with tempfile.TemporaryDirectory(prefix="stix-") as name:
-        network, testnet = Path(name) / "hubs", PROGRAMS / "cresset-testnet"
-        subprocess.run([testnet, "up", "--hubs", "2", "--dir", network], check=True, stdout=subprocess.DEVNULL)
-        try:
-            yield Hub(network / "at"), Hub(network / "lu")
-        finally:
-            subprocess.run([testnet, "down", "--dir", network], check=True, stdout=subprocess.DEVNULL)
+def document(hub: Hub, uuid: str, *options: str) -> Any:
+    return hub.run("show", uuid, "--wait", WAIT_S, *options)["native"]
 
 
 def check(name: str, bundle: Any) -> None:
@@ -74,19 +50,19 @@ def clients(sender: Hub, receiver: Hub) -> None:
     if not schemas.exists():
         shutil.copytree(CORPUS / "stix21/json-schemas/schemas", schemas)
 
-    [uuid] = sender.publish(SAMPLES / "stix-bundle.json")
-    redacted = receiver.document(uuid)
+    [uuid] = publish(sender, SAMPLES / "stix-bundle.json")
+    redacted = document(receiver, uuid)
     check("redacted bundle", redacted)
-    held = {item["id"] for item in sender.document(uuid)["objects"]} - {item["id"] for item in redacted["objects"]}
+    held = {item["id"] for item in document(sender, uuid)["objects"]} - {item["id"] for item in redacted["objects"]}
     assert len(held) == 2 and not any(hidden in json.dumps(redacted) for hidden in held), held
 
     examples = CORPUS / "stix/cti-documentation/examples/example_json"
     for file in [*sorted(examples.glob("*.json")), CORPUS / "stix21/examples/examples/threat-reports/apt1.json"]:
-        [uuid] = sender.publish(file, "--label", "green", "--hold", "0")
-        check(f"labelled {file.name}", receiver.document(uuid, "--as", "stix"))
+        [uuid] = publish(sender, file, "--label", "green", "--hold", "0")
+        check(f"labelled {file.name}", document(receiver, uuid, "--as", "stix"))
 
     for name in ("intelmq.ndjson", "indicators.csv", "rules.yar", "rules.yml"):
-        converted = [receiver.document(uuid, "--as", "stix") for uuid in sender.publish(SAMPLES / name)]
+        converted = [document(receiver, uuid, "--as", "stix") for uuid in publish(sender, SAMPLES / name)]
         assert any(item["type"] == "indicator" for bundle in converted for item in bundle["objects"]), name
         for bundle in converted:
             check(f"converted {name}", bundle)
@@ -95,8 +71,8 @@ def clients(sender: Hub, receiver: Hub) -> None:
 def bench(sender: Hub, receiver: Hub) -> None:
     file = CORPUS / "stix21/attack/ics-attack/ics-attack-17.1.json"
     started = time.monotonic()
-    [uuid] = sender.publish(file, "--label", "clear", "--hold", "0")
-    arrived = receiver.document(uuid)
+    [uuid] = publish(sender, file, "--label", "clear", "--hold", "0")
+    arrived = document(receiver, uuid)
     crossing = time.monotonic() - started
 
     original = json.loads(file.read_text())
@@ -113,5 +89,5 @@ if __name__ == "__main__":
     warnings.simplefilter("ignore")
     if not CORPUS.exists():
         sys.exit(f"the test data are not in {CORPUS}: set CRESSET_TEST_DATA")
-    with hubs() as (austria, luxembourg):
+    with hubs() as (austria, luxembourg, _):
         (bench if sys.argv[1:] == ["--bench"] else clients)(austria, luxembourg)

@@ -6,7 +6,7 @@ import subprocess
 import uuid
 from pathlib import Path
 
-from taxii_support import Hub, eventually, hubs, program
+from harness import Hub, eventually, hubs, program
 
 SAMPLES = Path(__file__).resolve().parent.parent / "samples"
 CANARY = "red-canary"
@@ -62,8 +62,7 @@ def expire(owner: Hub, holder: Hub, folder: Path) -> None:
 
 def audit(hub: Hub, folder: Path) -> None:
     hub.run("export", folder / "bundle")
-    consortium = next((folder / "hubs").rglob("consortium.id"))
-    replay = [program("cresset-audit"), "replay", folder / "bundle", "--consortium", consortium]
+    replay = [program("cresset-audit"), "replay", folder / "bundle", "--consortium", hub.network.consortium]
     subprocess.run([*replay, "--require", "signed-only"], check=True, stdout=subprocess.DEVNULL)
 
 

@@ -9,7 +9,8 @@ import json
 import time
 
 import requests
-from taxii_support import MEDIA_TYPE, PASSWORD, USER, hubs, indicator, peer
+from harness import hubs
+from taxii_support import MEDIA_TYPE, PASSWORD, USER, indicator, peer
 
 BATCH = 1_000
 
@@ -62,12 +63,12 @@ def main():
     parser.add_argument("--peer-objects", type=int, default=2_000, help="objects for each peer, which slows as it fills")
     options = parser.parse_args()
     rows = {}
-    with hubs() as (hub, _, folder):
+    with hubs("bench@cert.example --kind organisation --publishes") as (hub, _, folder):
         for name, arguments, credentials in [("medallion", (), (USER, PASSWORD)), ("opentaxii", (options.opentaxii,), None)]:
             with peer(name, folder, *arguments) as (url, certificate):
                 client = Client(url, certificate, credentials)
                 rows[name] = client.add(options.peer_objects), client.read(options.peer_objects), client.count
-        key = hub.account("bench@cert.example", "--kind organisation --publishes")
+        key = hub.keys["bench@cert.example"]
         client = Client(f"{hub.url}/taxii2/cti/collections/all/", hub.certificate, ("bench", key))
         rows["hub"] = measure_hub(client, options.objects)
         if (missing := options.held - 2 * options.objects) > 0:

@@ -12,22 +12,18 @@ from pathlib import Path
 import requests
 import stix2
 import stix2validator
+from harness import eventually, hubs
 from taxii2client.common import TokenAuth
 from taxii2client.v21 import Collection, Server, as_pages
-from taxii_support import (
-    AMBER,
-    GREEN,
-    PASSWORD,
-    RED,
-    USER,
-    eventually,
-    hubs,
-    indicator,
-    peer,
-)
+from taxii_support import AMBER, GREEN, PASSWORD, RED, USER, indicator, peer
 
 SCHEMAS = Path(os.environ.get("CRESSET_TEST_DATA", "")) / "corpus/stix21/json-schemas/schemas"
 BATCH = 2_500
+ACCOUNTS = [
+    "siem@cert.example --kind organisation --publishes",
+    "soc@grid.example --kind constituent --contributes",
+    "soc@shop.example --kind constituent",
+]
 
 
 def connect(hub, **credentials):
@@ -84,7 +80,7 @@ def versions_and_deleting(writer, reader):
 
 
 def review(hub, reader):
-    constituent = connect(hub, user="soc", password=hub.account("soc@grid.example", "--kind constituent --contributes"))
+    constituent = connect(hub, user="soc", password=hub.keys["soc@grid.example"])
     sent = indicator("contributed")
     status = constituent.add_objects({"objects": [sent]}, wait_for_completion=False)
     assert (status.status, status_of(constituent.get_object, sent["id"])) == ("pending", 404)
@@ -116,7 +112,7 @@ def poll_medallion(hub, reader, folder):
         (folder / "password").write_text(PASSWORD)
         settings = {"name": "medallion", "url": url, "user": USER, "key_file": str(folder / "password")}
         settings |= {"ca": certificate, "networks": ["127.0.0.0/8"], "every": "0"}
-        hub.reload_with("\n[[taxii]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
+        hub.act("configure", "[[taxii]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
         eventually("the hub to reload", lambda: (hub.run("taxii", "status", codes=None) or {}).get("sources"))
         sent = []
         # More than a page, all with one time of addition; then a few more; then none.
@@ -151,9 +147,9 @@ def main():
     # requests prefers these to the certificate that a session pins.
     for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
         os.environ.pop(name, None)
-    with hubs() as (austria, luxembourg, folder):
-        writer = connect(austria, user="siem", password=austria.account("siem@cert.example", "--kind organisation --publishes"))
-        reader = connect(luxembourg, auth=TokenAuth(luxembourg.account("soc@shop.example", "--kind constituent")))
+    with hubs(*ACCOUNTS) as (austria, luxembourg, folder):
+        writer = connect(austria, user="siem", password=austria.keys["siem@cert.example"])
+        reader = connect(luxembourg, auth=TokenAuth(luxembourg.keys["soc@shop.example"]))
         assert (writer.can_write, reader.can_write) == (True, False)
         add_and_page(writer, reader)
         versions_and_deleting(writer, reader)

@@ -1,21 +1,17 @@
-"""Hubs, medallion and OpenTAXII on the loopback interface, for the TAXII checks and the TAXII benchmark.
+"""medallion and OpenTAXII on the loopback interface, for the TAXII checks and the TAXII benchmark.
 
-As a program it is one of the two peers: taxii_support.py medallion|opentaxii FOLDER PORT
+As a program it is one of the two peers: taxii_support.py medallion|opentaxii FOLDER
 """
 
 import json
 import os
-import signal
-import socket
-import struct
 import subprocess
 import sys
-import tempfile
-import time
-import tomllib
 import uuid
 from contextlib import contextmanager
 from pathlib import Path
+
+from harness import eventually
 
 MEDIA_TYPE = "application/taxii+json;version=2.1"
 GREEN = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da"
@@ -23,7 +19,6 @@ AMBER = "marking-definition--f88d31f6-486f-44da-b317-01333bde0b82"
 RED = "marking-definition--5e57c739-391a-4eb3-b6be-7d15ca92d5ed"
 USER, PASSWORD = "hub", "not-a-secret"
 COLLECTION = "91a7b528-80eb-42ed-a74d-c6fbd5a26116"
-DEADLINE_S = 120
 
 
 def indicator(number, marking=GREEN):
@@ -42,58 +37,6 @@ def indicator(number, marking=GREEN):
     }
 
 
-def eventually(what, condition):
-    deadline = time.monotonic() + DEADLINE_S
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"waited {DEADLINE_S} s for {what}"
-        time.sleep(0.2)
-    return result
-
-
-def program(name):
-    return Path(os.environ["CRESSET_BIN"]) / name
-
-
-class Hub:
-    def __init__(self, folder):
-        self.config = folder / "cresset.toml"
-        settings = tomllib.loads(self.config.read_text())
-        self.url = f"https://{settings['national']['listen']}"
-        self.socket = settings["api"]["socket"]
-        self.certificate = str(folder / "data/national/certificate.pem")
-
-    def run(self, *arguments, codes=(0,)):
-        """A command's JSON output; None if there is none."""
-        command = [program("cresset"), "--config", self.config, "--json", *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert codes is None or done.returncode in codes, f"{arguments}: {done.returncode} {done.stdout} {done.stderr}"
-        return json.loads(done.stdout) if done.stdout.strip() else None
-
-    def account(self, name, options):
-        return self.run("account", "add", name, "--organisation", name.split("@")[1], *options.split())["key"]
-
-    def reload_with(self, text):
-        """Appends to the configuration and signals the process that listens on this hub's socket."""
-        self.config.write_text(self.config.read_text() + text)
-        with socket.socket(socket.AF_UNIX) as connection:
-            connection.connect(self.socket)
-            pid, _, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
-        os.kill(pid, signal.SIGHUP)
-
-
-@contextmanager
-def hubs():
-    """The hubs of Austria and Luxembourg, and a folder for other files."""
-    with tempfile.TemporaryDirectory(prefix="taxii-") as name:
-        network = Path(name) / "hubs"
-        testnet = program("cresset-testnet")
-        subprocess.run([testnet, "up", "--hubs", "2", "--dir", network], check=True, stdout=subprocess.DEVNULL)
-        try:
-            yield Hub(network / "at"), Hub(network / "lu"), Path(name)
-        finally:
-            subprocess.run([testnet, "down", "--dir", network], check=True, stdout=subprocess.DEVNULL)
-
-
 @contextmanager
 def peer(name, folder, python=sys.executable):
     """Runs a server over HTTPS; gives the URL of its empty collection and its certificate."""
@@ -103,16 +46,13 @@ def peer(name, folder, python=sys.executable):
     files = ["-keyout", folder / "key.pem", "-out", folder / "certificate.pem"]
     key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     subprocess.run(["openssl", "req", "-x509", *key, *subject, *files], check=True, capture_output=True)
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
     log, ready = folder / "log", folder / "collection"
     with log.open("w") as output:
-        process = subprocess.Popen([python, __file__, name, folder, str(port)], stdout=output, stderr=output)
+        process = subprocess.Popen([python, __file__, name, folder], stdout=output, stderr=output)
     try:
         eventually(name, lambda: process.poll() is not None or (ready.exists() and ready.read_text()))
         assert process.poll() is None, log.read_text()
-        yield f"https://127.0.0.1:{port}{ready.read_text()}", str(folder / "certificate.pem")
+        yield ready.read_text(), str(folder / "certificate.pem")
     finally:
         process.terminate()
         process.wait()
@@ -163,15 +103,15 @@ def opentaxii(folder):
     return app, f"/taxii2/{root.id}/collections/{collection.id}/"
 
 
-def serve(name, folder, port):
+def serve(name, folder):
     from werkzeug.serving import make_server
 
     app, path = {"medallion": medallion, "opentaxii": opentaxii}[name](folder)
     tls = (str(folder / "certificate.pem"), str(folder / "key.pem"))
-    server = make_server("127.0.0.1", port, app, threaded=True, ssl_context=tls)
-    (folder / "collection").write_text(path)
+    server = make_server("127.0.0.1", 0, app, threaded=True, ssl_context=tls)
+    (folder / "collection").write_text(f"https://127.0.0.1:{server.server_port}{path}")
     server.serve_forever()
 
 
 if __name__ == "__main__":
-    serve(sys.argv[1], Path(sys.argv[2]), int(sys.argv[3]))
+    serve(sys.argv[1], Path(sys.argv[2]))

@@ -6,7 +6,8 @@
 #   $WORK         a new directory; removed after a success, kept after a failure or with KEEP=1
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-export CRESSET_BIN=${CRESSET_BIN:-${CARGO_TARGET_DIR:-$HOME/.cache/cresset/target}/release}
+# shellcheck source=.ci/env.bash
+source "$ROOT/.ci/env.bash"
 export PATH=$CRESSET_BIN:$PATH
 SERVERS=${CRESSET_SERVERS:-$HOME/.cache/cresset/servers}
 WORK=$(mktemp -d "${TMPDIR:-/tmp}/cresset-${0##*/}.XXXXXX")
@@ -40,8 +41,27 @@ from_conda() {
 # from_pypi NAME PACKAGE...: installs from PyPI, once, and prints the environment's Python.
 from_pypi() { "$ROOT/.ci/python-client" "$@"; }
 
-# Prints a loopback port that is free and that this test has not used.
-free_port() { "$ROOT/.ci/free-ports" "$WORK/ports" 1; }
+# Prints a loopback port that is free and that no other test gets.
+free_port() { cresset-testnet ports 1; }
+
+# hubs_up OPTION...: founds and starts hubs with these options of `cresset-testnet up`. They stop when the test ends.
+hubs_up() {
+  on_exit cresset-testnet down --dir "$WORK/net" --keep
+  cresset-testnet up --json --dir "$WORK/net" "$@" >"$WORK/net.json" 2>"$WORK/up.log" || fail "$(cat "$WORK/up.log")"
+}
+
+# hub_value COUNTRY FILTER: prints a part of a hub's description, such as `.urls.national`. Needs jq.
+hub_value() { jq -er --arg country "$1" ".hubs[] | select(.country == \$country) | $2" "$WORK/net.json"; }
+
+# hub COUNTRY ACTION...: an action of `cresset-testnet hub`, such as `kill`, `start` or `configure`.
+hub() { cresset-testnet hub --dir "$WORK/net" "$@" >/dev/null; }
+
+# cresset_at COUNTRY ARGUMENT...: runs `cresset` with a hub's configuration and token.
+cresset_at() {
+  local variables
+  mapfile -t variables < <(hub_value "$1" '.environment | to_entries[] | "\(.key)=\(.value)"')
+  env "${variables[@]}" cresset --config "$(hub_value "$1" .config)" "${@:2}"
+}
 
 # start NAME COMMAND...: runs a server in a process group of its own. Its output is appended to $WORK/NAME.log.
 start() {

@@ -31,7 +31,7 @@ const TESTS = [
 describe("the console", () => {
   const world = {};
   before(async () => {
-    Object.assign(world, await up());
+    Object.assign(world, await up("analyst --kind person"));
     world.browser = await launch();
     world.ids = await populate(world);
   });

@@ -1,6 +1,6 @@
-// Three real hubs, driven through their command lines.
+// Three real hubs from `cresset-testnet`, driven through their command lines.
 import { execFile } from "node:child_process";
-import { appendFile, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
@@ -24,11 +24,12 @@ export async function eventually(what, check) {
   }
 }
 
+const testnet = async (...parameters) => (await run(program("cresset-testnet"), parameters)).stdout;
+
+/** One entry of `hubs` in the output of `cresset-testnet up --json`, with its fields. */
 class Hub {
-  constructor(site) {
-    this.directory = site.directory;
-    this.pid = site.pid;
-    this.config = join(site.directory, "cresset.toml");
+  constructor(network, entry) {
+    Object.assign(this, entry, { network });
   }
 
   /** Runs `cresset --json ...` and returns its answer. */
@@ -50,21 +51,15 @@ class Hub {
   }
 
   /** Adds to the end of the configuration, at first `[console]`, and makes the hub read it. */
-  async reconfigure(text) {
-    await appendFile(this.config, text);
-    process.kill(this.pid, "SIGHUP");
+  reconfigure(text) {
+    return testnet("hub", "--dir", this.network, this.country, "configure", text);
   }
 }
 
-/** Starts the hubs of Austria, Luxembourg and Estonia. */
-export async function up() {
-  const scratch = await mkdtemp(join(tmpdir(), "cresset-console-"));
-  const directory = join(scratch, "net");
-  await run(program("cresset-testnet"), ["up", "--dir", directory]);
-  const [at, lu, ee] = JSON.parse(await readFile(join(directory, "testnet.json"))).hubs.map((site) => new Hub(site));
-  const down = async () => {
-    await run(program("cresset-testnet"), ["down", "--dir", directory]);
-    await rm(scratch, { recursive: true });
-  };
-  return { at, lu, ee, down };
+/** Starts the hubs of Austria, Luxembourg and Estonia with these accounts, each as `NAME OPTIONS`. */
+export async function up(...accounts) {
+  const directory = join(tmpdir(), `cresset-console-${process.pid}`);
+  const { hubs } = JSON.parse(await testnet("up", "--json", "--dir", directory, ...accounts.map((account) => `--account=${account}`)));
+  const [at, lu, ee] = hubs.map((entry) => new Hub(directory, entry));
+  return { at, lu, ee, down: () => testnet("down", "--dir", directory) };
 }

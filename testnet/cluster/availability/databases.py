@@ -8,7 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from processes import Server, free_port
+from harness import free_port
+from processes import Server
 from relay import Cable
 
 # The same as in deploy/patroni/patroni.yml, which also says why this uses version 2 of etcd's API.

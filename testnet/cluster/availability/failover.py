@@ -12,13 +12,13 @@ from functools import partial
 from pathlib import Path
 
 from databases import Database, healthy_primary, repair_standbys
+from harness import check, eventually
 from hubs import Hub, event, found_consortium, run, storage
 from load import Load
-from processes import Server, check, eventually
+from processes import Server
 from relay import Cable
 
 TARGET_S = 90
-DEADLINE_S = 300
 REJOIN_S = 90
 FAULTS = [f"{how} {what}" for what in ("writer", "primary") for how in ("kill", "pause", "cut")] + ["cancel commit"]
 
@@ -33,8 +33,8 @@ class Cluster:
             cleanup.callback(database.kill)
             database.start()
         site, peer_site = found_consortium(work / "consortium")
-        self.machines = [Hub(site), Hub(site, work / "second")]
-        self.gateway, self.peer = Hub(site, work / "gateway", "--gateway"), Hub(peer_site)
+        self.machines = [Hub(site), Hub(site.add_machine(work / "second"))]
+        self.gateway, self.peer = Hub(site.add_machine(work / "gateway"), "--gateway"), Hub(peer_site)
         self.cables = {hub: Cable() for hub in self.machines}
         for hub in (*self.machines, self.gateway):
             ports = [database.port for database in self.databases]
@@ -48,10 +48,10 @@ class Cluster:
 
     def primary(self) -> Database:
         until = time.monotonic() + REJOIN_S
-        eventually("the standbys", DEADLINE_S, lambda: healthy_primary(self.databases) or time.monotonic() > until)
+        eventually("the standbys", lambda: healthy_primary(self.databases) or time.monotonic() > until)
         if time.monotonic() > until:
             repair_standbys(self.databases)
-        return eventually("a primary with two standbys", DEADLINE_S, lambda: healthy_primary(self.databases))
+        return eventually("a primary with two standbys", lambda: healthy_primary(self.databases))
 
     def writer(self) -> Hub:
         def look() -> Hub | None:
@@ -59,7 +59,7 @@ class Cluster:
             found = next((one for one, other in pairs if one.is_ready() and other.is_standby()), None)
             return found if self.gateway.is_ready() else None
 
-        return eventually("a writer, a standby and the gateway process", DEADLINE_S, look)
+        return eventually("a writer, a standby and the gateway process", look)
 
     def inject(self, fault: str) -> Callable[[], None]:
         """Returns what repairs it."""
@@ -78,12 +78,12 @@ class Cluster:
         if how == "cancel":
             # PostgreSQL then reports success for a commit that no standby has, and loses it with the primary.
             sql = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-            eventually("a commit that waits for a standby", DEADLINE_S, lambda: primary.query(sql))
+            eventually("a commit that waits for a standby", lambda: primary.query(sql))
         return cable.connected.set
 
     def audit(self, work: Path, until: int) -> str:
         """Waits until the other hub's log confirms everything up to a time."""
-        consortium = (work / "consortium/ceremony/consortium.id").read_text().strip()
+        consortium = self.peer.site.network.consortium
         bundles = [work / "bundle-at", work / "bundle-lu"]
         for hub, bundle in zip((self.writer(), self.peer), bundles, strict=True):
             hub.cli("export", bundle)
@@ -103,13 +103,13 @@ def main(arguments: argparse.Namespace, cleanup: contextlib.ExitStack) -> None:
     print(f"seed {arguments.seed}\nround  fault          signing again  reads answered")
     slowest, answered, asked = 0.0, 0, 0
     for number, fault in zip(range(1, arguments.rounds + 1), schedule(chance, arguments.faults), strict=False):
-        eventually("a signed publish", DEADLINE_S, partial(load.signed_after, time.monotonic()))
+        eventually("a signed publish", partial(load.signed_after, time.monotonic()))
         # The seed also decides what the fault interrupts.
         time.sleep(chance.uniform(0, 2))
         repair = cluster.inject(fault)
         began = time.monotonic()
         # The first second is left out: a publish may get through before a cut takes effect.
-        seconds = 1 + eventually(f"a signature after `{fault}`", DEADLINE_S, partial(load.signed_after, began + 1))
+        seconds = 1 + eventually(f"a signature after `{fault}`", partial(load.signed_after, began + 1))
         good, reads = load.reads_after(began)
         repair()
         print(f"{number:5}  {fault:13}  {seconds:11.1f} s  {good} of {reads}", flush=True)
@@ -125,7 +125,7 @@ def main(arguments: argparse.Namespace, cleanup: contextlib.ExitStack) -> None:
     last, document = event()
     check(writer.control("/v1/publish", document), "the last event was not accepted")
     look = partial(writer.control, f"/v1/objects/{last}")
-    eventually("the other hub's confirmation", DEADLINE_S, lambda: (look() or {}).get("anchoring", {}).get("confirmed_by"))
+    eventually("the other hub's confirmation", lambda: (look() or {}).get("anchoring", {}).get("confirmed_by"))
     print(f"audit: {cluster.audit(arguments.work, until)}")
     print(f"signing again after at most {slowest:.1f} s (target {TARGET_S} s); {answered} of {asked} reads answered")
 

@@ -4,7 +4,6 @@ import contextlib
 import http.client
 import json
 import os
-import re
 import socket
 import ssl
 import subprocess
@@ -12,7 +11,9 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from processes import Server, check, eventually, free_port
+import harness
+from harness import check, eventually
+from processes import Server
 
 BEACON = "b3ac0e5e-5f0c-4c65-9d1e-0c5d3b7a9f10"
 RED_VALUE = "198.51.100.99"
@@ -26,12 +27,12 @@ def run(*command: str | Path, environment: dict[str, str] | None = None, code: i
     return done.stdout + (done.stderr if code else "")
 
 
-def found_consortium(directory: Path) -> tuple[Path, Path]:
-    """Two stopped, embedded hubs with accounts and a sample event. Returns their directories."""
-    environment = {name: value for name, value in os.environ.items() if name != "CRESSET_TESTNET_POSTGRES"}
-    run("cresset-testnet", "up", "--hubs", "2", "--samples", "--dir", directory, environment=environment)
-    run("cresset-testnet", "down", "--keep", "--dir", directory)
-    return directory / "at", directory / "lu"
+def found_consortium(directory: Path) -> list[harness.Hub]:
+    """Two stopped, embedded hubs with accounts and a sample event."""
+    os.environ.pop("CRESSET_TESTNET_POSTGRES", None)
+    network = harness.Network(directory, "--samples")
+    network.stop()
+    return network.hubs
 
 
 def storage(hosts: list[str], *settings: str, schema: str = "cresset") -> str:
@@ -73,26 +74,19 @@ class ControlConnection(http.client.HTTPConnection):
 
 
 class Hub(Server):
-    """One `cresset run` of the hub in `site`. With a `machine`, it has an empty disk, other ports and the same token."""
+    """One `cresset run` at a machine of a hub. It is a child of the test, which sees how it exits."""
 
-    def __init__(self, site: Path, machine: Path | None = None, *arguments: str) -> None:
-        self.site, self.directory = site, machine or site
-        self.text = (site / "cresset.toml").read_text()
-        if machine:
-            machine.mkdir(mode=0o700)
-            self.text = re.sub(r"127\.0\.0\.1:\d+", lambda _: f"127.0.0.1:{free_port()}", self.text)
-            for name in ("data", "api.sock", "software-keys"):
-                self.text = self.text.replace(str(site / name), str(machine / name))
-        _, self.metrics, self.national = map(int, re.findall(r"127\.0\.0\.1:(\d+)", self.text)[:3])
+    def __init__(self, site: harness.Hub, *arguments: str) -> None:
+        self.site, self.directory = site, site.directory
+        self.text = site.config.read_text()
         self.config = self.directory / "process.toml"
         self.configure("")
-        tokens = {"KRYOPTIC_CONF": str(site / "token.conf"), "SOFTHSM2_CONF": str(site / "token.softhsm")}
-        super().__init__(["cresset", "--config", self.config, "run", *arguments], self.directory / "hub.log", tokens)
+        super().__init__(["cresset", "--config", self.config, "run", *arguments], site.log, site.environment)
 
     def start(self) -> None:
         """Waits until the token is open: SoftHSM can fail when two processes log in at once."""
         super().start()
-        eventually(f"{self.directory.name} to start", 120, lambda: not self.runs() or self.monitor("/healthz") == "ok\n")
+        eventually(f"{self.directory.name} to start", lambda: not self.runs() or self.monitor("/healthz") == "ok\n")
 
     def configure(self, sections: str) -> None:
         self.config.write_text(f"{self.text}\n{sections}")
@@ -102,11 +96,11 @@ class Hub(Server):
 
     def control(self, path: str, body: bytes | None = None) -> Any:
         """The JSON of a successful response, else None."""
-        status, text = exchange(ControlConnection(self.directory / "api.sock"), path, body)
+        status, text = exchange(ControlConnection(self.site.socket), path, body)
         return json.loads(text) if 200 <= status < 300 else None
 
     def monitor(self, path: str) -> str:
-        return exchange(http.client.HTTPConnection("127.0.0.1", self.metrics, timeout=5), path, None)[1]
+        return exchange(http.client.HTTPConnection("127.0.0.1", self.site.ports["metrics"], timeout=5), path, None)[1]
 
     def is_ready(self) -> bool:
         check(self.runs(), f"the process has exited; see {self.log}")
@@ -117,8 +111,8 @@ class Hub(Server):
         return self.monitor("/readyz") == "standby: another process is the writer\n"
 
     def https(self, account: str, path: str, body: bytes | None = None) -> tuple[int, str]:
-        """A request with the key in the site's ACCOUNT.key. Every process must show the hub's one certificate."""
-        context = ssl.create_default_context(cafile=self.site / "data/national/certificate.pem")
+        """A request with an account's key. Every process must show the hub's one certificate."""
+        context = ssl.create_default_context(cafile=self.site.certificate)
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        connection = http.client.HTTPSConnection("127.0.0.1", self.national, timeout=TIMEOUT_S, context=context)
-        return exchange(connection, path, body, (self.site / f"{account}.key").read_text().strip())
+        connection = http.client.HTTPSConnection("127.0.0.1", self.site.ports["national"], timeout=TIMEOUT_S, context=context)
+        return exchange(connection, path, body, self.site.keys[account])

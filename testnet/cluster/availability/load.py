@@ -6,11 +6,10 @@ from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
 
+from harness import check, eventually
 from hubs import BEACON, Hub, event
-from processes import check, eventually
 
 PAUSE_S = 0.3
-CATCH_UP_S = 300
 
 
 class Load:
@@ -79,9 +78,9 @@ class Load:
         for hub in (writer, self.peer):
             for name in self.acknowledged:
                 look = partial(hub.control, f"/v1/objects/{name}")
-                eventually(f"acknowledged event {name} at {hub.directory.name}", CATCH_UP_S, look)
+                eventually(f"acknowledged event {name} at {hub.directory.name}", look)
             for index, leaf_hash in self.leaves:
-                found = eventually(f"leaf {index}", CATCH_UP_S, partial(leaf_at, hub, index))
+                found = eventually(f"leaf {index}", partial(leaf_at, hub, index))
                 check(found == leaf_hash, f"leaf {index} has changed at {hub.directory.name}")
             check(hub.control("/v1/evidence")["evidence"] == [], "a hub has evidence of a fork")
         forks = {size: roots for size, roots in self.roots.items() if len(roots) > 1}

@@ -1,42 +1,13 @@
-"""Child processes, ports and waiting."""
+"""Child processes that tests break."""
 
 import contextlib
 import os
-import random
 import signal
-import socket
 import subprocess
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
-T = TypeVar("T")
-used_ports: set[int] = set()
-
-
-def free_port() -> int:
-    """Below the ephemeral range, so that no outgoing connection takes it while its server is down."""
-    for port in random.SystemRandom().sample(range(20000, 30000), 100):
-        if port not in used_ports:
-            with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-                used_ports.add(port)
-                return port
-    raise OSError("no free port")
-
-
-def check(condition: object, message: object) -> None:
-    if not condition:
-        raise AssertionError(message)
-
-
-def eventually(what: str, seconds: float, look: Callable[[], T | None]) -> T:
-    """Polls until `look` returns something true."""
-    deadline = time.monotonic() + seconds
-    while not (found := look()):
-        check(time.monotonic() < deadline, f"timed out waiting for {what}")
-        time.sleep(0.2)
-    return found
+from harness import check
 
 
 class Server:

@@ -14,13 +14,10 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from harness import check, eventually
 from hubs import BEACON, TIMEOUT_S, Hub, event, found_consortium, run
-from processes import check, eventually, free_port
 
-DEADLINE_S = 180
 PASSWORD = "test password"
-# The writer raises its stamp this often.
-STAMP_PERIOD_S = 10
 
 
 @dataclass
@@ -78,7 +75,7 @@ class Setup:
 def publish(hub: Hub, peer: Hub) -> str:
     name, document = event()
     check(hub.control("/v1/publish", document), "the event was not accepted")
-    eventually("the peer to store the event", DEADLINE_S, lambda: peer.control(f"/v1/objects/{name}"))
+    eventually("the peer to store the event", lambda: peer.control(f"/v1/objects/{name}"))
     return name
 
 
@@ -98,13 +95,13 @@ def migrate(setup: Setup, hub: Hub) -> None:
 
 
 def console_and_lake(setup: Setup, writer: Hub, gateway: Hub, peer: Hub) -> None:
-    lake, port = setup.work / "lake", free_port()
+    lake, port = setup.work / "lake", gateway.site.ports["console"]
     exported = f'[[lake]]\nname = "analytics"\naccount = "misp"\ndirectory = "{lake}"\nevery = "1s"\n'
-    writer.configure(setup.storage() + setup.console(free_port()) + exported)
+    writer.configure(setup.storage() + setup.console(writer.site.ports["console"]) + exported)
     gateway.configure(setup.storage() + setup.console(port))
     for hub in (peer, writer, gateway):
         hub.start()
-    eventually("the writer and the gateway process", DEADLINE_S, lambda: writer.is_ready() and gateway.is_ready())
+    eventually("the writer and the gateway process", lambda: writer.is_ready() and gateway.is_ready())
 
     code = json.loads(writer.cli("--json", "console", "link", "duty-officer"))["url"].split("code=")[1]
     check(setup.browse(port, f"/objects/{BEACON}")[0] in (303, 401), "the console shows an object without a session")
@@ -118,11 +115,11 @@ def console_and_lake(setup: Setup, writer: Hub, gateway: Hub, peer: Hub) -> None
             return sum(part["rows"].get("objects", 0) for part in json.loads((lake / "_manifest.json").read_text())["parts"])
         return 0
 
-    before = eventually("the lake", DEADLINE_S, objects_in_lake)
+    before = eventually("the lake", objects_in_lake)
     name = publish(writer, peer)
-    eventually("the event in the lake", DEADLINE_S, lambda: objects_in_lake() == before + 1)
+    eventually("the event in the lake", lambda: objects_in_lake() == before + 1)
     writer.cli("withdraw", name, "--class", "personal-data", "--reason", "test", "--now")
-    eventually("the erasure in the lake", DEADLINE_S, lambda: objects_in_lake() == before)
+    eventually("the erasure in the lake", lambda: objects_in_lake() == before)
 
 
 def restored(setup: Setup, hub: Hub, peer: Hub) -> list[str]:
@@ -132,13 +129,13 @@ def restored(setup: Setup, hub: Hub, peer: Hub) -> list[str]:
     stamp = hub.directory / "data/fence/writer.stamp"
     later, backed_up = publish(hub, peer), stamp.read_bytes()
     hub.cli("withdraw", erased, "--class", "personal-data", "--reason", "test", "--now")
-    eventually("a later stamp", 3 * STAMP_PERIOD_S, lambda: stamp.read_bytes() != backed_up)
+    eventually("a later stamp", lambda: stamp.read_bytes() != backed_up)
     hub.stop()
     setup.main.drop()
     run(setup.main.programs / "psql", "-Xq", "-v", "ON_ERROR_STOP=1", "--file", dump, setup.main.url)
 
     hub.start()
-    eventually("the restored hub to sign", DEADLINE_S, hub.is_ready)
+    eventually("the restored hub to sign", hub.is_ready)
     check("restored from a backup" in hub.log.read_text(), "the hub has not noticed the restore")
     check(hub.https("misp", f"/events/view/{erased}")[0] != 200, "an erased event came back with the backup")
     return [kept, later, publish(hub, peer)]
@@ -150,17 +147,17 @@ def lost(setup: Setup, hub: Hub, peer: Hub) -> str:
     setup.keys.drop()
     shutil.rmtree(hub.directory / "data")
     hub.configure(setup.storage())
-    recover = ["recover", "--recovery-key", str(hub.site / "recovery.key"), "--welcome", str(hub.site / "welcome.cbor")]
+    recover = ["recover", "--recovery-key", str(hub.directory / "recovery.key"), "--welcome", str(hub.directory / "welcome.cbor")]
     # Exit code 3: the private openings of the last minutes are missing.
     print(hub.cli(*recover, code=3), end="")
     hub.start()
-    eventually("the recovered hub to sign", DEADLINE_S, hub.is_ready)
+    eventually("the recovered hub to sign", hub.is_ready)
     return publish(hub, peer)
 
 
 def holds(hub: Hub, peer: Hub, names: list[str]) -> None:
     for name in names:
-        eventually(f"the hub to hold {name}", DEADLINE_S, partial(hub.control, f"/v1/objects/{name}"))
+        eventually(f"the hub to hold {name}", partial(hub.control, f"/v1/objects/{name}"))
     check(peer.control("/v1/evidence")["evidence"] == [], "the log has forked")
 
 
@@ -168,7 +165,7 @@ def main(setup: Setup, cleanup: contextlib.ExitStack) -> None:
     for database in (setup.main, setup.keys):
         database.sql(f"CREATE ROLE hub LOGIN PASSWORD '{PASSWORD}'", "GRANT CREATE ON DATABASE postgres TO hub")
     site, peer_site = found_consortium(setup.work / "consortium")
-    hub, gateway, peer = Hub(site), Hub(site, setup.work / "gateway", "--gateway"), Hub(peer_site)
+    hub, gateway, peer = Hub(site), Hub(site.add_machine(setup.work / "gateway"), "--gateway"), Hub(peer_site)
     for process in (hub, gateway, peer):
         process.text = process.text.split("\n[console]")[0]
         process.configure("")

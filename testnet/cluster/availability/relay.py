@@ -4,8 +4,6 @@ import contextlib
 import socket
 import threading
 
-from processes import free_port
-
 
 class Cable:
     """Carries any number of relays."""
@@ -16,10 +14,9 @@ class Cable:
 
     def relay(self, target: int) -> int:
         """Returns a port that leads to `target`."""
-        port = free_port()
-        listener = socket.create_server(("127.0.0.1", port))
+        listener = socket.create_server(("127.0.0.1", 0))
         threading.Thread(target=self.accept, args=(listener, target), daemon=True).start()
-        return port
+        return int(listener.getsockname()[1])
 
     def accept(self, listener: socket.socket, target: int) -> None:
         while True:

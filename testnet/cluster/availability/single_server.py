@@ -8,12 +8,11 @@ import signal
 import sys
 from pathlib import Path
 
+from harness import check, eventually
 from hubs import BEACON, RED_VALUE, Hub, event, found_consortium, storage
-from processes import check, eventually
 
 POSTGRES = ('backend = "postgres"', "single_server = true")
 VIEW = f"/events/view/{BEACON}"
-DEADLINE_S = 180
 
 
 def refuses(hub: Hub, command: str, code: int, words: str) -> None:
@@ -64,8 +63,9 @@ def through_gateway(writer: Hub, gateway: Hub) -> None:
         return writer.https("auditor", "/access-log")[1].count('"act":"read"')
 
     added = json.loads(writer.cli("--json", "account", "add", "checker", "--kind", "auditor", "--organisation", "CERT"))
-    (writer.site / "auditor.key").write_text(added["key"])
-    eventually("the new account", DEADLINE_S, lambda: gateway.https("auditor", "/access-log")[0] == 200)
+    for hub in (writer, gateway):
+        hub.site.keys["auditor"] = added["key"]
+    eventually("the new account", lambda: gateway.https("auditor", "/access-log")[0] == 200)
     counts = [logged_reads()]
     for hub in (writer, gateway):
         check(RED_VALUE in hub.https("analyst", VIEW)[1], "a cleared person does not get TLP:RED")
@@ -73,7 +73,7 @@ def through_gateway(writer: Hub, gateway: Hub) -> None:
     check(0 < counts[1] - counts[0] == counts[2] - counts[1], f"reads of TLP:RED are logged differently: {counts}")
     check("only reads the store" not in gateway.log.read_text(), "a forwarded read is logged as an error")
     writer.cli("account", "disable", added["accounts"][0]["id"])
-    eventually("the account to be refused", DEADLINE_S, lambda: gateway.https("auditor", "/access-log")[0] in (401, 403))
+    eventually("the account to be refused", lambda: gateway.https("auditor", "/access-log")[0] in (401, 403))
 
     for published in (False, True):
         name, document = event(published)
@@ -81,17 +81,17 @@ def through_gateway(writer: Hub, gateway: Hub) -> None:
         check(gateway.https("misp", f"/events/view/{name}")[0] == 200, "a client does not read its own write")
     check(gateway.https("hospital", f"/events/view/{name}")[0] == 200, "a constituent does not get the event")
     writer.cli("withdraw", name, "--class", "error", "--reason", "test")
-    eventually("the withdrawal", DEADLINE_S, lambda: gateway.https("hospital", f"/events/view/{name}")[0] == 404)
+    eventually("the withdrawal", lambda: gateway.https("hospital", f"/events/view/{name}")[0] == 404)
 
     policy = writer.directory / "strict.cedar"
     rule = 'forbid (principal, action in [Action::"serve", Action::"export"], resource);'
     policy.write_text(f'@id("nobody")\n@words("nothing is served")\n{rule}\n')
     writer.cli("policy", "adopt", policy, "--reason", "test")
-    eventually("the stricter policy", DEADLINE_S, lambda: gateway.https("hospital", VIEW)[0] == 404)
+    eventually("the stricter policy", lambda: gateway.https("hospital", VIEW)[0] == 404)
     writer.cli("policy", "rollback", "--reason", "test")
     writer.cli("release", "stop", "--reason", "test")
     writer.cli("release", "start", "--reason", "test")
-    eventually("the former policy", DEADLINE_S, lambda: gateway.https("hospital", VIEW)[0] == 200)
+    eventually("the former policy", lambda: gateway.https("hospital", VIEW)[0] == 200)
 
 
 def without_writer(gateway: Hub) -> None:
@@ -104,11 +104,11 @@ def without_writer(gateway: Hub) -> None:
 
 def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
     site, peer_site = found_consortium(work / "consortium")
-    first, second, peer = Hub(site), Hub(site, work / "second"), Hub(peer_site)
-    gateway = Hub(site, work / "gateway", "--gateway")
-    if (site / "private-keys").exists():
-        shutil.copytree(site / "private-keys", work / "wrapping-key", ignore=shutil.ignore_patterns("log-*"))
-        gateway.text = gateway.text.replace(str(site / "private-keys"), str(work / "wrapping-key"))
+    first, second, peer = Hub(site), Hub(site.add_machine(work / "second")), Hub(peer_site)
+    gateway = Hub(site.add_machine(work / "gateway"), "--gateway")
+    if (keys := site.directory / "private-keys").exists():
+        shutil.copytree(keys, work / "wrapping-key", ignore=shutil.ignore_patterns("log-*"))
+        gateway.text = gateway.text.replace(str(keys), str(work / "wrapping-key"))
     for hub in (first, second, gateway, peer):
         cleanup.callback(hub.kill)
     migrate(first, hosts)
@@ -118,10 +118,10 @@ def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
         hub.configure(storage(hosts, *POSTGRES))
     for hub in (peer, first):
         hub.start()
-    eventually("the writer", DEADLINE_S, first.is_ready)
+    eventually("the writer", first.is_ready)
     for hub in (second, gateway):
         hub.start()
-    eventually("the standby and the gateway process", DEADLINE_S, lambda: second.is_standby() and gateway.is_ready())
+    eventually("the standby and the gateway process", lambda: second.is_standby() and gateway.is_ready())
     refuses(second, "status", 6, "standby")
     refuses(second, "migrate --to embedded", 6, "another process")
     check('cresset_role{role="standby"} 1' in second.monitor("/metrics"), "the metrics do not show the standby")
@@ -132,7 +132,7 @@ def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
 
     names = [publish(first)]
     first.kill()
-    eventually("the takeover", DEADLINE_S, second.is_ready)
+    eventually("the takeover", second.is_ready)
     names.append(publish(second))
     check(gateway.https("misp", "/events/add", event()[1])[0] == 200, "the gateway process misses the new writer")
     second.stop()
@@ -145,7 +145,7 @@ def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
     second.configure("")
     second.cli("log", "fsck")
     second.start()
-    eventually("the embedded hub", DEADLINE_S, second.is_ready)
+    eventually("the embedded hub", second.is_ready)
     names.append(publish(second))
     check(RED_VALUE in second.https("analyst", VIEW)[1], "accounts or objects did not come back")
     for hub in (second, peer):
