@@ -4,8 +4,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::path::Path;
-
 use cresset_interop::labels::{Part, read_labels};
 use cresset_interop::{csaf, iep, intelmq, misp, stix};
 use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};

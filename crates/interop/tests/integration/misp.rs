@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::path::Path;
-
 use cresset_interop::misp::{MispFormat, source_of};
 use cresset_interop::{Format, ParseError, Parsed, Warning};
 use cresset_protocol::ids::GroupId;

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::path::Path;
 
 use cresset_policy::input::CarrierScope;
 use cresset_policy::{

@@ -5,7 +5,6 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be read or computed is a failed test")]
 
 use std::io::{BufRead, BufReader, BufWriter, Write};
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
