@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
+    cresset_test_support::repository().join("testnet/releases")
 }
 
 /// A release from before a feature has no transcript of it.
