@@ -19,13 +19,14 @@ help: ## list the targets
 
 setup: ## system packages, the Rust version check and, with micromamba, a prebuilt RocksDB
 	@./.ci/setup
-	@./.ci/prebuilt-rocksdb install
+	@./.ci/prebuilt install rocksdb
 
 # With tests: one feature set for demo, test and CI, so that nothing is compiled twice. Benches are left to clippy and `make bench`.
 build: setup ## all programs and tests
 	$(CARGO_QUICK) build --locked --bins --tests
 
 softtoken: setup ## the PKCS#11 software token for demonstrations and tests
+	@./.ci/prebuilt install openssl
 	@testnet/softtoken/build.sh >/dev/null
 
 # One small test target keeps the dependencies' features as `build` has them, so that `make test` reuses all of this.

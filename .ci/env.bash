@@ -6,5 +6,5 @@ export CRESSET_BIN=${CRESSET_BIN:-$CARGO_TARGET_DIR/debug}
 
 cresset_ci=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 [[ :$PATH: == *":$cresset_ci/bin:"* ]] || export PATH=$cresset_ci/bin:/usr/lib/ccache:$PATH
-if cresset_rocksdb=$("$cresset_ci/prebuilt-rocksdb" path); then export ROCKSDB_LIB_DIR=$cresset_rocksdb; fi
+if cresset_rocksdb=$("$cresset_ci/prebuilt" path rocksdb); then export ROCKSDB_LIB_DIR=$cresset_rocksdb; fi
 unset cresset_ci cresset_rocksdb

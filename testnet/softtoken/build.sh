@@ -3,7 +3,7 @@
 # usage: CRESSET_SOFTTOKEN=$(testnet/softtoken/build.sh)
 #        testnet/softtoken/build.sh --path     prints where the module is or would be, without building
 #        testnet/softtoken/build.sh --release  the same as without arguments, but optimised, for benchmarks
-# The first build compiles OpenSSL (some minutes; needs perl, make, libclang); later calls only print the path.
+# The first build compiles OpenSSL unless .ci/prebuilt has it (about six CPU minutes; needs perl, make, libclang); later calls only print the path.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -17,9 +17,14 @@ locked() {
     awk -v RS= '/name = "(kryoptic-lib|ossl|openssl-src|openssl-sys|rusqlite|libsqlite3-sys)"\n/' "$root/Cargo.lock"
 }
 
-key=$({ locked; cat "$here/Cargo.toml" "$here/src/lib.rs"; } | sha256sum | cut -c1-16)
 profile=dev folder=debug
-[[ ${1:-} != --release ]] || profile=release folder=release
+if [[ ${1:-} == --release ]]; then
+    profile=release folder=release
+elif openssl=$("$root/.ci/prebuilt" path openssl); then
+    export OPENSSL_NO_VENDOR=1 OPENSSL_LIB_DIR=$openssl OPENSSL_INCLUDE_DIR=$openssl/../include
+fi
+
+key=$({ locked; echo "${openssl:-}"; cat "$here/Cargo.toml" "$here/src/lib.rs"; } | sha256sum | cut -c1-16)
 module=$target/softtoken/$folder-$key/libcresset_softtoken.so
 
 if [[ ! -f $module && ${1:-} != --path ]]; then
