@@ -1,5 +1,5 @@
 # What the blocks of a guide find: machines that are folders, each with a software token of its own, and hubs in the background.
-# Sourced by .ci/guides. .ci/README.md lists what guides may use.
+# Sourced by .ci/guides. docs/contributing/manual.md lists what guides may use.
 
 set -eEuo pipefail
 . "$ROOT/.ci/env.bash"
