@@ -185,7 +185,7 @@ class Check:
         self.hub.run("publish", self.folder / "events.json", "--only", "--to", "AT", codes=(0, 3))
         origin = self.hub.run("log")["origin"]
         self.hub.run("export", self.folder / "bundle")
-        eventually("the log", lambda: self.lakes()["log"]["summary"]["rows"]["leaves"] > 256)
+        eventually("the log", lambda: self.hub.run("lake", "status")["lakes"][1]["summary"]["rows"]["leaves"] > 256)
         checkpoint = self.target.read(f"log/{origin}/checkpoint")
         copy = Path(shutil.copytree(self.target.local("log") / origin, self.folder / "log"))
         (copy / "checkpoint").write_bytes(checkpoint)
