@@ -18,7 +18,7 @@ use cresset_provenance::objects::ObjectRecord;
 use jiff::Timestamp;
 
 use super::{Outcome, Planned, PublishError, Publisher, execute, plan_as_marked};
-use crate::catalog::Query;
+use crate::catalog::{Cursor, Query};
 use crate::log::is_kept;
 use crate::order::PublishOrder;
 
@@ -32,6 +32,8 @@ const STORING_SECONDS_MAX: u64 = 60;
 pub struct Embargoes {
     ends: BTreeMap<ObjectUuid, UnixSeconds>,
     scanned: u64,
+    /// The end of the change feed before the last scan.
+    head: Option<Cursor>,
 }
 
 /// For a plan that releases nothing: stores the object if it waits for its embargo, and says so.
@@ -63,17 +65,7 @@ impl Embargoes {
     /// Notes what was stored since the last pass, and releases what is due.
     pub fn pass(&mut self, service: &Publisher) -> Result<(), StoreError> {
         let now = service.log.now();
-        let stored = self.scanned.min(now.0).saturating_sub(STORING_SECONDS_MAX)..=u64::MAX;
-        let media_types = service.catalog.formats.media_types();
-        for media_type in media_types.filter(|media_type| service.format(Some(media_type)).waits_for_embargo()) {
-            let format = Some(media_type.to_owned());
-            let query = Query { format, origins: vec![service.me], stored: stored.clone(), ..Query::default() };
-            for record in service.catalog.scan(&query) {
-                let record = record?;
-                self.ends.extend(awaited(service, &record)?.map(|waiting| (record.object.uuid, waiting.end)));
-            }
-        }
-        self.scanned = now.0;
+        self.note_stored(service, now)?;
         let due: Vec<_> = self.ends.iter().filter(|(_, end)| **end <= now).map(|(uuid, _)| *uuid).collect();
         for uuid in due.iter().take_while(|_| service.check_ready().is_ok()) {
             match release(service, uuid) {
@@ -86,6 +78,27 @@ impl Embargoes {
             }
             self.ends.remove(uuid);
         }
+        Ok(())
+    }
+
+    /// Reads nothing while the change feed stands still.
+    fn note_stored(&mut self, service: &Publisher, now: UnixSeconds) -> Result<(), StoreError> {
+        let head = Some(service.catalog.head()?);
+        if head == self.head {
+            return Ok(());
+        }
+        let stored = self.scanned.min(now.0).saturating_sub(STORING_SECONDS_MAX)..=u64::MAX;
+        let media_types = service.catalog.formats.media_types();
+        for media_type in media_types.filter(|media_type| service.format(Some(media_type)).waits_for_embargo()) {
+            let format = Some(media_type.to_owned());
+            let query = Query { format, origins: vec![service.me], stored: stored.clone(), ..Query::default() };
+            for record in service.catalog.scan(&query) {
+                let record = record?;
+                self.ends.extend(awaited(service, &record)?.map(|waiting| (record.object.uuid, waiting.end)));
+            }
+        }
+        self.scanned = now.0;
+        self.head = head;
         Ok(())
     }
 }

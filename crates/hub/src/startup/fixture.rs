@@ -299,7 +299,7 @@ pub fn stored_view_of(event: &[u8]) -> Zeroizing<Vec<u8>> {
 /// The catalog's counters once the background tasks have read what was stored, so that a difference is the caller's own work.
 pub async fn settled_counters(catalog: &crate::catalog::Catalog) -> crate::catalog::Counters {
     /// Longer than any of them lets changes gather.
-    const QUIET: std::time::Duration = std::time::Duration::from_millis(1_800);
+    const QUIET: std::time::Duration = std::time::Duration::from_millis(2_500);
     loop {
         let before = catalog.counters();
         tokio::time::sleep(QUIET).await;
