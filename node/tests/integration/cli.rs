@@ -1,7 +1,5 @@
 //! The built program from outside: what it prints where, and with which code it ends.
 
-#![allow(clippy::unwrap_used, reason = "a test fails where it cannot go on")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

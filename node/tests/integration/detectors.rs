@@ -1,7 +1,5 @@
 //! Detectors over the shared corpus: how much of real events they hold back, by class.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::collections::BTreeMap;
 
 use cresset_interop::Format;

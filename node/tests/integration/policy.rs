@@ -1,7 +1,5 @@
 //! `cresset policy check` and `test` from outside, and with them every policy of the guide.
 
-#![allow(clippy::unwrap_used, reason = "a test fails where it cannot go on")]
-
 use std::fs;
 use std::path::Path;
 

@@ -1,7 +1,5 @@
 //! MISP events from parser to plan: a unit that repeats a restricted value is held with it, and ordinary content is not.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::collections::BTreeSet;
 
 use cresset_interop::Format;

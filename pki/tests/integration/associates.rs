@@ -1,7 +1,5 @@
 //! Members without a log: from their own machine into the roster, what they may read, and every file that is refused on the way.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::fs;
 
 use cresset_crypto::{EncryptionKeyPair, hpke_seal};

@@ -1,7 +1,5 @@
 //! The founding ceremony, step by step, and each way in which a step can be wrong.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::fs;
 
 use assert_cmd::Command;

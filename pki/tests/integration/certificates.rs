@@ -1,7 +1,5 @@
 //! What the issuing CA publishes and hands out, judged by OpenSSL and by requests that should fail.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

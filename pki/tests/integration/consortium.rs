@@ -1,7 +1,5 @@
 //! A consortium from its founding to its first removal, through the built program.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::fs;
 
 use cresset_crypto::group::open_group_document;

@@ -1,7 +1,5 @@
 //! Hostile files at every step on the way to a certificate. Each is refused for the reason that it deserves, and changes nothing.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::cell::{Cell, RefCell};
 use std::fs;
 

@@ -4,8 +4,6 @@
 //!
 //! `CRESSET_FUZZ_SECONDS=600 cargo test --release -p cresset-pki --test integration issuing_path -- --nocapture` goes on for longer, from `CRESSET_FUZZ_SEED` on.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};

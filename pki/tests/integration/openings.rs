@@ -1,7 +1,5 @@
 //! An auditor opens what a hub's backups hold, out of the bundle of another hub.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

@@ -1,7 +1,5 @@
 //! What happens to a roster after its founding: officers come and go, groups change, twins turn up, the quorum is lost.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::fs;
 
 use cresset_crypto::Verifier;

@@ -1,7 +1,5 @@
 //! Working directories: `init`, `continue` and `status`, and the safeguards that the short way must keep.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 

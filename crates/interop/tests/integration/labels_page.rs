@@ -2,8 +2,6 @@
 //!
 //! `CRESSET_WRITE_DOCS=1` writes them anew.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use cresset_interop::labels::{Part, read_labels};
 use cresset_interop::{csaf, iep, intelmq, misp, stix};
 use cresset_protocol::object::marking::{Handling, Marking, Pap, Tlp};

@@ -1,7 +1,5 @@
 //! Effective markings of real documents. The expected values are model-labelled: a model read each file and applied the rules.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::path::Path;
 
 use cresset_interop::labels::{MarkedDocument, read_labels};

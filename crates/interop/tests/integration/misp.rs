@@ -1,7 +1,5 @@
 //! MISP events end to end: parse, commit, disclose, verify, rebuild.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use cresset_interop::misp::{MispFormat, source_of};
 use cresset_interop::{Format, ParseError, Parsed, Warning};
 use cresset_protocol::ids::GroupId;

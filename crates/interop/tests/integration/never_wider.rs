@@ -1,7 +1,5 @@
 //! Whatever is written in another language and read back is at least as strict.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use cresset_interop::labels::read_labels;
 use cresset_interop::{csaf, iep, intelmq, misp, stix};
 use cresset_protocol::ids::{Country, GroupId, ObjectUuid};

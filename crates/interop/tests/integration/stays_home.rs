@@ -1,7 +1,5 @@
 //! What of a MISP event never leaves the hub: unknown fields, parts of other events, and what MISP itself does not synchronise.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use cresset_interop::misp::MispFormat;
 use cresset_interop::{Format, Warning};
 use cresset_protocol::object::marking::Tlp;

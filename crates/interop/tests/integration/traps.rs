@@ -1,7 +1,5 @@
 //! Mistakes that other sharing systems have made with labels, each as a test.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use cresset_interop::labels::{MarkedDocument, read_labels};
 use cresset_interop::misp::MispFormat;
 use cresset_interop::{Format, Warning, labels::MarkedElement};

@@ -1,7 +1,5 @@
 //! Detectors over whole objects: what leaves its unit, whose it becomes, and what stays where it was.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use cresset_policy::detectors::{
     Authority, DetectorError, Detectors, Internal, NationalSources, NetworkTable, Victims, findings,
 };

@@ -2,8 +2,6 @@
 //!
 //! `CRESSET_WRITE_DOCS=1 make test P=policy T=matrix` writes it; otherwise it is compared.
 
-#![allow(clippy::unwrap_used, reason = "what cannot be read or computed is a failed test")]
-
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 

@@ -1,7 +1,5 @@
 //! Obligations carried out: what a view then holds, byte by byte.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use cresset_policy::Obligation;
 use cresset_policy::detectors::{Detectors, NetworkTable, PseudonymKey, Victims, findings};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};

@@ -1,7 +1,5 @@
 //! An answer depends on the question alone, and not on what the engine was asked before.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::collections::BTreeSet;
 
 use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, Situation};

@@ -2,8 +2,6 @@
 //!
 //! `CRESSET_SEED` moves to other cases. The first difference ends the test with its seed, its case and both answers.
 
-#![allow(clippy::unwrap_used, reason = "what cannot be read or computed is a failed test")]
-
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::process::{Command, Stdio};
 

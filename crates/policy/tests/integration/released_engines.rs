@@ -3,8 +3,6 @@
 //! `engines/` has one file for each engine. A new engine gets its file from
 //! `cargo test -p cresset-policy --test integration released_engines -- --ignored`; existing files are never rewritten.
 
-#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,5 @@
 //! Victims and national information under the baseline, and under a national rule that generalises.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::collections::BTreeSet;
 
 use cresset_policy::bundle::{Layer, PolicyBundle};

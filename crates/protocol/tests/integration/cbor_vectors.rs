@@ -1,6 +1,5 @@
 //! The public CBOR vectors through the codec: `$CRESSET_TEST_DATA/vectors/cbor`.
 
-#![allow(clippy::unwrap_used, reason = "a test fails where it cannot go on")]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use cresset_protocol::codec::check_canonical;

@@ -1,7 +1,5 @@
 //! Coarser forms: what each step gives, and that no copy verifies in which one does not follow from its value.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};

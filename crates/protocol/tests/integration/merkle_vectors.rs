@@ -1,8 +1,6 @@
 //! Public Merkle vectors: transparency-dev/merkle, sigsum, a real CT log, and the accumulated hashes of the Merkle Tree
 //! Certificates draft. Skipped with a message where the test data is not there.
 
-#![allow(clippy::unwrap_used, reason = "a malformed vector file is a failed test")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

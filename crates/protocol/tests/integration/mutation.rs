@@ -1,7 +1,5 @@
 //! Seeded mutations of announcements and envelope headers: nothing that differs is ever accepted as what it was.
 
-#![allow(clippy::unwrap_used, reason = "a header that cannot be built is a failed test")]
-
 use crate::consortium::{CONSORTIUM, KeyedHash, OwnLog, Seeded, bare, directory, header, log, policy, publish, urgent};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderTerms, Relay, StanzaTerms, header_digest_of_wire};

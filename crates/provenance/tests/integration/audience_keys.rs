@@ -1,5 +1,4 @@
 //! Audience keys are destroyed when their time is over, and not while an envelope may need them.
-#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::sync::Arc;
 

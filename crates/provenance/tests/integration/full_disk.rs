@@ -1,5 +1,4 @@
 //! A real file system that fills up: writes are refused by name, reads go on, and writes go on once there is room.
-#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

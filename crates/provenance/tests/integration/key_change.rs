@@ -1,7 +1,5 @@
 //! A log that changes its keys while leaves come in.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,7 +1,5 @@
 //! Token faults, made by `testnet/shim/failing_token.c` in front of a real module, and a module in a process of its own.
 
-#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
-
 use std::path::PathBuf;
 use std::process::Command;
 

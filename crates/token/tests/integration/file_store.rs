@@ -1,7 +1,5 @@
 //! The file key store: the common suite, and what only files can get wrong.
 
-#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
-
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,7 +1,5 @@
 //! The PKCS#11 key store on SoftHSM 2: a token without ML-DSA, so those keys are wrapped files.
 
-#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
-
 use crate::support::{TestModule, name, softhsm};
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::{InitToken, KeyStore, KeyStoreError, Pkcs11Config, check_init_token, init_token};

@@ -1,7 +1,5 @@
 //! The PKCS#11 key store on the software token, with ML-DSA on the token.
 
-#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
-
 use crate::support::{TestModule, USER_PIN, name, pin, softtoken};
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::{InitToken, KeyStore, KeyStoreError, Pkcs11Config, Pkcs11KeyStore, TokenSelector, init_token};

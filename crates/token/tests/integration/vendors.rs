@@ -1,7 +1,5 @@
 //! Vendors' HSMs, imitated by `testnet/shim/vendor_token.c` in front of the software token.
 
-#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
-
 use crate::support::{TestModule, USER_PIN, name, pin, softhsm, softtoken};
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::{Examination, KeyStore, KeyStoreError, Pkcs11Config, Verdict};

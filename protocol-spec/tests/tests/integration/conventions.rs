@@ -1,7 +1,5 @@
 //! Chapter 0 against the code: labels, limits, suites, lengths, and what deterministic CBOR is.
 
-#![allow(clippy::unwrap_used, reason = "what cannot be read or computed is a failed test")]
-
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec::{CodecError, check_canonical};

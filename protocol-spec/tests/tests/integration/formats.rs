@@ -1,7 +1,5 @@
 //! The crates that decide, store and serve ask for a field's role, and never name a key of MISP.
 
-#![allow(clippy::unwrap_used, reason = "a test fails where it cannot read what it checks")]
-
 use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};

@@ -1,7 +1,5 @@
 //! The modules of the node's crates import each other in one direction.
 
-#![allow(clippy::unwrap_used, reason = "a test fails where it cannot read what it checks")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

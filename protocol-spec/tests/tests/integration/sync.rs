@@ -1,7 +1,5 @@
 //! Chapter 9 against the code: the example, the constants, the announcement's vector.
 
-#![allow(clippy::unwrap_used, reason = "what cannot be read or computed is a failed test")]
-
 use std::collections::BTreeMap;
 
 use cresset_protocol::codec;

@@ -1,7 +1,5 @@
 //! The specification as a text: chapters are there, links lead somewhere, CDDL names are defined.
 
-#![allow(clippy::unwrap_used, reason = "what cannot be read or computed is a failed test")]
-
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -2,8 +2,6 @@
 //!
 //! `CRESSET_WRITE_VECTORS=1 cargo test -p cresset-spec-tests` writes them; a changed vector is a changed protocol.
 
-#![allow(clippy::unwrap_used, reason = "what cannot be read or computed is a failed test")]
-
 use cresset_crypto::Verifier;
 use cresset_protocol::codec::{self, Canonical};
 use cresset_protocol::envelope::{

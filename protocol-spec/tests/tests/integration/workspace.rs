@@ -1,7 +1,5 @@
 //! The workspace's own rules: which crate may depend on which, what must never be linked, which features are fixed.
 
-#![allow(clippy::unwrap_used, reason = "a test fails where it cannot read what it checks")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
