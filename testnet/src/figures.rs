@@ -30,6 +30,11 @@ pub(crate) fn peak_mib(pid: u32) -> Option<u64> {
     memory_mib(pid, "VmHWM:")
 }
 
+/// The part of the resident memory that is mapped from files: the code of the program and its libraries.
+pub(crate) fn code_mib(pid: u32) -> Option<u64> {
+    memory_mib(pid, "RssFile:")
+}
+
 /// Processor time that a process has used, in user and kernel mode.
 pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
     // The unit of `/proc` on Linux, whatever the kernel's own tick.

@@ -3,7 +3,6 @@
 
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -121,15 +120,18 @@ fn planned(hub: Hub<'_>, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The program is copied to where that user can run it, and configuration and socket are opened to the group, as on a real hub.
+/// The socket is open to the group, as on a real hub. The user may read any file, because the program and a prebuilt RocksDB can be
+/// in root's home.
 fn approve_as_second_user(hub: Hub<'_>, directory: &Path, files: &[&str]) -> Result<()> {
-    let program = directory.join("cresset-of-second-user");
-    std::fs::copy(hub.programs.command("cresset").get_program(), &program).context("cannot copy the program")?;
+    let mut as_user = Command::new("setpriv");
+    as_user.args(["--reuid", &SECOND_USER.to_string(), "--regid", "0", "--clear-groups"]);
+    as_user.args(["--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search", "--"]);
+    as_user.arg(hub.programs.command("cresset").get_program());
     for (path, mode) in [(directory, 0o710), (&hub.site.directory, 0o750), (&hub.site.config(), 0o640)] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).context("cannot open it to the group")?;
     }
-    let mut approve = hub.prepare(Command::new(program), &["plan", "approve", "--reason", "read it"]);
-    run_program(approve.args(files).uid(SECOND_USER).gid(0), &[0]).map(drop)
+    let mut approve = hub.prepare(as_user, &["plan", "approve", "--reason", "read it"]);
+    run_program(approve.args(files), &[0]).map(drop)
 }
 
 fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {

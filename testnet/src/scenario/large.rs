@@ -22,6 +22,8 @@ use crate::{disk, figures, founding};
 const HUBS: usize = 4;
 const OFFICERS: usize = 3;
 const RESIDENT_MIB_MAX: u64 = 256;
+/// The shipped program has less resident code than this. An unoptimised one has several times as much, which says nothing about a hub.
+const SHIPPED_CODE_MIB_MAX: u64 = 64;
 const DEADLINE: Duration = Duration::from_secs(600);
 const ON_DEMAND: &str = "0s";
 
@@ -113,7 +115,12 @@ fn wait_for_events(network: &mut Network<'_>, n: usize, count: u64) -> Result<()
 }
 
 fn check_memory(story: &Story, network: &Network<'_>) -> Result<()> {
-    let peaks: Option<Vec<u64>> = (0..HUBS).map(|n| figures::peak_mib(network.pid(n)?)).collect();
+    let unoptimised_code = |pid| figures::code_mib(pid).filter(|code| *code > SHIPPED_CODE_MIB_MAX);
+    let peak = |pid| Some(figures::peak_mib(pid)?.saturating_sub(unoptimised_code(pid).unwrap_or(0)));
+    if let Some(code) = network.pid(0).and_then(unoptimised_code) {
+        story.say(&format!("The programs are not optimised, so their code ({code} MiB) is not counted."));
+    }
+    let peaks: Option<Vec<u64>> = (0..HUBS).map(|n| peak(network.pid(n)?)).collect();
     let peaks = peaks.context("the system does not tell a hub's memory")?;
     let told: Vec<String> =
         network.hubs().zip(&peaks).map(|(hub, peak)| format!("{} {peak} MiB", hub.site.name)).collect();
