@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cresset_protocol::sync::heartbeat::SLOT_S;
 use serde::Deserialize;
 
 use crate::audit;
@@ -11,6 +12,7 @@ use crate::fixture;
 use crate::founding::{self, Office, keyholder};
 use crate::hub::Hub;
 use crate::network::Network;
+use crate::preload::ShiftedClock;
 use crate::process::{Lifetime, Programs, run as run_program};
 use crate::story::Story;
 use crate::topology::{HubSite, Topology};
@@ -21,15 +23,17 @@ const OFFICERS: usize = 3;
 const QUORUM: usize = 2;
 /// How long a card may take to every hub: deliveries wait for a hub that was just started.
 const CARD_DEADLINE: Duration = Duration::from_secs(120);
-/// A slot leaf with its backup is written every ten minutes.
-const SLOT_DEADLINE: Duration = Duration::from_secs(14 * 60);
+/// For the backup of openings that follows the end of a slot.
+const BACKUP_DEADLINE: Duration = Duration::from_secs(240);
 /// Lowest exit code of an audit that found a fault.
 const FAULT_MIN: i32 = 20;
 
 /// Tells the story in a new directory.
 pub(crate) fn run(directory: &Path) -> Result<()> {
-    let programs = Programs::locate()?;
+    let mut programs = Programs::locate()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
+    let clock = ShiftedClock::create(directory)?.for_all_programs();
+    programs.clock = Some(clock.clone());
     let story = Story::new();
     println!(
         "Members: {HUBS} hubs tell each other whom to call; a coordinator and an auditor take part without a log."
@@ -48,7 +52,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     story.step("A coordinator and an auditor join without a log", || tale.admit(&story))?;
     story.step("A hub that is removed loses everybody's contacts", || tale.remove(&story))?;
     story.step("Contacts stand nowhere in the clear", || tale.search_files(&story))?;
-    story.step("The auditor opens what a hub never showed", || tale.audit(&story))?;
+    story.step("The auditor opens what a hub never showed", || tale.audit(&story, &clock))?;
     network.stop_all()
 }
 
@@ -238,11 +242,13 @@ impl Tale<'_, '_> {
         Ok(())
     }
 
-    fn audit(&mut self, story: &Story) -> Result<()> {
+    fn audit(&mut self, story: &Story, clock: &ShiftedClock) -> Result<()> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-for-the-auditor")?;
         self.network.hub(0).publish(&file, &[])?;
         let size = self.network.hub(0).status()?.size;
-        self.network.wait(0, "a backup of its openings", SLOT_DEADLINE, |hub| {
+        // Openings are backed up once in each slot of ten minutes.
+        clock.set_to(clock.now()? + SLOT_S.cast_signed())?;
+        self.network.wait(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
             Ok((hub.status()?.backed_up >= size).then_some(()))
         })?;
         // The hub that was removed hears of no leaf any more.
