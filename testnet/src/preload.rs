@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use cresset_protocol::sync::heartbeat::SLOT_S;
 
 use crate::process::run;
 
@@ -41,6 +42,21 @@ impl ShiftedClock {
         File::create_new(&clock.file)?;
         clock.set_ahead(0)?;
         Ok(clock)
+    }
+
+    /// For all programs, and set back to the first minute of a ten-minute slot. What hubs write at the end of a slot is lost if their
+    /// disks go back to an earlier state, so a story with such accidents must not run into one by chance.
+    pub(crate) fn early_in_a_slot(directory: &Path) -> Result<Self> {
+        const INTO_SLOT_S: i64 = 30;
+        let clock = Self::create(directory)?.for_all_programs();
+        let now = clock.now()?;
+        clock.set_to(now - (now - INTO_SLOT_S) % SLOT_S.cast_signed())?;
+        Ok(clock)
+    }
+
+    /// Ends the current slot, after which hubs back up their openings.
+    pub(crate) fn skip_a_slot(&self) -> Result<()> {
+        self.set_to(self.now()? + SLOT_S.cast_signed())
     }
 
     /// The same for commands as for daemons, so that keys and certificates are made at its time.

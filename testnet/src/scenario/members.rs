@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cresset_protocol::sync::heartbeat::SLOT_S;
 use serde::Deserialize;
 
 use crate::audit;
@@ -246,8 +245,7 @@ impl Tale<'_, '_> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-for-the-auditor")?;
         self.network.hub(0).publish(&file, &[])?;
         let size = self.network.hub(0).status()?.size;
-        // Openings are backed up once in each slot of ten minutes.
-        clock.set_to(clock.now()? + SLOT_S.cast_signed())?;
+        clock.skip_a_slot()?;
         self.network.wait(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
             Ok((hub.status()?.backed_up >= size).then_some(()))
         })?;

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cresset_protocol::sync::heartbeat::SLOT_S;
 use futures::{StreamExt, TryStreamExt, stream};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -42,7 +41,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     // Without a C compiler the story goes by the machine's clock.
-    programs.clock = early_in_a_slot(directory).ok();
+    programs.clock = ShiftedClock::early_in_a_slot(directory).ok();
     let story = Story::new();
     println!("Personal data is withdrawn from three hubs; one is away, and two are restored from older backups.");
     let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
@@ -61,16 +60,6 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     story.step("Austria, the owner, is restored from its older backup", || run.restore(OWNER))?;
     story.step("No answer and no file of any hub has the canary", || (0..HUBS).try_for_each(|n| run.is_gone(n)))?;
     run.network.stop_all()
-}
-
-/// A clock that is set back to the first minute of a slot. The statements of a slot that ends between a backup and its restore are
-/// lost with the disk, and the audit would rightly be INCOMPLETE.
-fn early_in_a_slot(directory: &Path) -> Result<ShiftedClock> {
-    const INTO_SLOT_S: i64 = 30;
-    let clock = ShiftedClock::create(directory)?.for_all_programs();
-    let now = clock.now()?;
-    clock.set_to(now - (now - INTO_SLOT_S) % SLOT_S.cast_signed())?;
-    Ok(clock)
 }
 
 struct Run<'a> {

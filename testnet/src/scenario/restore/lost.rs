@@ -7,9 +7,10 @@ use anyhow::{Result, bail, ensure};
 use super::accidents::Accidents;
 use crate::crash::{self, Promises};
 use crate::disk;
+use crate::preload::ShiftedClock;
 
-/// Slots are ten minutes long; the backup of one is delivered within seconds after it.
-const BACKUP_DEADLINE: Duration = Duration::from_secs(690);
+/// The backup of a slot is delivered within seconds after it.
+const BACKUP_DEADLINE: Duration = Duration::from_secs(240);
 
 /// What a hub had published when others held backups of all its private openings.
 pub(super) struct Kept {
@@ -19,12 +20,13 @@ pub(super) struct Kept {
 }
 
 impl Accidents<'_, '_, '_> {
-    /// A hub publishes, and waits for the next ten-minute slot: after it all its private openings are at other hubs.
-    pub(super) fn wait_for_backup(&mut self, victim: usize) -> Result<Kept> {
+    /// A hub publishes, and the clock skips to the next ten-minute slot: after it all its private openings are at other hubs.
+    pub(super) fn wait_for_backup(&mut self, victim: usize, clock: &ShiftedClock) -> Result<Kept> {
         let story = self.story;
-        story.step("Wait for the next slot's opening backup (every ten minutes)", || {
+        story.step("Ten minutes later, other hubs have a backup of the private openings", || {
             let objects = self.publish(victim)?;
             let leaves = self.network.hub(victim).status()?.size;
+            clock.skip_a_slot()?;
             self.network.wait(victim, "the opening backup", BACKUP_DEADLINE, |hub| {
                 let status = hub.status()?;
                 let (done, waiting) = (status.backed_up, status.outbox);

@@ -15,6 +15,7 @@ use clap::ValueEnum;
 use crate::audit;
 use crate::founding;
 use crate::network::Network;
+use crate::preload::ShiftedClock;
 use crate::process::{Lifetime, Programs};
 use crate::sim::SeededRandom;
 use crate::story::Story;
@@ -37,7 +38,7 @@ pub(crate) enum Part {
     SecondNode,
     /// All hubs crash at once.
     Everybody,
-    /// A data directory is deleted. Waits for the next ten-minute slot first.
+    /// A data directory is deleted, after a backup of its private openings.
     Deleted,
     /// A log forks, and goes on in its next generation.
     Fork,
@@ -48,8 +49,9 @@ pub(crate) enum Part {
 }
 
 impl Part {
+    /// `Deleted` is first, because it expects every opening back, and a restore loses those that were not backed up yet.
     const OF_THREE_HUBS: [Self; 6] =
-        [Self::Database, Self::Directory, Self::SecondNode, Self::Everybody, Self::Deleted, Self::Fork];
+        [Self::Deleted, Self::Database, Self::Directory, Self::SecondNode, Self::Everybody, Self::Fork];
 }
 
 /// Tells the story, or some parts of it, in a new directory; every accident happens `rounds` times.
@@ -82,6 +84,9 @@ fn three_hubs(
     rounds: usize,
     seed: u64,
 ) -> Result<()> {
+    let (mut programs, clock) = (programs.clone(), ShiftedClock::early_in_a_slot(&topology.root)?);
+    programs.clock = Some(clock.clone());
+    let programs = &programs;
     let founded = founding::found(story, programs, topology, None)?;
     let mut network = Network::start(programs, topology, Lifetime::Story)?;
     network.wait_until_connected()?;
@@ -95,7 +100,7 @@ fn three_hubs(
             Part::Deleted => {
                 // Always the same: the others keep its backups, and one that loses its own disk does not get them again.
                 let victims = vec![LOSER; rounds];
-                let kept = accidents.wait_for_backup(LOSER)?;
+                let kept = accidents.wait_for_backup(LOSER, &clock)?;
                 accidents.to(&victims, "A data directory is deleted", |accidents, victim| {
                     accidents.deleted(victim, &kept)
                 })?;
