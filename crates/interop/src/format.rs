@@ -13,6 +13,7 @@ use thiserror::Error;
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
 use crate::json::JsonError;
+use crate::signs::Fingerprint;
 
 /// A native format. Register it with [`Formats::with`](crate::Formats::with).
 pub trait Format {
@@ -66,6 +67,17 @@ pub trait Format {
     /// Markings that grow beyond their limits.
     fn restrict_dependents(&self, _object: &mut CtiObject) -> Result<(), ParseError> {
         Ok(())
+    }
+
+    /// Whether the parser has decided who gets the fields that have no role in the [schema](Format::schema). By default it has not,
+    /// and they stay with the own organisation.
+    fn handles_unknown_fields(&self) -> bool {
+        false
+    }
+
+    /// Whether the [signs](crate::signs) in a unit are about the whole document, as those in a header or a disclaimer are.
+    fn speaks_for_document(&self, _unit: &Unit) -> bool {
+        false
     }
 
     /// Rebuilds the native document from a view: the whole one from a full copy, else what was disclosed.
@@ -132,7 +144,7 @@ pub trait Format {
     /// Writes a reviewer's answer into a document of one object, as its next version.
     ///
     /// # Errors
-    /// Anything that has to be decided at the source; by default everything.
+    /// Anything that has to be decided at the source. By default [`CorrectError::Unsupported`]: the hub then keeps the answer itself.
     fn correct(&self, _native: &[u8], _correction: &Correction) -> Result<Corrected, CorrectError> {
         Err(CorrectError::Unsupported)
     }
@@ -339,6 +351,36 @@ pub enum Warning {
         "attributes listed outside their object (`object_id`) and proposals outside their attribute (`old_id`) stay at this hub, because their marking is unknown; export the event without flattening"
     )]
     Detached,
+    /// A sign of restriction outside the format's label fields.
+    #[error(
+        "{place} {sign}: {} is {}",
+        if *is_whole { "the whole object" } else { "its element" },
+        if *is_held { "held for review" } else { "restricted accordingly" }
+    )]
+    Sign {
+        /// Its field and unit.
+        place: String,
+        /// What it says, without its text.
+        sign: String,
+        /// Whether it governs the whole object.
+        is_whole: bool,
+        /// Whether a person has to decide.
+        is_held: bool,
+    },
+    /// The signs that wait for an answer.
+    #[error("`cresset review answer` with `--label` or `--false-alarm` settles {} sign(s) of restriction", .0.len())]
+    OpenSigns(Vec<Fingerprint>),
+    /// The number of signs that a reviewer has answered.
+    #[error("a reviewer has answered {0} sign(s) of restriction")]
+    AnsweredSigns(usize),
+    /// A field that left its unit.
+    #[error("`{field}` {}", if *is_victim { "names a victim: it stays national" } else { "is not a field of this format: it stays at this hub" })]
+    FieldStaysHome {
+        /// Its key, control characters escaped.
+        field: String,
+        /// Whether the key names a victim; otherwise the format does not know it.
+        is_victim: bool,
+    },
     /// A unit that repeats a value of a more restricted one.
     #[error(
         "unit #{unit} ({type_name}) repeats a value of unit #{source_unit} ({restriction}) and is restricted with it"

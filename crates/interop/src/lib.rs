@@ -33,6 +33,7 @@ pub mod misp;
 pub mod observable;
 mod registry;
 pub mod sightings;
+pub mod signs;
 pub mod spreadsheet;
 pub mod stix;
 

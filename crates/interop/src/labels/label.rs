@@ -230,10 +230,10 @@ fn is_plain(value: &str) -> bool {
 
 /// What a reader takes a name for: white space and invisible characters gone, look-alikes folded, lower case.
 fn skeleton(name: &str) -> String {
-    name.chars().filter(|c| !is_invisible(*c)).map(fold).flat_map(char::to_lowercase).collect()
+    name.chars().filter(|c| !is_invisible(*c)).map(look_alike).flat_map(char::to_lowercase).collect()
 }
 
-fn is_invisible(c: char) -> bool {
+pub(crate) fn is_invisible(c: char) -> bool {
     c.is_whitespace()
         || c.is_control()
         || matches!(c, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}')
@@ -241,7 +241,7 @@ fn is_invisible(c: char) -> bool {
 }
 
 /// Folds the characters that pass for those of `tlp:`, `pap:` and the colours (Unicode TS 39 confusables, the ones that matter).
-fn fold(c: char) -> char {
+pub(crate) fn look_alike(c: char) -> char {
     match c {
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(c as u32 - 0xfee0).unwrap_or(c),
         'т' | 'Т' | 'τ' | 'Τ' | 'ť' | 'ţ' | 'ț' | 'ŧ' | '†' => 't',

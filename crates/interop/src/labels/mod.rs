@@ -15,7 +15,7 @@ use cresset_protocol::object::marking::Marking;
 
 pub(crate) use conditions::condition_tags;
 pub use document::read_labels;
-pub(crate) use label::{Label, without_case_and_spaces};
+pub(crate) use label::{Label, is_invisible, look_alike, without_case_and_spaces};
 pub(crate) use prose::{labels_in, tlp_label};
 pub(crate) use stated::{Reading, Stated, is_restriction, printable};
 pub use written::{Part, Written};

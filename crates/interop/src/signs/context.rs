@@ -1,0 +1,112 @@
+//! What stands around a term. Every question here reads a bounded number of bytes.
+
+use std::ops::Range;
+
+use super::vocabulary::{Cue, is};
+use super::words::{has_identifier, is_letter, slice, words};
+
+/// Bytes that are read on each side.
+const REACH: usize = 160;
+/// Words between a subject and what is said about it.
+const LINKS_MAX: usize = 5;
+
+/// What a statement is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    Part,
+    Document,
+}
+
+/// A term in its line.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'t> {
+    pub(super) before: &'t str,
+    pub(super) term: &'t str,
+    pub(super) after: &'t str,
+}
+
+impl<'t> Context<'t> {
+    pub(super) fn of(text: &'t str, term: Range<usize>) -> Self {
+        let before = slice(text, text.ceil_char_boundary(term.start.saturating_sub(REACH))..term.start);
+        let after = slice(text, term.end..text.floor_char_boundary(term.end + REACH));
+        Self {
+            before: before.rsplit(['\n', '\r']).next().unwrap_or_default(),
+            term: slice(text, term),
+            after: after.split(['\n', '\r']).next().unwrap_or_default(),
+        }
+    }
+
+    /// The part of its sentence that precedes it.
+    pub(super) fn sentence_before(self) -> &'t str {
+        [". ", "! ", "? ", ";"].into_iter().fold(self.before, |text, end| text.rsplit(end).next().unwrap_or_default())
+    }
+
+    /// The part of its sentence that follows it.
+    pub(super) fn sentence_after(self) -> &'t str {
+        [". ", "! ", "? ", ";"].into_iter().fold(self.after, |text, end| text.split(end).next().unwrap_or_default())
+    }
+
+    /// The words before it, back to any punctuation.
+    pub(super) fn clause_before(self) -> &'t str {
+        let clause = self.sentence_before().rsplit(|c| ",:|()[]{}<>#*/=\"\t\\".contains(c)).next().unwrap_or_default();
+        clause.rsplit("- ").next().unwrap_or_default()
+    }
+
+    pub(super) fn begins_clause(self) -> bool {
+        !self.clause_before().contains(is_letter)
+    }
+
+    /// The word that follows with only spaces between.
+    pub(super) fn next_word(self) -> Option<&'t str> {
+        let rest = self.after.trim_start_matches(' ');
+        words(rest).next().filter(|_| rest.starts_with(is_letter))
+    }
+
+    pub(super) fn ends_clause(self) -> bool {
+        self.next_word().is_none()
+    }
+
+    /// Whether it has its line to itself, or shares it with an indicator. No definition of a label looks like that.
+    pub(super) fn stands_out(self) -> bool {
+        let sides = [self.before, self.after];
+        !sides.iter().any(|side| side.contains(is_letter)) || sides.into_iter().any(has_identifier)
+    }
+
+    /// Whether it is part of a longer name or path, as in `confidential.doc`.
+    pub(super) fn is_glued(self) -> bool {
+        let (mut before, mut after) = (self.before.chars().rev(), self.after.chars());
+        let joins = |mark: Option<char>, next: Option<char>| {
+            mark.is_some_and(|mark| "./\\@_-".contains(mark)) && next.is_some_and(is_letter)
+        };
+        joins(before.next(), before.next()) || joins(after.next(), after.next())
+    }
+
+    pub(super) fn is_in_url(self) -> bool {
+        self.before
+            .rsplit(|c: char| c.is_whitespace() || ",;|\"()<>".contains(c))
+            .next()
+            .is_some_and(|it| it.contains("://"))
+    }
+
+    /// What it is said about: "this document is marked", "keep it".
+    pub(super) fn subject(self) -> Option<Subject> {
+        let mut words = words(self.sentence_before()).rev().peekable();
+        let is_link = |word: &&str| is(word, Cue::Link) || is(word, Cue::Filler);
+        let links = std::iter::from_fn(|| words.next_if(is_link)).take(LINKS_MAX).count();
+        let noun = words.next()?;
+        // A heading such as "Document classification:".
+        let is_heading = words.peek().is_none() && links > 0;
+        let is_pointed_at = is(noun, Cue::This) || words.take(2).any(|word| is(word, Cue::This));
+        if is(noun, Cue::Document) && (is_pointed_at || is_heading) {
+            Some(Subject::Document)
+        } else {
+            (is(noun, Cue::This) || is(noun, Cue::Part) && is_pointed_at).then_some(Subject::Part)
+        }
+    }
+
+    /// Whether "this document" or the like follows, as in "do not share this report".
+    pub(super) fn is_followed_by_document(self) -> bool {
+        let mut words = words(self.sentence_after());
+        words.next().is_some_and(|word| is(word, Cue::This)) && words.next().is_some_and(|word| is(word, Cue::Document))
+    }
+}

@@ -1,0 +1,208 @@
+//! The signs in one unit of any format, and the element that each could govern.
+
+use std::collections::HashMap;
+
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
+use data_encoding::BASE64_MIME;
+
+use super::Signs;
+use super::names::{FieldKind, field_kind, of_flag, of_value};
+use super::text::{in_bytes, in_text, is_only_signs};
+use super::vocabulary::{Cue, is};
+use super::words::fold;
+use crate::fields;
+use crate::format::Format;
+use crate::json::is_derived;
+
+/// Keys whose meaning is remembered. A document has few, unless its author makes them up.
+const KEYS_MAX: usize = 4096;
+/// Longest value that may be the name of a sibling, or belong to such a name.
+const PAIR_BYTES_MAX: usize = 64;
+
+/// The shortest label in Base64.
+const FILE_BYTES_MIN: usize = 8;
+
+/// The signs in one field.
+pub(super) struct Finding {
+    pub(super) signs: Signs,
+    /// The field is a label and nothing else, so there is nothing to ask.
+    pub(super) is_label: bool,
+    /// The path of the element that it could govern; empty for the whole object.
+    pub(super) element: Vec<PathStep>,
+    /// Its position in the unit, and its key.
+    pub(super) field: usize,
+    pub(super) key: String,
+}
+
+/// What a key says by itself.
+#[derive(Clone, Copy, Default)]
+struct Key {
+    kind: Option<FieldKind>,
+    /// As in `x_tlp_red`.
+    signs: Signs,
+    /// The key before it names the field, as in `tlp.label`.
+    is_filler: bool,
+    /// As in `shareable`: true or false restricts.
+    is_flag: bool,
+}
+
+/// Reads the units of one object.
+pub(super) struct Reader<'f> {
+    format: &'f dyn Format,
+    schema: &'f dyn Schema,
+    keys: HashMap<String, Key>,
+}
+
+impl<'f> Reader<'f> {
+    pub(super) fn new(format: &'f dyn Format) -> Self {
+        Self { format, schema: format.schema(), keys: HashMap::new() }
+    }
+
+    /// The findings in a unit, and the positions of its fields whose keys name a victim.
+    pub(super) fn read(&mut self, unit: &Unit) -> (Vec<Finding>, Vec<usize>) {
+        let (mut findings, mut victims, element) = (Vec::new(), Vec::new(), element_of(unit));
+        let mut is_whole = None;
+        for (at, field) in unit.attributes.iter().enumerate().filter(|(_, field)| !is_derived(field)) {
+            let (name, key, is_under_victim) = self.key_of(field.path.get(element.len()..).unwrap_or_default());
+            let text = fields::text(field);
+            let value = text.as_deref().unwrap_or(field.value.as_str());
+            let kind = key.kind.filter(|kind| *kind != FieldKind::Victim);
+            let mut by_key = kind.map(|kind| of_value(kind, &fold(value))).unwrap_or_default();
+            if key.is_flag {
+                by_key = by_key.and(of_flag(name, value));
+            }
+            if !key.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is(value, Cue::No) {
+                by_key = by_key.and(key.signs);
+            }
+            let (by_sibling, by_text) = (named_by_sibling(unit, name, value), in_text(value));
+            let may_be_file =
+                value.len() >= FILE_BYTES_MIN && value.contains(|c| matches!(c, 'G'..='Z')) && !value.contains(' ');
+            if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_file {
+                continue;
+            }
+            let roles = self.schema.roles(unit, field);
+            if self.is_about_others(unit, roles) {
+                continue;
+            }
+            let is_custom = roles.is_empty() || !self.schema.free_keys(field).is_empty();
+            if is_under_victim && is_custom && !roles.has(FieldRoles::PUBLIC) && !value.is_empty() && text.is_some() {
+                victims.push(at);
+            }
+            let by_key = if roles.has(FieldRoles::STRUCTURE) { Signs::default() } else { by_key };
+            let by_text = self.of_content(unit, roles, value, by_text.and(by_sibling));
+            let signs = by_key.and(by_text);
+            if signs.is_empty() {
+                continue;
+            }
+            let is_bare = !by_sibling.is_empty() || is_only_signs(value);
+            // A unit that holds nothing but the sign is there for the sake of what surrounds it.
+            let is_for_parent = is_bare && roles.has(FieldRoles::VALUE | FieldRoles::BODY);
+            let governed = match element {
+                _ if signs.is_about_document
+                    || *is_whole.get_or_insert_with(|| self.format.speaks_for_document(unit)) =>
+                {
+                    &[]
+                }
+                [outer @ .., _] if is_for_parent || unit.kind == UnitKind::Tag => innermost_member(outer),
+                _ => element,
+            };
+            let is_label = !is_for_parent && (is_bare || by_text.tlp.is_none());
+            findings.push(Finding { signs, is_label, element: governed.to_vec(), field: at, key: name.to_owned() });
+        }
+        (findings, victims)
+    }
+
+    /// The last of a field's own keys, what they say together, and whether any of them names a victim.
+    fn key_of<'p>(&mut self, path: &'p [PathStep]) -> (&'p str, Key, bool) {
+        let (mut name, mut last, mut is_under_victim) = ("", Key::default(), false);
+        for step in path {
+            let PathStep::Key(text) = step else { continue };
+            let key = self.keys.get(text.as_str()).copied().unwrap_or_else(|| {
+                let signs = Signs { label: None, ..in_text(text) };
+                let is_flag = !of_flag(text, "true").and(of_flag(text, "false")).is_empty();
+                let key = Key { kind: field_kind(text), signs, is_filler: is(text, Cue::Filler), is_flag };
+                self.keys.extend((self.keys.len() < KEYS_MAX).then(|| (text.to_string(), key)));
+                key
+            });
+            is_under_victim |= key.kind == Some(FieldKind::Victim);
+            let kind = key.kind.or(last.kind.filter(|_| key.is_filler));
+            (name, last) = (text.as_str(), Key { kind, signs: key.signs.and(last.signs), ..key });
+        }
+        (name, last, is_under_victim)
+    }
+
+    /// Whether a field describes a marking, a sharing group or public knowledge, and so says nothing about this object.
+    fn is_about_others(&self, unit: &Unit, roles: FieldRoles) -> bool {
+        let is_of_group = unit.kind == UnitKind::Other && unit.marking.groups.as_ref().is_some_and(|it| !it.is_empty());
+        let is_public = roles.has(FieldRoles::PUBLIC) && !roles.has(FieldRoles::ATTRIBUTION);
+        self.schema.unit_role(unit) == UnitRole::Derived && (is_public || is_of_group && unit.uuid.is_none())
+    }
+
+    /// The signs in what a field holds, beyond those that the marking of its unit has already.
+    fn of_content(&self, unit: &Unit, roles: FieldRoles, value: &str, mut signs: Signs) -> Signs {
+        if roles.has(FieldRoles::ATTACHMENT)
+            && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
+        {
+            signs = in_bytes(&file);
+        }
+        // Attackers, too, call their files and mails confidential.
+        let is_file = || self.schema.value_type(unit).is_some_and(|it| it.kind == ValueKind::FileName);
+        if roles.has(FieldRoles::VALUE) && (unit.type_name.ends_with("subject") || is_file()) {
+            signs = Signs { suspected: None, victim: false, ..signs };
+        }
+        // A custom field may have a strict marking only as a precaution.
+        if signs.is_about_document && roles.is_empty() { signs } else { beyond(signs, &unit.marking) }
+    }
+}
+
+/// Without what a marking states already.
+fn beyond(signs: Signs, marking: &Marking) -> Signs {
+    let known = Some(if marking.tlp_is_default { Tlp::Clear } else { marking.tlp });
+    let (tlp, suspected) =
+        (signs.tlp.filter(|_| signs.tlp > known), signs.suspected.filter(|_| signs.suspected > known));
+    Signs {
+        label: None,
+        tlp,
+        suspected,
+        pap: signs.pap.filter(|pap| *pap > marking.pap),
+        chatham_house: signs.chatham_house && !marking.strip_attribution,
+        victim: signs.victim,
+        is_about_document: signs.is_about_document && tlp.or(suspected).is_some(),
+    }
+}
+
+/// What a value says whose name stands beside it: `{ "name": "TLP", "value": "RED" }`.
+fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> Signs {
+    if !matches!(key, "value" | "text" | "content") || value.len() > PAIR_BYTES_MAX {
+        return Signs::default();
+    }
+    let value = fold(value);
+    if of_value(FieldKind::Handling, &value).is_empty() {
+        return Signs::default();
+    }
+    let siblings = unit.attributes.iter().filter(|field| field.value.len() <= PAIR_BYTES_MAX).take(PAIR_BYTES_MAX);
+    let kinds = siblings.filter_map(fields::text).filter_map(|name| field_kind(&name));
+    kinds.filter(|kind| *kind != FieldKind::Victim).fold(Signs::default(), |all, kind| all.and(of_value(kind, &value)))
+}
+
+/// The path of the innermost member of a list that holds all of a unit.
+fn element_of(unit: &Unit) -> &[PathStep] {
+    let Some((first, others)) = unit.attributes.split_first().filter(|_| unit.kind != UnitKind::Container) else {
+        return &[];
+    };
+    let shared = |other: &Attribute| first.path.iter().zip(&other.path).take_while(|(one, other)| one == other).count();
+    let shared = others.iter().map(shared).min().unwrap_or(first.path.len());
+    let element = innermost_member(first.path.get(..shared).unwrap_or_default());
+    match element {
+        // A bare value in a list belongs to the element that has the list. Tags get there by their kind.
+        [outer @ .., _] if element.len() == first.path.len() && unit.kind != UnitKind::Tag => innermost_member(outer),
+        _ => element,
+    }
+}
+
+fn innermost_member(path: &[PathStep]) -> &[PathStep] {
+    let end = path.iter().rposition(|step| !matches!(step, PathStep::Key(_))).map_or(0, |member| member + 1);
+    path.get(..end).unwrap_or_default()
+}

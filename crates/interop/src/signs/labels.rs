@@ -1,0 +1,137 @@
+//! Labels of TLP and PAP in text: which are markings, and which are only talked about.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::Signs;
+use super::context::{Context, Subject};
+use super::vocabulary::{Cue, Term, colour_at, is, term};
+use super::words::{has_identifier, is_letter, next_word, slice, words};
+
+/// Words, and bytes, between the name of a scheme and its colour.
+const FILLERS_MAX: usize = 4;
+const COLOUR_REACH: usize = 96;
+/// Bytes after a label in which its definition is looked for.
+const DEFINITION_REACH: usize = 300;
+/// Colours that make an enumeration or a legend.
+pub(super) const LEGEND_COLOURS_MIN: usize = 3;
+
+/// A label that was found.
+pub(super) struct Found {
+    pub(super) signs: Signs,
+    pub(super) end: usize,
+    /// Its colour, if a definition follows: it may be an entry of a legend.
+    pub(super) defined: Option<Tlp>,
+    /// It is a marking even inside a legend.
+    pub(super) is_marking: bool,
+}
+
+/// Reads the label that begins with the name of its scheme.
+pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool) -> Option<Found> {
+    let Some((colour, end)) = colour_after(text, scheme.end) else {
+        let signs = if is_pap { None } else { without_colour(Context::of(text, scheme.clone())) };
+        return signs.map(|signs| Found { signs, end: scheme.end, defined: None, is_marking: true });
+    };
+    let context = Context::of(text, scheme.start..end);
+    let (subject, is_alone) = (context.subject(), context.begins_clause() && context.ends_clause());
+    // A title or row that ends with a label, unlike a sentence.
+    let ends_line = !context.after.contains(|c| is_letter(c) || ".?".contains(c));
+    let is_marking = is_alone || subject.is_some();
+    let signs = match colour {
+        _ if context.is_in_url() || is_denied(context) || is_enumerated(context, colour) => Signs::default(),
+        _ if !is_marking && !ends_line && is_discussed(context) => Signs::default(),
+        _ if context.next_word().is_some_and(|word| is(word, Cue::Name)) => Signs::default(),
+        // The wider colours of PAP allow more than its default, so only a label can state them.
+        _ if is_pap && (is_alone || colour >= Tlp::Amber) => Signs::of_pap(colour),
+        _ if is_pap => Signs::default(),
+        _ if is_alone => Signs::labelled(colour),
+        _ if is_marking || ends_line || context.begins_clause() => Signs::stating(colour),
+        _ => Signs::suspecting(colour),
+    };
+    let is_about_document = subject == Some(Subject::Document) && colour > Tlp::Clear && !signs.is_empty();
+    let defined = (subject.is_none() && is_defined(text, context, colour, end)).then_some(colour);
+    Some(Found { signs: Signs { is_about_document, ..signs }, end, defined, is_marking })
+}
+
+/// The colour that follows the name of a scheme, and where it ends.
+fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
+    let near = slice(text, 0..text.floor_char_boundary(at + COLOUR_REACH));
+    for _ in 0..=FILLERS_MAX {
+        let word = next_word(near, at)?;
+        if [". ", ", ", "\n\n"].iter().any(|end| slice(near, at..word.start).contains(end)) {
+            return None;
+        }
+        match colour_at(near, &word) {
+            None if is(slice(near, word.clone()), Cue::Filler) => at = word.end,
+            colour => return colour,
+        }
+    }
+    None
+}
+
+/// `tlp:ex:chr`, `RED (TLP)`, or an unreadable label such as `TLP:PURPLE` and `tlp = 3`.
+fn without_colour(context: Context<'_>) -> Option<Signs> {
+    if context.after.get(..":ex:chr".len()).is_some_and(|rest| rest.eq_ignore_ascii_case(":ex:chr")) {
+        return Some(Signs { chatham_house: true, ..Signs::default() });
+    }
+    if context.before.ends_with('(')
+        && context.after.starts_with(')')
+        && let Some(Term::Colour(colour)) = words(context.before).next_back().and_then(term)
+    {
+        return Some(Signs::stating(colour));
+    }
+    let value = context.after.trim_start_matches([' ', '"', '\'']).strip_prefix([':', '='])?;
+    let word = next_word(value, 0).filter(|word| slice(value, 0..word.start).chars().all(|c| " \"'".contains(c)))?;
+    let value = Context::of(value, word);
+    // YARA has no line breaks to rely on: `tlp = 3 strings:`.
+    let is_whole = value.ends_clause() && !value.is_glued() || value.term.bytes().all(|byte| byte.is_ascii_digit());
+    let is_label = is_whole && !value.after.starts_with(':') && !is(value.term, Cue::Nothing);
+    (is_label && !context.is_in_url()).then(|| Signs::suspecting(Tlp::Red))
+}
+
+/// "This is not TLP:RED", "no longer TLP:AMBER".
+fn is_denied(context: Context<'_>) -> bool {
+    words(context.clause_before()).next_back().is_some_and(|word| is(word, Cue::Denial))
+}
+
+/// "TLP:RED, TLP:AMBER and TLP:GREEN".
+fn is_enumerated(context: Context<'_>, colour: Tlp) -> bool {
+    let belongs =
+        |word: &&str| is(word, Cue::Conjunction) || matches!(term(word), Some(Term::Tlp | Term::Pap | Term::Colour(_)));
+    let before = words(context.sentence_before()).rev().take_while(belongs);
+    let others =
+        before.chain(words(context.sentence_after()).take_while(belongs)).filter_map(|word| match term(word) {
+            Some(Term::Colour(colour)) => Some(colour),
+            _ => None,
+        });
+    others.chain([colour]).collect::<BTreeSet<_>>().len() >= LEGEND_COLOURS_MIN
+}
+
+/// Whether a sentence says what a label means or when it applies, and neither points at this text nor names anybody.
+fn is_discussed(context: Context<'_>) -> bool {
+    let (before, after) = (context.sentence_before(), context.sentence_after());
+    let points_here =
+        words(after).any(|word| ["this", "below", "following"].iter().any(|it| it.eq_ignore_ascii_case(word)));
+    let mut following = words(after);
+    let is_general = match (following.next(), following.next()) {
+        _ if points_here => return false,
+        (Some(verb), _) if is(verb, Cue::Means) => return true,
+        (Some(noun), Some(verb)) => is(noun, Cue::Document) && is(verb, Cue::Modal),
+        _ => false,
+    };
+    (is_general || words(before).any(|word| is(word, Cue::Discussion)))
+        && !has_identifier(before)
+        && !has_identifier(after)
+}
+
+/// Whether a definition follows. A label that has indicators beside or below it heads a section instead.
+fn is_defined(text: &str, context: Context<'_>, colour: Tlp, end: usize) -> bool {
+    if !context.begins_clause() || has_identifier(context.before) {
+        return false;
+    }
+    let following = slice(text, end..text.floor_char_boundary(end + DEFINITION_REACH));
+    let definition = following.split("TLP").next().unwrap_or_default();
+    words(definition).any(|word| is(word, Cue::Definition)) && (colour < Tlp::Amber || !has_identifier(definition))
+}

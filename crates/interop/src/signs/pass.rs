@@ -1,0 +1,232 @@
+//! The pass over a parsed object of any format (`protocol-spec/06-policy.md`, section 10): signs tighten markings, and a field
+//! without a role stays at home. Only the origin runs it; recipients and auditors see the markings that it leaves.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use cresset_protocol::object::cti::{Attribute, ObjectKind, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::{Handling, HeldReason, IdentifierRole, Marking, MarkingError, Pap, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::units::Units;
+use sha2::{Digest, Sha256};
+
+use super::Signs;
+use super::findings::{Finding, Reader};
+use crate::format::{Format, ParseError, Parsed, Warning};
+use crate::json::keys;
+use crate::labels::printable;
+
+/// Signs, and fields that stay at home, that get a warning of their own.
+const WARNINGS_MAX: usize = 20;
+/// The type of a unit that the pass cuts off.
+const FIELD: &str = "field";
+
+/// Identifies a unit or a sign by its content, in every version of its object that leaves it unchanged.
+pub type Fingerprint = [u8; 16];
+
+/// A reviewer's answer about the signs in a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// They mean this label. A colour that they state clearly counts as well.
+    Label(Tlp),
+    /// They restrict nothing.
+    FalseAlarm,
+}
+
+/// The fingerprint of a unit. Positions and structure, such as labels and times of modification, do not count.
+pub fn fingerprint(schema: &dyn Schema, unit: &Unit) -> Fingerprint {
+    let counts = |field: &&Attribute| {
+        !schema.roles(unit, field).has(FieldRoles::MODIFIED | FieldRoles::STRUCTURE) && field.coarser_of().is_none()
+    };
+    let mut digest = Sha256::new();
+    for field in unit.attributes.iter().filter(counts) {
+        for text in keys(field).chain([field.value.as_str()]) {
+            digest.update((text.len() as u64).to_be_bytes());
+            digest.update(text);
+        }
+    }
+    digest.finalize().first_chunk().copied().unwrap_or_default()
+}
+
+/// Applies the signs in an object, and says what they did in its warnings. It never widens a marking.
+///
+/// # Errors
+/// A marking beyond its limits.
+pub fn restrict(
+    format: &dyn Format,
+    parsed: &mut Parsed,
+    verdicts: &BTreeMap<Fingerprint, Verdict>,
+) -> Result<(), ParseError> {
+    let (schema, mut reader) = (format.schema(), Reader::new(format));
+    let mut pass = Pass::new(verdicts);
+    // A notification is about victims, and has its own limits.
+    let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
+    for (number, unit) in parsed.object.units.iter().enumerate() {
+        let (findings, victims) = reader.read(&unit);
+        let is_known_victim = names_victims || unit.marking.identifier_role == Some(IdentifierRole::Victim);
+        let of_unit = if findings.is_empty() { Fingerprint::default() } else { fingerprint(schema, &unit) };
+        for mut finding in findings {
+            finding.signs.victim &= !is_known_victim;
+            let text = unit.attributes.get(finding.field).map_or("", |field| field.value.as_str());
+            let id = Sha256::new_with_prefix(of_unit)
+                .chain_update(text)
+                .finalize()
+                .first_chunk()
+                .copied()
+                .unwrap_or_default();
+            let place = format!("`{}` of a unit of type `{}`", printable(&finding.key), printable(&unit.type_name));
+            pass.governing.entry(std::mem::take(&mut finding.element)).or_default().findings.push((finding, id, place));
+        }
+        let mut apart =
+            BTreeMap::from_iter(victims.into_iter().filter(|_| !is_known_victim).map(|at| (at, Apart::Victim)));
+        if !format.handles_unknown_fields() {
+            let unknown = unit.attributes.iter().enumerate().filter(|(_, field)| schema.roles(&unit, field).is_empty());
+            apart.extend(unknown.map(|(at, _)| (at, Apart::Unknown)));
+        }
+        pass.apart.extend((!apart.is_empty()).then_some((number, apart)));
+    }
+    if pass.governing.is_empty() && pass.apart.is_empty() {
+        return Ok(());
+    }
+    let object = &mut parsed.object;
+    object.units = pass.apply(std::mem::take(&mut object.units))?;
+    object.marking = object.units.first().map_or(object.marking.clone(), |first| object.marking.merge(&first.marking));
+    parsed.warnings.append(&mut pass.warnings);
+    parsed.warnings.extend((!pass.open.is_empty()).then(|| Warning::OpenSigns(pass.open.into_iter().collect())));
+    parsed.warnings.extend((!pass.answered.is_empty()).then_some(Warning::AnsweredSigns(pass.answered.len())));
+    Ok(())
+}
+
+/// Why a field leaves its unit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Apart {
+    Victim,
+    Unknown,
+}
+
+/// The signs that govern one element.
+#[derive(Default)]
+struct Governing {
+    /// Each with its fingerprint and its place.
+    findings: Vec<(Finding, Fingerprint, String)>,
+    /// What they add up to, known from the element's first unit on.
+    limit: Option<Marking>,
+}
+
+struct Pass<'v> {
+    verdicts: &'v BTreeMap<Fingerprint, Verdict>,
+    governing: HashMap<Vec<PathStep>, Governing>,
+    /// By the number of their unit and their position in it.
+    apart: HashMap<usize, BTreeMap<usize, Apart>>,
+    open: BTreeSet<Fingerprint>,
+    answered: BTreeSet<Fingerprint>,
+    warnings: Vec<Warning>,
+}
+
+impl<'v> Pass<'v> {
+    fn new(verdicts: &'v BTreeMap<Fingerprint, Verdict>) -> Self {
+        let (governing, apart, open, answered) = Default::default();
+        Self { verdicts, governing, apart, open, answered, warnings: Vec::new() }
+    }
+
+    fn apply(&mut self, units: Units) -> Result<Units, MarkingError> {
+        let mut restricted = Units::default();
+        for (number, mut unit) in units.into_iter().enumerate() {
+            let path = unit.attributes.first().filter(|_| number > 0).map_or(&[][..], |first| first.path.as_slice());
+            // Signs are compared with the marking that the format gave, so that an outer one hides no inner one.
+            let stated = unit.marking.clone();
+            for element in (0..=path.len()).filter_map(|length| path.get(..length)) {
+                if let Some(limit) = self.limit(element, &stated)? {
+                    unit.marking = unit.marking.merge(&limit);
+                }
+            }
+            let apart = self.cut_off(number, &mut unit)?;
+            restricted
+                .extend(Some(unit).filter(|unit| number == 0 || !unit.attributes.is_empty()).into_iter().chain(apart));
+        }
+        Ok(restricted)
+    }
+
+    /// What the signs that govern an element add to its marking.
+    fn limit(&mut self, element: &[PathStep], stated: &Marking) -> Result<Option<Marking>, MarkingError> {
+        let Some(governing) = self.governing.get_mut(element) else { return Ok(None) };
+        let mut limit = governing.limit.clone();
+        for (finding, id, place) in std::mem::take(&mut governing.findings) {
+            let Some(own) = self.decide(&finding, id, stated).map(Marking::stated).transpose()? else { continue };
+            let (sign, is_whole, is_held) = (describe(finding.signs), element.is_empty(), own.held.is_some());
+            self.warn(Warning::Sign { place, sign, is_whole, is_held });
+            limit = Some(limit.map_or(own.clone(), |limit| limit.merge(&own)));
+        }
+        self.governing.get_mut(element).into_iter().for_each(|governing| governing.limit.clone_from(&limit));
+        Ok(limit)
+    }
+
+    /// What one finding does to an element; `None` if it changes nothing.
+    fn decide(&mut self, finding: &Finding, id: Fingerprint, stated: &Marking) -> Option<Handling> {
+        let signs = finding.signs;
+        // Text that contradicts a label may be a quotation. Where nobody gave a label, there is no contradiction.
+        let contradicts = signs.tlp > Some(stated.tlp) && !finding.is_label && !stated.tlp_is_default;
+        let asks = contradicts || signs.holds(Some(stated.tlp)) || signs.victim;
+        let mut limit = Handling {
+            pap: signs.pap.unwrap_or(Pap::Clear),
+            strip_attribution: signs.chatham_house,
+            ..Handling::new(signs.tlp.unwrap_or(Tlp::Clear))
+        };
+        match self.verdicts.get(&id) {
+            _ if !asks => {}
+            Some(verdict) => {
+                self.answered.insert(id);
+                match verdict {
+                    Verdict::Label(tlp) => limit.tlp = limit.tlp.max(*tlp),
+                    Verdict::FalseAlarm if finding.is_label => {}
+                    Verdict::FalseAlarm => limit.tlp = Tlp::Clear,
+                }
+            }
+            None => {
+                self.open.insert(id);
+                (limit.tlp, limit.held) = (Tlp::Red, Some(HeldReason::UnknownLabel));
+            }
+        }
+        let is_new_condition = limit.held.is_some() || limit.strip_attribution && !stated.strip_attribution;
+        (limit.tlp > stated.tlp || limit.pap > stated.pap || is_new_condition).then_some(limit)
+    }
+
+    /// Moves the fields that stay at home into units of their own.
+    fn cut_off(&mut self, number: usize, unit: &mut Unit) -> Result<Vec<Unit>, MarkingError> {
+        let Some(apart) = self.apart.remove(&number) else { return Ok(Vec::new()) };
+        let (mut victims, mut unknown) = (Vec::new(), Vec::new());
+        for (at, field) in std::mem::take(&mut unit.attributes).into_iter().enumerate() {
+            let Some(reason) = apart.get(&at) else {
+                unit.attributes.push(field);
+                continue;
+            };
+            let (name, is_victim) = (printable(keys(&field).next_back().unwrap_or_default()), *reason == Apart::Victim);
+            self.warn(Warning::FieldStaysHome { field: name, is_victim });
+            if is_victim { victims.push(field) } else { unknown.push(field) }
+        }
+        let widest = || Handling { pap: Pap::Clear, ..Handling::new(Tlp::Clear) };
+        let of_victim = Handling { identifier_role: Some(IdentifierRole::Victim), ..widest() };
+        let groups = [(victims, of_victim), (unknown, Handling { groups: Some(BTreeSet::new()), ..widest() })];
+        let own_unit = |(attributes, limit)| {
+            let marking = unit.marking.merge(&Marking::stated(limit)?);
+            Ok(Unit { kind: UnitKind::Other, type_name: FIELD.to_owned(), uuid: None, marking, attributes })
+        };
+        groups.into_iter().filter(|(fields, _)| !fields.is_empty()).map(own_unit).collect()
+    }
+
+    fn warn(&mut self, warning: Warning) {
+        if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+}
+
+/// Without the text itself, which may be restricted.
+fn describe(signs: Signs) -> String {
+    match (signs.tlp, signs.pap) {
+        _ if signs.holds(None) => "has words that may restrict sharing".to_owned(),
+        _ if signs.victim => "seems to name a victim".to_owned(),
+        (Some(tlp), _) if tlp > Tlp::Clear => format!("says {tlp}"),
+        (_, Some(pap)) => format!("says {pap}"),
+        _ => "says that its source must not be named".to_owned(),
+    }
+}

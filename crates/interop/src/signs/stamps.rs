@@ -1,0 +1,92 @@
+//! Signs without a label: "do not share", "confidential", `(RED)` and "Victim: ...".
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::Signs;
+use super::context::{Context, Subject};
+use super::names::names_victim;
+use super::vocabulary::{Cue, Term, is};
+use super::words::{has_identifier, is_in_capitals, is_letter, words};
+
+/// Words after a request that may say whom it is about.
+const AUDIENCE_WORDS_MAX: usize = 5;
+
+/// Reads a request or a stamp. `is_whole` says that the text has nothing else.
+pub(super) fn read(term: Term, context: Context<'_>, is_whole: bool) -> Option<Signs> {
+    let is_phrase = words(context.term).nth(1).is_some();
+    let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
+    if context.is_in_url() || is_searched_for(context) || !is_phrase && (is_quoted || context.is_glued()) {
+        return None;
+    }
+    let (subject, ends) = (context.subject(), context.ends_clause());
+    let begins = words(context.clause_before()).all(|word| is(word, Cue::Lead));
+    let continues = context.next_word().is_some_and(|word| is(word, Cue::Continuation) || is(word, Cue::This));
+    let is_statement = subject.is_some() && (ends || continues);
+    let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
+    let (tlp, counts) = match term {
+        Term::Request(tlp) => (tlp, ends || begins && continues || is_in_capitals(context.term) && continues),
+        Term::Stamp(tlp) if is_phrase => (tlp, begins && (ends || continues) || is_in_capitals(context.term) && ends),
+        // "Confidential", "Example Corp Confidential", "strictly confidential".
+        Term::Stamp(tlp) => {
+            let is_heading = is_capitalised(context.term) && words(context.clause_before()).all(is_capitalised);
+            let is_stressed =
+                begins && !context.begins_clause() && context.sentence_before() == context.clause_before();
+            (tlp, ends && (is_whole || is_heading || is_stressed || is_in_capitals(context.term)))
+        }
+        Term::WeakStamp(tlp) => {
+            let is_alone = context.before.chars().chain(context.after.chars()).all(|c| " \t#*/=!".contains(c));
+            let is_tag = context.before.ends_with('[') && context.after.starts_with(']');
+            let is_said = subject == Some(Subject::Document) && ends;
+            if !(is_said || is_in_capitals(context.term) && (is_alone || is_tag)) {
+                return None;
+            }
+            (tlp, true)
+        }
+        _ => return None,
+    };
+    let is_about_public = words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is(word, Cue::Public));
+    let tlp = if is_about_public && continues { Tlp::Green } else { tlp };
+    let is_about_document = subject == Some(Subject::Document) || context.is_followed_by_document();
+    (counts || is_statement).then(|| Signs { is_about_document, ..Signs::suspecting(tlp) })
+}
+
+/// Whether it is in a string that a YARA rule searches for, such as a line of a ransom note.
+fn is_searched_for(context: Context<'_>) -> bool {
+    let Some((_, string)) = context.before.rsplit_once('$') else { return false };
+    let value = string.trim_start_matches(|c| is_letter(c) || c == '_').trim_start().strip_prefix('=');
+    value.and_then(|value| value.trim_start().strip_prefix('"')).is_some_and(|inside| !inside.contains('"'))
+}
+
+/// Whether a colour stands in brackets by itself.
+pub(super) fn is_bracketed(context: Context<'_>) -> bool {
+    [('(', ')'), ('[', ']')]
+        .iter()
+        .any(|(open, close)| context.before.ends_with(*open) && context.after.starts_with(*close))
+}
+
+/// Whether a colour restricts without the word TLP. Orange is also a network operator.
+pub(super) fn restricts_alone(colour: Tlp, written: &str) -> bool {
+    colour >= Tlp::Amber && !written.eq_ignore_ascii_case("orange")
+}
+
+/// Whether the word for a victim introduces one: "Victim: Example Ltd", "the victim is host.example". `below` is the next line.
+pub(super) fn introduces_victim(context: Context<'_>, below: &str) -> bool {
+    if context.is_in_url() || is_searched_for(context) {
+        return false;
+    }
+    let is_verb = |word: &&str| ["is", "was", "are", "ist", "est"].contains(word);
+    if let Some(verb) = context.next_word().filter(is_verb) {
+        let named = context.after.split_once(verb).and_then(|(_, rest)| rest.split_whitespace().next());
+        return named.is_some_and(has_identifier);
+    }
+    let Some((name, value)) = context.sentence_after().split_once([':', '=']) else { return false };
+    let value = if value.contains(is_letter) { value } else { below };
+    // Reports list the countries and sectors of "victims", and name the organisation of a "victim".
+    let is_one =
+        ["victim", "opfer", "betroffener", "victime"].iter().any(|word| word.eq_ignore_ascii_case(context.term));
+    let is_name = is_one && words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()));
+    let is_heading = words(name.split('(').next().unwrap_or_default()).all(|word| is(word, Cue::Subject));
+    is_heading
+        && names_victim(&[context.clause_before(), context.term].concat())
+        && (is_name || value.split_whitespace().take(2).any(has_identifier))
+}

@@ -1,0 +1,194 @@
+//! One scan through a text, a cell, a field or raw bytes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::context::Context;
+use super::labels::{self, LEGEND_COLOURS_MIN};
+use super::names::{FieldKind, colour, field_kind, of_flag, of_value};
+use super::vocabulary::{Cue, Term, colour_at, is, term_at};
+use super::words::{fold, is_in_capitals, is_letter, next_word, slice};
+use super::{Signs, stamps};
+
+/// Bytes after a label that its entry in a legend may take.
+const ENTRY_BYTES_MAX: usize = 700;
+/// Signs that are set aside as part of a possible legend. Further ones count.
+const LEGEND_SIGNS_MAX: usize = 4096;
+/// Bytes of the line below a heading that are read with it.
+const BELOW_BYTES_MAX: usize = 120;
+
+/// The signs in a text of any length.
+pub fn in_text(text: &str) -> Signs {
+    let mut all = Signs::default();
+    scan(&fold(text), false, &mut |_, signs| all = all.and(signs));
+    all
+}
+
+/// The signs of each line that has any, by its number from 0. Unlike [`in_text`] on each line, it sees a legend of several lines.
+pub fn by_line(text: &str) -> BTreeMap<usize, Signs> {
+    let (text, mut lines) = (fold(text), BTreeMap::<usize, Signs>::new());
+    let (mut position, mut line) = (0, 0);
+    scan(&text, false, &mut |at, signs| {
+        // What was set aside comes last, again from the start.
+        if at < position {
+            (position, line) = (0, 0);
+        }
+        (position, line) = (at, line + slice(&text, position..at).matches('\n').count());
+        lines.entry(line).and_modify(|known| *known = known.and(signs)).or_insert(signs);
+    });
+    lines
+}
+
+/// The signs in a cell of a table or a line of a list, where a colour restricts by itself: `ROT`, `host.example (red)`.
+pub fn in_cell(text: &str) -> Signs {
+    let alone = colour(text).filter(|colour| stamps::restricts_alone(*colour, text.trim()));
+    let mut all = alone.map(Signs::stating).unwrap_or_default();
+    scan(&fold(text), true, &mut |_, signs| all = all.and(signs));
+    all
+}
+
+/// The signs in a field, by its name and its value.
+pub fn in_field(name: &str, value: &str) -> Signs {
+    let by_name = field_kind(name).map(|kind| of_value(kind, &fold(value))).unwrap_or_default();
+    by_name.and(of_flag(name, value)).and(in_text(value))
+}
+
+/// Whether a text has no word that could be content: "TLP:RED", "Classification: confidential, do not share".
+pub(crate) fn is_only_signs(text: &str) -> bool {
+    let (text, mut at) = (fold(text), 0);
+    while let Some(word) = next_word(&text, at) {
+        let is_glue =
+            || [Cue::Filler, Cue::Lead, Cue::Conjunction].iter().any(|cue| is(slice(&text, word.clone()), *cue));
+        at = match term_at(&text, &word) {
+            Some((_, end)) => end,
+            None if is_glue() => word.end,
+            None => return false,
+        };
+    }
+    at > 0
+}
+
+/// The signs in the text between the binary parts of a file, in UTF-8, Latin-1 or UTF-16.
+pub fn in_bytes(bytes: &[u8]) -> Signs {
+    const RUN_BYTES_MIN: usize = "TLP".len() + 1;
+    let is_zero = |at: Option<usize>| at.and_then(|at| bytes.get(at)) == Some(&0);
+    let is_padding = |at: usize| is_zero(Some(at)) && (is_zero(at.checked_sub(2)) || is_zero(Some(at + 2)));
+    let narrow: Vec<u8> = (0..).zip(bytes).filter(|(at, _)| !is_padding(*at)).map(|(_, byte)| *byte).collect();
+    let (mut text, mut run) = (String::new(), 0);
+    for chunk in narrow.utf8_chunks() {
+        let latin = chunk.invalid().iter().map(|byte| (char::from(*byte), false));
+        for (c, is_valid) in chunk.valid().chars().map(|c| (c, true)).chain(latin) {
+            let is_accented = || c.is_alphabetic() && text.ends_with(|last: char| last.is_ascii_alphabetic());
+            if is_valid && (!c.is_control() || c.is_ascii_whitespace()) || !is_valid && is_accented() {
+                text.push(c);
+            } else if text.len() - run < RUN_BYTES_MIN {
+                text.truncate(run);
+            } else {
+                text.push('\n');
+                run = text.len();
+            }
+        }
+    }
+    in_text(&text)
+}
+
+/// Signs that belong to a legend, if the text turns out to define enough colours.
+#[derive(Default)]
+struct Legend {
+    /// With the colour whose entry each begins.
+    signs: Vec<(usize, Signs, Option<Tlp>)>,
+    /// Where the last entry ends at the latest.
+    until: usize,
+}
+
+impl Legend {
+    /// Reports what is not part of a legend. A colour that is defined more often than the others is also a marking.
+    fn finish(self, report: &mut dyn FnMut(usize, Signs)) {
+        let mut counts = BTreeMap::<Tlp, usize>::new();
+        self.signs.iter().filter_map(|(.., defined)| *defined).for_each(|tlp| *counts.entry(tlp).or_default() += 1);
+        let mut sorted: Vec<usize> = counts.values().copied().collect();
+        sorted.sort_unstable();
+        let legends = sorted.iter().rev().nth(LEGEND_COLOURS_MIN - 1).copied().unwrap_or(0);
+        let markings: BTreeSet<Tlp> =
+            counts.into_iter().filter(|(_, count)| *count > legends).map(|(tlp, _)| tlp).collect();
+        for (at, signs, defined) in self.signs {
+            if legends == 0 || defined.is_some_and(|tlp| markings.contains(&tlp)) {
+                report(at, signs);
+            }
+        }
+    }
+}
+
+/// Reports each sign in a folded text with its position.
+fn scan(text: &str, is_cell: bool, report: &mut dyn FnMut(usize, Signs)) {
+    let (mut legend, mut at) = (Legend::default(), 0);
+    while let Some(word) = next_word(text, at) {
+        at = word.end;
+        let Some((term, end)) = term_at(text, &word) else { continue };
+        let (signs, defined, is_marking) = match term {
+            Term::Tlp | Term::Pap | Term::Joined => {
+                let scheme = word.start..if term == Term::Joined { word.start + "tlp".len() } else { end };
+                let is_pap = slice(text, word.clone()).starts_with(['p', 'P']);
+                let Some(found) = labels::read(text, scheme, is_pap) else { continue };
+                at = at.max(found.end);
+                (found.signs, found.defined, found.is_marking)
+            }
+            _ => {
+                let Some(signs) = without_label(text, term, word.start..end, is_cell) else { continue };
+                at = end;
+                (signs, None, signs.is_about_document || signs.victim)
+            }
+        };
+        let is_in_entry = defined.is_some()
+            || word.start < legend.until && !is_marking && !Context::of(text, word.start..at).stands_out();
+        match signs {
+            _ if signs.is_empty() => {}
+            _ if is_in_entry && legend.signs.len() < LEGEND_SIGNS_MAX => {
+                legend.signs.push((word.start, signs, defined))
+            }
+            _ => report(word.start, signs),
+        }
+        if defined.is_some() {
+            legend.until = at + ENTRY_BYTES_MAX;
+        }
+    }
+    if !legend.signs.is_empty() {
+        legend.finish(report);
+    }
+}
+
+fn without_label(text: &str, term: Term, range: Range<usize>, is_cell: bool) -> Option<Signs> {
+    match term {
+        Term::Colour(_) => {
+            let (colour, end) = colour_at(text, &range)?;
+            let context = Context::of(text, range.start..end);
+            match stamps::is_bracketed(context) && stamps::restricts_alone(colour, context.term) {
+                true if is_cell => Some(Signs::stating(colour)),
+                true if is_in_capitals(context.term) => Some(Signs::suspecting(colour)),
+                _ => None,
+            }
+        }
+        Term::Handling => assigned(Context::of(text, range)).map(|value| of_value(FieldKind::Handling, value)),
+        Term::Victim => {
+            let following = slice(text, range.end..text.floor_char_boundary(range.end + BELOW_BYTES_MAX));
+            let below = following.lines().skip(1).find(|line| line.contains(is_letter)).unwrap_or_default();
+            stamps::introduces_victim(Context::of(text, range), below)
+                .then(|| Signs { victim: true, ..Signs::default() })
+        }
+        _ => stamps::read(term, Context::of(text, range.clone()), text.len() <= range.len() + 2),
+    }
+    .filter(|signs| !signs.is_empty())
+}
+
+/// The value in `sharing = "RED"` or `Classification level: Internal`.
+fn assigned(name: Context<'_>) -> Option<&str> {
+    let (rest_of_name, value) = name.after.split_once([':', '='])?;
+    let is_name = rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is(word, Cue::Filler));
+    // A label after the name is read by itself, so that it is not taken out of a legend or a denial.
+    let is_label = next_word(value, 0)
+        .and_then(|word| term_at(value, &word))
+        .is_some_and(|(it, _)| matches!(it, Term::Tlp | Term::Pap));
+    (is_name && !is_label && !name.is_in_url()).then_some(value)
+}

@@ -1,0 +1,294 @@
+//! The words that signs are made of. Case and accents do not matter.
+//!
+//! Lists follow the EU's order of languages by code (bg, cs, da, de, el, es, et, fi, fr, ga, hr, hu, it, lt, lv, mt, nl, pl,
+//! pt, ro, sk, sl, sv) after English. A word that several languages share stands once.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::words::{fold, next_word, slice, words};
+
+/// A word or phrase that can begin a sign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Term {
+    Tlp,
+    Pap,
+    /// `TLP` or `PAP` and a colour in one word.
+    Joined,
+    Colour(Tlp),
+    /// A request, with the label that it amounts to.
+    Request(Tlp),
+    /// What people stamp on documents, with the label that it amounts to.
+    Stamp(Tlp),
+    /// A common word that is a stamp only where nothing stands beside it.
+    WeakStamp(Tlp),
+    /// The name of a field about handling.
+    Handling,
+    Victim,
+}
+
+#[rustfmt::skip] // A table.
+const TERMS: [(Term, &str); 16] = [
+    (Term::Tlp, "tlp, tlp2, tlpv2, tlp20, t1p, tlplevel, tlplabel, tlpmarking, tlpstufe, traffic light protocol, \
+        trafficlightprotocol, ampelprotokoll"),
+    (Term::Pap, "pap, permissible actions protocol"),
+    (Term::Joined, "tlpred, tlpamber, tlpamberstrict, tlpgreen, tlpclear, tlpwhite, papred, papamber"),
+    (Term::Colour(Tlp::Red), "red, червен, червено, червена, červená, červený, červené, rød, rødt, rot, κόκκινο, rojo, roja, \
+        punane, punainen, rouge, dearg, crveno, crvena, crveni, piros, vörös, rosso, rossa, raudona, raudonas, sarkans, \
+        sarkana, aħmar, rood, czerwony, czerwona, czerwone, vermelho, vermelha, roșu, roșie, rdeča, rdeče, rdeč, röd, rött"),
+    (Term::Colour(Tlp::AmberStrict), "amberstrict"),
+    (Term::Colour(Tlp::Amber), "amber, yellow, orange, жълт, жълто, оранжево, кехлибарено, žlutá, oranžová, jantarová, gul, \
+        gult, gelb, bernstein, κίτρινο, πορτοκαλί, ámbar, amarillo, naranja, kollane, oranž, keltainen, oranssi, ambre, jaune, \
+        ómra, buí, žuto, žuta, narančasto, sárga, borostyán, narancs, ambra, giallo, arancione, geltona, gintarinė, oranžinė, \
+        dzeltens, oranžs, isfar, oranġjo, geel, oranje, żółty, bursztynowy, pomarańczowy, amarelo, laranja, galben, \
+        portocaliu, chihlimbar, žltá, rumena, rumeno, oranžna"),
+    (Term::Colour(Tlp::Green), "green, зелен, зелено, zelená, zelený, grøn, grün, gruen, πράσινο, verde, roheline, vihreä, \
+        vert, glas, zeleno, zöld, žalia, zaļš, aħdar, groen, zielony"),
+    (Term::Colour(Tlp::Clear), "clear, white, бял, бяло, bílá, hvid, weiß, λευκό, blanco, valge, valkoinen, blanc, bán, \
+        bijelo, fehér, bianco, balta, balts, abjad, wit, biały, branco, alb, biela, bela, vit"),
+    (Term::Request(Tlp::Amber), "do not share, don't share, dont share, do not forward, don't forward, do not distribute, \
+        don't distribute, do not redistribute, do not disclose, do not disseminate, do not circulate, do not pass on, \
+        do not release, never share, no sharing, no forwarding, no further distribution, no further sharing, \
+        no further dissemination, keep confidential, keep this confidential, keep internal, keep this internal, \
+        не споделяйте, не разпространявайте, да не се разпространява, да не се споделя, nesdílet, nesdílejte, nešířit, \
+        nešiřte, nepřeposílat, må ikke deles, må ikke videresendes, må ikke videregives, del ikke, nicht weitergeben, \
+        nicht weiterleiten, nicht teilen, nicht verbreiten, nicht verteilen, keine Weitergabe, Weitergabe verboten, \
+        Weitergabe untersagt, nicht weitergegeben werden, nicht weitergeleitet werden, nicht geteilt werden, \
+        μην κοινοποιείτε, να μην κοινοποιηθεί, μην διανέμετε, μην προωθείτε, no compartir, no distribuir, no difundir, \
+        no reenviar, no divulgar, prohibida su difusión, mitte jagada, mitte levitada, mitte edastada, ära jaga, älä jaa, \
+        ei saa jakaa, ei saa levittää, älä välitä, ne pas partager, ne pas diffuser, ne pas transférer, ne pas divulguer, \
+        ne pas distribuer, ne pas transmettre, diffusion interdite, ná roinn, ná scaip, ne dijeliti, ne dijelite, \
+        ne prosljeđivati, ne distribuirati, ne ossza meg, ne továbbítsa, nem osztható meg, nem továbbítható, \
+        nem terjeszthető, non condividere, non divulgare, non distribuire, non inoltrare, non diffondere, neplatinti, \
+        nesidalinti, nesidalykite, neizplatīt, nekopīgot, nepārsūtīt, taqsamx, tqassamx, tixxerjax, niet delen, \
+        niet verspreiden, niet doorsturen, niet verder verspreiden, nie udostępniać, nie udostępniaj, nie rozpowszechniać, \
+        nie przekazywać, não partilhar, não compartilhar, não compartilhe, não divulgar, não distribuir, nu distribuiți, \
+        nu partajați, a nu se distribui, a nu se divulga, nezdieľať, nezdieľajte, ne delite, ne deliti, ne posredujte, \
+        ne razširjajte, dela inte, får inte delas, får ej delas, får inte spridas, får ej spridas, sprid inte"),
+    (Term::Request(Tlp::Green), "do not publish, nicht veröffentlichen, ne pas publier, no publicar, non pubblicare, \
+        niet publiceren, nie publikować, não publicar"),
+    (Term::Stamp(Tlp::Green), "not for publication, not for public release, not for public distribution, \
+        not for public disclosure, nicht öffentlich, nicht zur Veröffentlichung"),
+    (Term::Stamp(Tlp::Amber), "confidential, in confidence, contains confidential information, internal only, \
+        internal use only, for internal use, for internal use only, internal distribution only, for official use only, \
+        official use only, fouo, official sensitive, eyes only, for your eyes only, named recipients only, not for sharing, \
+        not for distribution, not for redistribution, not for further distribution, not for external distribution, \
+        not for external use, not for disclosure, not for dissemination, not for release, not to be shared, \
+        not to be distributed, not to be forwarded, not to be disclosed, not be shared, not be distributed, \
+        not be forwarded, not be disclosed, not be redistributed, restricted distribution, under nda, under embargo, \
+        поверително, конфиденциално, само за вътрешно ползване, důvěrné, důvěrný, pouze pro interní použití, \
+        pouze pro vnitřní potřebu, fortroligt, fortrolig, kun til intern brug, vertraulich, nur intern, \
+        nur für den internen Gebrauch, nur zum internen Gebrauch, nur zur internen Verwendung, nicht zur Weitergabe, \
+        εμπιστευτικό, μόνο για εσωτερική χρήση, confidencial, uso interno, solo para uso interno, solo uso interno, \
+        konfidentsiaalne, ainult sisekasutuseks, luottamuksellinen, vain sisäiseen käyttöön, confidentiel, confidentielle, \
+        usage interne, usage interne uniquement, réservé à un usage interne, faoi rún, rúnda, úsáid inmheánach amháin, \
+        povjerljivo, samo za internu uporabu, samo za internu upotrebu, bizalmas, csak belső használatra, \
+        belső használatra, confidenziale, riservato, solo per uso interno, konfidencialu, tik vidiniam naudojimui, \
+        konfidenciāli, tikai iekšējai lietošanai, kunfidenzjali, għall-użu intern biss, vertrouwelijk, \
+        alleen voor intern gebruik, uitsluitend voor intern gebruik, poufne, poufny, do użytku wewnętrznego, \
+        tylko do użytku wewnętrznego, apenas para uso interno, doar pentru uz intern, uz intern, dôverné, \
+        len na interné použitie, zaupno, samo za interno uporabo, konfidentiellt, konfidentiell, endast för internt bruk"),
+    // National equivalents of the EU's classification levels.
+    (Term::Stamp(Tlp::Red), "top secret, noforn, eu restricted, restreint ue, eu confidential, nato restricted, \
+        за служебно ползване, строго секретно, vyhrazené, přísně tajné, til tjenestebrug, yderst hemmeligt, vs nfd, \
+        Verschlusssache, nur für den Dienstgebrauch, streng geheim, περιορισμένης χρήσης, άκρως απόρρητο, \
+        difusión limitada, asutusesiseseks kasutamiseks, täiesti salajane, käyttö rajoitettu, salassa pidettävä, \
+        diffusion restreinte, vrlo tajno, korlátozott terjesztésű, szigorúan titkos, riservatissimo, segretissimo, \
+        riboto naudojimo, visiškai slaptai, dienesta vajadzībām, departementaal vertrouwelijk, dep vertrouwelijk, \
+        staatsgeheim, stg geheim, stg confidentieel, beperkte verspreiding, zastrzeżone, ściśle tajne, muito secreto, \
+        secret de serviciu, strict secret, vyhradené, prísne tajné, strogo tajno, begränsat hemlig"),
+    (Term::WeakStamp(Tlp::Amber), "internal, restricted, secret, classified, sensitive, private, intern, interne, interno, \
+        секретно, tajné, hemmeligt, geheim, eingeschränkt, απόρρητο, secreto, reservado, piiratud, salajane, salainen, \
+        restreint, srianta, ograničeno, tajno, titkos, segreto, slaptai, slepeni, ristrett, sigriet, hemlig"),
+    (Term::Handling, "sharing, share, shareable, sharable, distribution, dissemination, classification, marking, markings, \
+        handling, sensitivity, confidentiality, restriction, restrictions, releasability, disclosure, visibility, \
+        споделяне, разпространение, класификация, поверителност, sdílení, distribuce, klasifikace, důvěrnost, deling, \
+        klassifikation, fortrolighed, Weitergabe, Freigabe, Verteilung, Einstufung, Klassifizierung, Vertraulichkeit, \
+        Kennzeichnung, Ampel, κοινοποίηση, διανομή, διαβάθμιση, difusión, distribución, clasificación, confidencialidad, \
+        jagamine, levitamine, salastatus, jakelu, jakaminen, luokitus, luokittelu, partage, diffusion, confidentialité, \
+        marquage, comhroinnt, aicmiú, dijeljenje, distribucija, klasifikacija, povjerljivost, megosztás, terjesztés, \
+        minősítés, besorolás, condivisione, distribuzione, classificazione, riservatezza, dalijimasis, platinimas, \
+        kopīgošana, izplatīšana, kondiviżjoni, klassifikazzjoni, delen, verspreiding, classificatie, rubricering, \
+        vertrouwelijkheid, udostępnianie, dystrybucja, klasyfikacja, klauzula, poufność, partilha, distribuição, \
+        classificação, partajare, distribuire, clasificare, zdieľanie, klasifikácia, deljenje, zaupnost, delning, \
+        spridning, klassificering, sekretess"),
+    (Term::Victim, "victim, victims, жертва, жертви, пострадал, пострадали, oběť, oběti, poškozený, offer, ofre, Opfer, \
+        Opferliste, Betroffene, Betroffener, Betroffenen, betroffenes, Geschädigte, Geschädigter, θύμα, θύματα, víctima, \
+        víctimas, afectado, afectados, ohver, ohvrid, ohvri, kannatanu, uhri, uhrit, uhrin, victime, victimes, íospartach, \
+        íospartaigh, žrtva, žrtve, áldozat, áldozatok, sértett, vittima, vittime, auka, aukos, nukentėjusysis, upuris, \
+        upuri, cietušais, cietušie, vittma, vittmi, slachtoffer, slachtoffers, getroffene, getroffenen, ofiara, ofiary, \
+        poszkodowany, poszkodowani, vítima, vítimas, victimei, obeť, obete, drabbade, drabbad, brottsoffer"),
+];
+
+/// What a word means beside a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cue {
+    /// Stands between `TLP` and its colour, or ends the name of a field.
+    Filler,
+    /// Points at the text in hand.
+    This,
+    Document,
+    /// Something smaller than a document.
+    Part,
+    /// Joins a subject to what is said about it.
+    Link,
+    /// Directly before a label: it does not apply.
+    Denial,
+    /// Anywhere before a label in its clause: the sentence is about labels.
+    Discussion,
+    /// Directly after a label: it is being explained.
+    Means,
+    Modal,
+    /// Typical of the definition of a label.
+    Definition,
+    Conjunction,
+    /// May precede a stamp or request.
+    Lead,
+    /// May follow a stamp or request.
+    Continuation,
+    /// After a request: it forbids only what TLP:GREEN forbids.
+    Public,
+    /// Names a victim if nothing but a `Subject` stands beside it.
+    Target,
+    /// What a victim has, or is.
+    Subject,
+    /// After `red`: it is part of a name.
+    Name,
+    Yes,
+    No,
+    /// A field without a value.
+    Nothing,
+}
+
+#[rustfmt::skip] // A table.
+const CUES: [(Cue, &str); 20] = [
+    (Cue::Filler, "1 2 0 v1 v2 is level label labels marking markings classification class colour color code value status \
+        tag name rating protocol policy b strong span td th ниво úroveň stupeň niveau Stufe Einstufung Farbe Kennzeichnung \
+        επίπεδο nivel tase taso couleur leibhéal razina oznaka szint livello lygis līmenis livell poziom raven stopnja nivå"),
+    (Cue::This, "this these it following below above present entire whole all everything този тази tento tato dette denne \
+        dies dieses dieser diese folgende alles αυτό παρόν este esta presente käesolev see tämä ce cet cette ces ceci seo \
+        ovaj ovo ez jelen questo questa šis dan dit deze ten niniejszy acest această ta detta denna"),
+    (Cue::Document, "document documents report advisory list file event events bundle feed batch message alert bulletin \
+        email mail information data content contents indicators rules everything документ доклад dokument zpráva rapport \
+        Bericht Liste Datei Meldung Inhalt Informationen έγγραφο documento informe lista aruanne asiakirja dokumentti \
+        raportti fichier avis doiciméad cáipéis izvješće dokumentum jelentés rapporto dokumentas ataskaita dokuments \
+        ziņojums lijst bestand raport relatório správa poročilo"),
+    (Cue::Part, "note section paragraph part rule indicator attribute object value entry row line comment address domain ip \
+        host hash sample finding details Abschnitt Regel Hinweis règle"),
+    (Cue::Link, "is are be remains remain stays marked labelled labeled classified rated considered treated handled shared \
+        provided released distributed as under at strictly highly here and its contains has been must should may shall to \
+        е je er ist sind als unterliegt gilt streng darf είναι es está clasificado como on est sont classé marqué strictement \
+        tá az a è classificato yra ir huwa jest ma é este är"),
+    (Cue::Denial, "not no non never longer than about like without nicht kein keine pas"),
+    (Cue::Discussion, "explain explains explained explaining define defines defined definition definitions meaning how \
+        whether if when whenever such example formerly previously originally downgraded declassified reclassified \
+        introduces introduced replaces renamed supports erklärt erläutert wenn falls explique lorsque explica spiega"),
+    (Cue::Means, "means stands denotes indicates signifies replaces bedeutet signifie significa betekent oznacza znamená \
+        betyder tarkoittaa"),
+    (Cue::Modal, "must may should can cannot shall"),
+    (Cue::Definition, "disclosure recipients recipient share shared sharing distributed distribution restricted limited \
+        participants eyes community organization organisation public means Empfänger Weitergabe unbegrenzt destinataires \
+        diffusion divulgation communauté destinatarios destinatari ontvangers odbiorców"),
+    (Cue::Conjunction, "and or strict und oder et ou y o e en of"),
+    (Cue::Lead, "please strictly highly company and is for must should may bitte streng merci de prière à strictement por \
+        favor de estrictamente strettamente ad per strikt ściśle prosím proszę"),
+    (Cue::Continuation, "outside beyond further externally publicly with without or and to außerhalb ohne an hors sans en \
+        fuera sin fuori senza buiten zonder poza bez dalej fora sem mimo utanför"),
+    (Cue::Public, "public publicly community internet press online öffentlich publiquement"),
+    (Cue::Target, "target targets targeted affected impacted attacked Ziel Ziele cible cibles objetivo objetivos bersaglio \
+        doelwit alvo"),
+    (Cue::Subject, "ip ips ipv4 ipv6 address addresses addr host hosts hostname hostnames domain domains fqdn network \
+        networks asn server servers machine machines device devices asset assets org orgs organisation organisations \
+        organization organizations company companies entity entities institution customer customers client clients \
+        constituent constituents user users username account accounts email emails mailbox person name names list known \
+        confirmed identified potential of the our extra x Adresse Adressen Kunde Kunden Unternehmen Systeme Liste der des \
+        de la las los delle van"),
+    (Cue::Name, "team teams teaming teamer hat canary cross flag flags"),
+    (Cue::Yes, "true yes y 1 ja oui si"),
+    (Cue::No, "false no never none forbidden prohibited nein non nee nie"),
+    (Cue::Nothing, "n a na none null nil false unknown"),
+];
+
+/// Longer words are in no list.
+const WORD_BYTES_MAX: usize = 40;
+/// Bytes between two words of a phrase.
+const GAP_BYTES_MAX: usize = 3;
+
+struct Dictionary {
+    /// By their first word: the further words, longest phrase first.
+    terms: HashMap<Vec<u8>, Vec<(Vec<String>, Term)>>,
+    /// Whether any term begins with a word of some [`shape`]. It spares most words the look-up.
+    shapes: Vec<bool>,
+    cues: HashMap<Vec<u8>, Vec<Cue>>,
+}
+
+static DICTIONARY: LazyLock<Dictionary> = LazyLock::new(|| {
+    let spelled = |text: &str| Vec::from_iter(words(&fold(text)).map(str::to_ascii_lowercase));
+    let mut all = Dictionary { terms: HashMap::new(), shapes: vec![false; 1 << 16], cues: HashMap::new() };
+    for (term, phrases) in TERMS {
+        for mut phrase in phrases.split(',').map(spelled) {
+            let first = phrase.remove(0).into_bytes();
+            all.shapes.get_mut(shape(&first)).into_iter().for_each(|is_known| *is_known = true);
+            all.terms.entry(first).or_default().push((phrase, term));
+        }
+    }
+    all.terms.values_mut().for_each(|phrases| phrases.sort_by_key(|(rest, _)| std::cmp::Reverse(rest.len())));
+    for (cue, list) in CUES {
+        spelled(list).into_iter().for_each(|word| all.cues.entry(word.into_bytes()).or_default().push(cue));
+    }
+    all
+});
+
+/// A 16-bit hash of a word's length and three of its bytes, in any case.
+fn shape(word: &[u8]) -> usize {
+    let bytes = [word.first(), word.get(word.len() / 2), word.last()].map(|byte| byte.map_or(0, |byte| byte | 0x20));
+    bytes.into_iter().fold(word.len(), |hash, byte| hash.wrapping_mul(41).wrapping_add(usize::from(byte))) & 0xffff
+}
+
+fn look_up<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option<&'m T> {
+    let mut buffer = [0; WORD_BYTES_MAX];
+    let small = buffer.get_mut(..word.len())?;
+    small.copy_from_slice(word);
+    small.make_ascii_lowercase();
+    map.get(&*small)
+}
+
+/// The longest term that begins with this word of a folded text, and where it ends.
+pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Term, usize)> {
+    let (dictionary, first) = (&*DICTIONARY, text.as_bytes().get(word.clone())?);
+    if dictionary.shapes.get(shape(first)) != Some(&true) {
+        return None;
+    }
+    look_up(&dictionary.terms, first)?.iter().find_map(|(rest, term)| {
+        let end = rest.iter().try_fold(word.end, |end, expected| {
+            let reach = text.floor_char_boundary(end + GAP_BYTES_MAX + WORD_BYTES_MAX);
+            let next = next_word(slice(text, 0..reach), end)?;
+            let gap = slice(text, end..next.start);
+            let is_joined = gap.len() <= GAP_BYTES_MAX && gap.chars().all(|c| c.is_whitespace() || "-_'".contains(c));
+            (is_joined && slice(text, next.clone()).eq_ignore_ascii_case(expected)).then_some(next.end)
+        })?;
+        Some((*term, end))
+    })
+}
+
+/// The term that a single folded word is.
+pub(super) fn term(word: &str) -> Option<Term> {
+    term_at(word, &(0..word.len())).map(|(term, _)| term)
+}
+
+/// Whether a folded word has this meaning.
+pub(super) fn is(word: &str, cue: Cue) -> bool {
+    look_up(&DICTIONARY.cues, word.as_bytes()).is_some_and(|cues| cues.contains(&cue))
+}
+
+/// The colour that begins at a word, and where it ends.
+pub(super) fn colour_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Tlp, usize)> {
+    let (Term::Colour(colour), end) = term_at(text, word)? else { return None };
+    let near = slice(text, 0..text.floor_char_boundary(end + GAP_BYTES_MAX + "strictly".len()));
+    match next_word(near, end).filter(|next| slice(text, next.clone()).eq_ignore_ascii_case("strict")) {
+        Some(strict) if colour == Tlp::Amber => Some((Tlp::AmberStrict, strict.end)),
+        _ => Some((colour, end)),
+    }
+}
