@@ -414,6 +414,30 @@ pub enum Warning {
         /// What is wrong, control characters escaped.
         cause: String,
     },
+    /// An invalid STIX object beside valid ones.
+    #[error("not published: {0}")]
+    InvalidObject(String),
+    /// More such objects than are listed.
+    #[error("{0} further invalid objects are not published")]
+    MoreInvalidObjects(usize),
+    /// A list of the organisations or users who may see an object on the platform that it comes from.
+    #[error("`{field}` limits {place} to some organisations or users: it stays with the own organisation")]
+    LimitedAtSource {
+        /// The property, control characters escaped.
+        field: String,
+        /// The object.
+        place: String,
+    },
+    /// An object without a label of its own that only restricted objects name.
+    #[error(
+        "{place} has no TLP of its own, and a {floor} object contains it or alone names it: restricted with that object"
+    )]
+    NamedByRestricted {
+        /// The object.
+        place: String,
+        /// The TLP of those that name it.
+        floor: Tlp,
+    },
     /// A YARA rule that a plain scanner cannot compile.
     #[error("rule `{rule}` needs the external variable `{name}`: rule sets have it only with `externals=true`")]
     ExternalVariable {
@@ -458,6 +482,14 @@ pub enum ParseError {
     /// More in one element, or in all together, than a hub holds in memory.
     #[error("an element holds too much, or its keys are too long")]
     Overfull,
+    /// More of something in one STIX document than a hub takes.
+    #[error("more than {max} {what} in one document: divide it into several")]
+    TooMany {
+        /// What is counted.
+        what: &'static str,
+        /// The limit.
+        max: usize,
+    },
     /// A label that is longer than any real one.
     #[error("label of {0} bytes")]
     LabelTooLong(usize),

@@ -14,7 +14,7 @@ use crate::labels::conditions::Condition;
 use crate::labels::label::Label;
 
 /// Handling data as stated, defaults not filled in.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stated {
     pub(crate) tlp: Option<Tlp>,
     /// No label, and still no wider than this: MISP's distribution, or a colour inside other text.

@@ -1,13 +1,14 @@
 //! A STIX document as it is submitted, and as the hub keeps it until it is parsed.
 //!
 //! STIX gives a bundle no version and an envelope no identity. The intake writes both around the document, so that the objects stay
-//! as their producer wrote them: `{"x_cresset": {"uuid": "...", "version": 1}, "stix": ...}`.
+//! as their producer wrote them: `{"x_cresset": {"uuid": "...", "version": 1}, "stix": ...}`. See [`Header`].
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
 
 use super::validate::{split_id, text, time};
 use super::values::properties;
@@ -17,6 +18,8 @@ use crate::json::{self, Kind, Value};
 pub(super) const OBJECTS: &str = "objects";
 const HEADER: &str = "x_cresset";
 const CONTENT: &str = "stix";
+const LABELLED: &str = "labelled";
+const ANSWERS: &str = "answers";
 
 /// How the objects of a document are packed. Its name is the type of the container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +106,36 @@ impl<'v, 'a> Document<'v, 'a> {
         stated.or_else(|| self.modified().filter(|_| self.bundle().is_none() && self.ids().len() == 1))
     }
 
+    /// Its header as it would be written again.
+    pub(super) fn header(&self, secret: &[u8; 32]) -> Header {
+        let other = properties(self.header).filter(|(key, _)| !matches!(*key, "uuid" | "version" | LABELLED | ANSWERS));
+        Header {
+            labelled: self.labelled().map(Cow::into_owned).collect(),
+            answers: self.answers(),
+            other: other.map(|(key, value)| (key.to_owned(), value.raw.to_owned())).collect(),
+            ..Header::new(self.uuid(secret), self.version())
+        }
+    }
+
+    pub(super) fn header_member(&self, key: &str) -> Option<&'v Value<'a>> {
+        self.header?.get(key)
+    }
+
+    /// See [`Header::labelled`].
+    pub(super) fn labelled(&self) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
+        self.header.map(|header| strings(header, LABELLED)).unwrap_or_default().into_iter()
+    }
+
+    /// See [`Header::answers`].
+    pub(super) fn answers(&self) -> BTreeMap<String, Tlp> {
+        let answer = |pair: Cow<'_, Value<'_>>| {
+            let mut texts = pair.members().filter_map(|member| member.text());
+            let (id, label) = texts.next().zip(texts.next())?;
+            Some((id.into_owned(), Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)?))
+        };
+        self.header_member(ANSWERS).into_iter().flat_map(Value::members).filter_map(answer).collect()
+    }
+
     /// The latest `modified` of its objects, in milliseconds.
     pub(super) fn modified(&self) -> Option<u64> {
         let latest = self.objects().filter_map(|object| time(&object, "modified")).max()?;
@@ -113,7 +146,8 @@ impl<'v, 'a> Document<'v, 'a> {
         self.objects().filter_map(|object| text(&object, "id")).collect()
     }
 
-    /// Its content with each object replaced by what `edit` returns, and `added` behind them if it is a bundle.
+    /// Its content with each object replaced by what `edit` returns, and `added` behind them if it is a bundle. An empty text removes
+    /// the object.
     pub(super) fn rewritten(
         &self,
         mut edit: impl FnMut(usize, &Value<'_>) -> Option<String>,
@@ -121,7 +155,9 @@ impl<'v, 'a> Document<'v, 'a> {
     ) -> String {
         let mut objects = String::new();
         for (index, object) in self.objects().enumerate() {
-            objects.extend([if index == 0 { "" } else { "," }, edit(index, &object).as_deref().unwrap_or(object.raw)]);
+            let edited = edit(index, &object);
+            let text = edited.as_deref().unwrap_or(object.raw);
+            objects.extend([if objects.is_empty() || text.is_empty() { "" } else { "," }, text]);
         }
         match self.shape {
             Shape::Object => objects,
@@ -136,11 +172,38 @@ impl<'v, 'a> Document<'v, 'a> {
     }
 }
 
-/// Appends a document with its header to a sequence of them.
-pub(super) fn write(out: &mut Vec<u8>, uuid: &ObjectUuid, version: Option<u64>, content: &str) {
-    let version = version.map(|version| format!(",\"version\":{version}")).unwrap_or_default();
-    let header = format!("{{\"{HEADER}\":{{\"uuid\":\"{}\"{version}}},\"{CONTENT}\":", uuid.hyphenated());
-    [&header, content, "}\n"].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+/// What the intake keeps beside a document.
+pub(super) struct Header {
+    pub(super) uuid: ObjectUuid,
+    pub(super) version: Option<u64>,
+    /// The ids of the objects whose TLP is the publisher's label, and not their producer's.
+    pub(super) labelled: BTreeSet<String>,
+    /// The TLP that a reviewer gave to marking definitions that are missing or cannot be read.
+    pub(super) answers: BTreeMap<String, Tlp>,
+    /// All other members, as JSON.
+    pub(super) other: Vec<(String, String)>,
+}
+
+impl Header {
+    pub(super) fn new(uuid: ObjectUuid, version: Option<u64>) -> Self {
+        Self { uuid, version, labelled: BTreeSet::new(), answers: BTreeMap::new(), other: Vec::new() }
+    }
+
+    /// Appends a document with this header to a sequence of them.
+    pub(super) fn write(&self, out: &mut Vec<u8>, content: &str) {
+        let mut header = Edited(vec![("uuid", token(&self.uuid.hyphenated()).into())]);
+        self.version.iter().for_each(|version| header.set("version", version.to_string()));
+        if !self.labelled.is_empty() {
+            header.set(LABELLED, serde_json::json!(self.labelled).to_string());
+        }
+        if !self.answers.is_empty() {
+            let answers = Vec::from_iter(self.answers.iter().map(|(id, tlp)| [id.as_str(), tlp.label()]));
+            header.set(ANSWERS, serde_json::json!(answers).to_string());
+        }
+        header.0.extend(self.other.iter().map(|(key, json)| (key.as_str(), json.into())));
+        let start = format!("{{\"{HEADER}\":{},\"{CONTENT}\":", header.finish());
+        [&start, content, "}\n"].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+    }
 }
 
 pub(super) fn not_stix(reason: &'static str) -> ParseError {

@@ -4,17 +4,21 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectVersion;
-use cresset_protocol::object::cti::{CtiObject, ObjectKind};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::marking::{Handling, Marking, Tlp};
 use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::document::{Document, OBJECTS};
+use super::lattice::{restriction, strictest, widest, with};
 use super::schema::StixSchema;
 use super::shown::{self, Defaults};
+use super::stored::{Outside, Stored};
 use super::survey::Survey;
-use super::{intake, references, units};
+use super::{intake, references, skipped, units};
 use crate::correction::{CorrectError, Corrected, Correction};
-use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
+use crate::format::{Format, Loss, ParseError, Parsed, RebuildError, Warning};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, Summary};
 use crate::json::{self, Value};
 
@@ -43,7 +47,7 @@ impl Format for StixFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
-        json::parse_sequence(native)?.map(|document| parse(&document?)).collect()
+        self.parse_with(native, &Stored::default())
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
@@ -88,22 +92,89 @@ impl Format for StixFormat {
     }
 }
 
-fn parse(value: &Value<'_>) -> Result<Parsed, ParseError> {
+impl StixFormat {
+    /// As [`Format::parse_all`], for documents whose objects are related to stored ones. The result does not depend on the order of those.
+    ///
+    /// # Errors
+    /// As [`Format::parse_all`].
+    pub fn parse_with(&self, native: &[u8], stored: &Stored) -> Result<Vec<Parsed>, ParseError> {
+        json::parse_sequence(native)?.map(|document| parse(&document?, stored)).collect()
+    }
+
+    /// As [`Format::restrict_dependents`], for the objects that [`StixFormat::parse_with`] returned. What was restricted since also
+    /// reaches the unlabelled objects that it names, and passes through stored objects.
+    ///
+    /// # Errors
+    /// As [`Format::parse_all`].
+    pub fn restrict_with(&self, native: &[u8], stored: &Stored, parsed: &mut [Parsed]) -> Result<(), ParseError> {
+        for (value, Parsed { object, warnings }) in json::parse_sequence(native)?.zip(parsed) {
+            let value = value?;
+            let document = Document::of(&value)?;
+            let outside = Outside::of(&document, stored)?;
+            if outside.objects.is_empty() && object.units.markings().all(|marking| restriction(marking).is_none()) {
+                references::restrict(&mut object.units)?;
+                continue;
+            }
+            let main_units = object.units.iter().filter(|unit| references::own_id(unit).is_some());
+            let survey = Survey::of(&document, &outside, &Vec::from_iter(main_units.map(|unit| unit.marking.clone())))?;
+            let mut objects = survey.own().iter();
+            object.units.change(|unit| {
+                let facts = references::own_id(unit).and_then(|_| objects.next());
+                if let Some(facts) = facts.filter(|facts| facts.floor >= Some(Tlp::Amber)) {
+                    unit.marking = with(&unit.marking, Handling::new(facts.marking.tlp));
+                }
+            });
+            let is_new = |it: &&Warning| matches!(it, Warning::NamedByRestricted { .. }) && !warnings.contains(it);
+            let new = Vec::from_iter(survey.warnings.iter().filter(is_new).cloned());
+            warnings.extend(new);
+            restrict_through(&mut object.units, outside, &survey)?;
+        }
+        Ok(())
+    }
+}
+
+fn parse(value: &Value<'_>, stored: &Stored) -> Result<Parsed, ParseError> {
     let document = Document::of(value)?;
-    let (uuid, survey) = (document.uuid(intake::NO_SECRET), Survey::of(&document)?);
+    let outside = Outside::of(&document, stored)?;
+    let (uuid, survey) = (document.uuid(intake::NO_SECRET), Survey::of(&document, &outside, &[])?);
     let (mut units, source) = units::cut(&document, uuid, &survey)?;
-    references::restrict(&mut units)?;
+    restrict_through(&mut units, outside, &survey)?;
+    let marking =
+        if survey.outside().is_empty() { survey.widest } else { restrict_container(&mut units, survey.widest) };
     let object = CtiObject {
         uuid,
         version: ObjectVersion(document.version().or_else(|| Some(document.modified()? / 1_000)).unwrap_or_default()),
         media_type: STIX_MEDIA_TYPE.to_owned(),
         kind: ObjectKind::Intelligence,
         source,
-        marking: survey.widest,
+        marking,
         units,
         native_digest: NATIVE.digest(&[value.raw.as_bytes()]),
     };
-    Ok(Parsed { object, warnings: survey.warnings })
+    Ok(Parsed { object, warnings: [skipped::warnings(&document), survey.warnings].concat() })
+}
+
+/// Passes restrictions along the references of a document's units, and of the objects outside it.
+fn restrict_through(units: &mut Units, outside: Outside<'_>, survey: &Survey<'_>) -> Result<(), ParseError> {
+    if outside.objects.is_empty() {
+        return references::restrict(units);
+    }
+    let own = units.len();
+    units.extend(units::cut_outside(outside.objects.into_iter().map(|object| object.value).collect(), survey)?);
+    references::restrict(units)?;
+    *units = std::mem::take(units).into_iter().take(own).collect();
+    Ok(())
+}
+
+/// Objects outside a document may restrict all of its content. Its container and definitions then go nowhere by themselves.
+fn restrict_container(units: &mut Units, marking: Marking) -> Marking {
+    let content = units.of_kind(UnitKind::Object).map(|unit| unit.marking.clone());
+    let Some(common) = content.reduce(|all, marking| widest(&all, &marking)) else { return marking };
+    if restriction(&common) <= restriction(&marking) {
+        return marking;
+    }
+    units.change(|unit| unit.marking = strictest(&unit.marking, &common));
+    strictest(&marking, &common)
 }
 
 fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
@@ -113,5 +184,9 @@ fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
     }
 }
 
+#[cfg(test)]
+mod limit_tests;
+#[cfg(test)]
+mod marking_tests;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,18 +1,21 @@
 //! What a hub does to a submitted STIX file: it checks each object, settles identity and version, and writes the operator's label or a
 //! reviewer's answer into it.
 
+use std::collections::BTreeMap;
+
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::object::marking::Tlp;
 
 use super::definition::{definition_of, id_of_colour};
-use super::document::{Document, Edited, strings, token, write};
+use super::document::{Document, Edited, Header, strings, token};
+use super::skipped::{self, Lines};
+use super::stored::Outside;
 use super::survey::{Facts, Survey};
-use super::validate::{is_observable, text, validate};
+use super::validate::{is_observable, text};
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::format::ParseError;
 use crate::intake::{Amendment, IntakeError, Normalised, StatedLabel, Summary};
 use crate::json::{self, Value};
-use crate::labels::printable;
 
 const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundle again";
 /// For documents that are normalised already, and so have their UUID.
@@ -20,16 +23,15 @@ pub(super) const NO_SECRET: &[u8; 32] = &[0; 32];
 
 pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<Normalised, IntakeError> {
     let mut normalised = Normalised { document: Vec::with_capacity(file.len() + 128), lacks_timestamp: false };
+    let mut lines = Lines::of(file);
     each_document(file, |document| {
-        for (number, object) in (1..).zip(document.objects()) {
-            validate(&object).map_err(|invalid| {
-                let id = text(&object, "id").map(|id| format!(" ({})", printable(&id))).unwrap_or_default();
-                at(file, &object, format!("invalid STIX object {number}{id}: {invalid}"))
-            })?;
-        }
-        let version = document.version();
-        normalised.lacks_timestamp |= version.is_none();
-        write(&mut normalised.document, &document.uuid(secret), version, document.content.raw);
+        // A submitted header may be anybody's: only what restricts is kept of it.
+        let mut header = Header { answers: BTreeMap::new(), ..document.header(secret) };
+        header.other.retain(|(key, _)| key == skipped::MEMBER);
+        normalised.lacks_timestamp |= header.version.is_none();
+        let valid = skipped::set_aside(document, &mut header, &mut lines)
+            .map_err(|(offset, cause)| IntakeError::new(cause, HINT).at(file, offset))?;
+        header.write(&mut normalised.document, valid.as_deref().unwrap_or(document.content.raw));
         Ok(())
     })?;
     if normalised.document.is_empty() { Err(IntakeError::new("the file is empty", HINT)) } else { Ok(normalised) }
@@ -38,13 +40,13 @@ pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<Normalised, In
 pub(super) fn summarise(file: &[u8]) -> Result<Vec<Summary>, IntakeError> {
     let mut summaries = Vec::new();
     each_document(file, |document| {
-        let survey = Survey::of(document).map_err(refusal)?;
-        let widest = &survey.widest;
+        let survey = survey(document, &document.header(NO_SECRET)).map_err(refusal)?;
+        let (widest, set_aside) = (&survey.widest, document.header_member(skipped::MEMBER).map_or("", |list| list.raw));
         summaries.push(Summary {
             uuid: Some(document.uuid(NO_SECRET)),
             timestamp: document.version(),
-            digest: Some(NATIVE.digest(&[document.content.raw.as_bytes()])),
-            label: match survey.objects.iter().filter_map(floor).min() {
+            digest: Some(NATIVE.digest(&[document.content.raw.as_bytes(), set_aside.as_bytes()])),
+            label: match survey.own().iter().filter_map(floor).min() {
                 Some(Tlp::Clear) => StatedLabel::Absent,
                 Some(floor) => StatedLabel::InText(floor),
                 None if widest.held.is_some() => StatedLabel::Unreadable,
@@ -62,9 +64,13 @@ pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, In
     let (mut amended, mut amendments) = (Vec::with_capacity(file.len() + 128), amendments.iter());
     each_document(file, |document| {
         let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
-        let content = label.map(|label| labelled(document, label)).transpose().map_err(refusal)?.flatten();
-        let content = content.as_deref().unwrap_or(document.content.raw);
-        write(&mut amended, &document.uuid(NO_SECRET), timestamp.or_else(|| document.version()), content);
+        let mut header = document.header(NO_SECRET);
+        header.version = timestamp.or(header.version);
+        let content = match label {
+            Some(label) => labelled(document, &survey(document, &header).map_err(refusal)?, label, &mut header),
+            None => None,
+        };
+        header.write(&mut amended, content.as_deref().unwrap_or(document.content.raw));
         Ok(())
     })?;
     Ok(amended)
@@ -73,17 +79,25 @@ pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, In
 pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Corrected, CorrectError> {
     let value = json::parse_large(native)?;
     let document = Document::of(&value).map_err(|_| CorrectError::Unsupported)?;
-    let version = document.version().and_then(|version| version.checked_add(1)).ok_or(CorrectError::NoVersion)?;
+    let mut header = document.header(NO_SECRET);
+    header.version = Some(header.version.and_then(|version| version.checked_add(1)).ok_or(CorrectError::NoVersion)?);
+    let asked = Survey::of(&document, &Outside::of_header(&document), &[]).map_err(|_| CorrectError::Unsupported)?;
     let (content, at_the_source) = match correction {
         Correction::Label(label) => {
-            let content = labelled(&document, *label).ok().flatten().ok_or(CorrectError::Labelled)?;
-            (content, format!("mark the objects that have no TLP as {}", label.label()))
+            header.answers.extend(asked.unreadable.iter().map(|id| (id.clone(), *label)));
+            let survey = survey(&document, &header).map_err(|_| CorrectError::Unsupported)?;
+            let content = labelled(&document, &survey, *label, &mut header);
+            let advice = match (&content, asked.unreadable.is_empty()) {
+                (None, true) => return Err(CorrectError::Labelled),
+                (Some(_), true) => format!("mark the objects that have no TLP as {}", label.label()),
+                (_, false) => format!("use the standard definition of {} in place of the unknown ones", label.label()),
+            };
+            (content.unwrap_or_else(|| document.content.raw.to_owned()), advice)
         }
         Correction::Role { elements, role } => {
             let tag = role.tag().ok_or(CorrectError::NoRole)?;
-            let survey = Survey::of(&document).map_err(|_| CorrectError::Unsupported)?;
-            let is_asked = |at: usize| survey.objects.get(at).is_some_and(|facts| elements.contains(&facts.uuid));
-            if !(0..survey.objects.len()).any(is_asked) {
+            let is_asked = |at: usize| asked.own().get(at).is_some_and(|facts| elements.contains(&facts.uuid));
+            if !(0..asked.own().len()).any(is_asked) {
                 return Err(CorrectError::NoElement);
             }
             let edit = |at, object: &Value<'_>| is_asked(at).then(|| appended(object, "labels", tag));
@@ -91,13 +105,18 @@ pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<Correcte
         }
     };
     let mut native = Vec::new();
-    write(&mut native, &document.uuid(NO_SECRET), Some(version), &content);
+    header.write(&mut native, &content);
     Ok(Corrected { native, at_the_source })
 }
 
-/// The content with a label on every object that takes it; `None` if none does.
-fn labelled(document: &Document<'_, '_>, label: Tlp) -> Result<Option<String>, ParseError> {
-    let survey = Survey::of(document)?;
+/// The survey that decides which objects take a label. A missing definition may be a stored statement, and holds its users otherwise.
+fn survey<'a>(document: &Document<'_, 'a>, header: &Header) -> Result<Survey<'a>, ParseError> {
+    let outside = Outside { answers: header.answers.clone(), ignores_missing: true, ..Outside::of_header(document) };
+    Survey::of(document, &outside, &[])
+}
+
+/// The content with a label on every object that takes it, which the header then lists; `None` if none does.
+fn labelled(document: &Document<'_, '_>, survey: &Survey<'_>, label: Tlp, header: &mut Header) -> Option<String> {
     let is_2_1 = |object: &Value<'_>| {
         text(object, "spec_version").as_deref() == Some("2.1")
             || text(object, "type").is_some_and(|it| is_observable(&it))
@@ -108,12 +127,14 @@ fn labelled(document: &Document<'_, '_>, label: Tlp) -> Result<Option<String>, P
     let missing = definition_of(id).filter(|_| is_2_1 && !survey.by_id.contains_key(id));
     let mut is_changed = false;
     let edit = |at, object: &Value<'_>| {
-        floor(survey.objects.get(at)?).filter(|floor| *floor <= label)?;
+        let facts = survey.own().get(at)?;
+        floor(facts).filter(|floor| *floor <= label)?;
+        header.labelled.insert(facts.id.to_string());
         is_changed = true;
         Some(appended(object, "object_marking_refs", id))
     };
     let content = document.rewritten(edit, missing.as_deref());
-    Ok(is_changed.then_some(content))
+    is_changed.then_some(content)
 }
 
 /// The weakest label that an object can be given; `None` if it has one, or follows the objects that use it.

@@ -19,6 +19,18 @@ pub(super) fn with(marking: &Marking, limits: Handling) -> Marking {
     Marking::stated(Handling { pap: Pap::Clear, ..limits }).map_or_else(|_| marking.clone(), |it| marking.merge(&it))
 }
 
+/// A marking that adds nothing to another.
+pub(super) fn unrestricted() -> Marking {
+    Marking::stated(Handling { pap: Pap::Clear, ..Handling::new(Tlp::Clear) })
+        .unwrap_or_else(|_| Marking::new(Tlp::Clear))
+}
+
+/// The TLP of a marking that keeps its object from the community. The default for unlabelled objects restricts nothing else.
+pub(super) fn restriction(marking: &Marking) -> Option<Tlp> {
+    let tlp = (!marking.tlp_is_default).then_some(marking.tlp);
+    tlp.max(marking.groups.as_ref().map(|_| Tlp::AmberStrict)).filter(|tlp| *tlp >= Tlp::Amber)
+}
+
 /// The limits that both have: for what goes to whoever gets either.
 pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
     if one == other {

@@ -3,32 +3,36 @@
 //! An object has the markings that `object_marking_refs` names and the TLP tags among its `labels`; a granular marking adds
 //! to them for one property and everything inside it, and never takes away. A bundle is transport and has no marking.
 
+mod acs;
 mod definition;
 mod document;
 mod event;
 mod format;
+mod inheritance;
 mod intake;
 mod lattice;
+mod links;
+mod meanings;
+mod object_markings;
 mod pattern;
 mod references;
 mod schema;
 mod selector;
 mod shown;
+mod skipped;
+mod stored;
 mod survey;
 mod units;
 mod validate;
 mod values;
+mod versions;
+mod well_known;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cresset_protocol::object::marking::{Marking, MarkingError};
-
-use crate::format::{ParseError, Warning};
+use crate::format::ParseError;
 use crate::json::{self, Kind, Value};
-use crate::labels::{MarkedDocument, MarkedElement, Reading, Stated, printable};
-use crate::stix::definition::Definitions;
-pub use crate::stix::definition::{SAYABLE, StixLabels, TlpVersion, write_labels};
-pub(crate) use crate::stix::definition::{colour_of, definition_of};
+use crate::labels::{MarkedDocument, MarkedElement, printable};
+pub(crate) use crate::stix::definition::definition_of;
+pub use crate::stix::definition::{SAYABLE, StixLabels, write_labels};
 use crate::stix::document::not_stix;
 pub use crate::stix::event::{
     BUNDLE_BEGINNING, BundleWriter, Converted, EventConverter, Shared, convert_attributes, convert_event,
@@ -37,10 +41,15 @@ pub use crate::stix::event::{
 #[cfg(test)]
 pub(crate) use crate::stix::format::tests as fixtures;
 pub use crate::stix::format::{STIX_MEDIA_TYPE, StixFormat};
-use crate::stix::selector::{Selector, Step};
+use crate::stix::meanings::Definitions;
+use crate::stix::object_markings::ObjectMarkings;
+pub use crate::stix::pattern::PatternLimit;
 pub(crate) use crate::stix::shown::{Defaults, each_object};
+pub use crate::stix::stored::{Stored, StoredObject, answers_in, publisher_labelled};
 pub(crate) use crate::stix::validate::is_observable;
 pub use crate::stix::validate::{Invalid, validate};
+pub(crate) use crate::stix::well_known::colour_of;
+pub use crate::stix::well_known::{TlpVersion, is_well_known};
 
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
 ///
@@ -63,7 +72,8 @@ pub(crate) fn is_stix(document: &Value<'_>) -> bool {
 pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
     let objects = objects_of(document)?;
     let mut warnings = Vec::new();
-    let mut definitions = Definitions::of(objects, &mut warnings);
+    let mut definitions = Definitions::default();
+    objects.iter().for_each(|object| definitions.add(object, &mut warnings));
     let alone = matches!(objects, [object] if std::ptr::eq(object, document));
     let mut marked = MarkedDocument {
         format: "STIX",
@@ -118,93 +128,6 @@ fn envelope<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
 fn object_name(object: &Value<'_>) -> String {
     let text = |key: &str| object.get(key).and_then(Value::text);
     printable(&text("id").or_else(|| text("type")).unwrap_or_default())
-}
-
-/// The markings of one object and of its properties.
-struct ObjectMarkings {
-    whole: Stated,
-    parts: BTreeMap<Selector, Stated>,
-}
-
-impl ObjectMarkings {
-    fn of(object: &Value<'_>, name: &str, definitions: &mut Definitions, warnings: &mut Vec<Warning>) -> Self {
-        let named = named_markings(object, definitions, warnings);
-        let granular = granular_markings(object, definitions, warnings);
-        let mut parts: BTreeMap<Selector, Stated> = BTreeMap::new();
-        for (stated, text) in granular.iter().flatten() {
-            let selector = selector::parse(text).filter(|selector| selector::points_into(object, selector));
-            if selector.is_none() {
-                let (selector, place) = (printable(text), name.to_owned());
-                warnings.push(Warning::SelectorWithoutTarget { selector, place });
-            }
-            let part = parts.entry(selector.unwrap_or_default()).or_default();
-            *part = part.and(stated);
-        }
-        let mut reading = Reading::new(name, warnings);
-        named.iter().flatten().for_each(|stated| reading.add(stated));
-        match object.get("labels").map(texts) {
-            Some(Some(labels)) => labels.iter().for_each(|label| reading.tag(label)),
-            Some(None) => reading.malformed("labels"),
-            None => {}
-        }
-        if named.is_none() {
-            reading.malformed("object_marking_refs");
-        }
-        if granular.is_none() {
-            reading.malformed("granular_markings");
-        }
-        Self { whole: reading.finish(), parts }
-    }
-
-    /// Effective marking of what stands at a path: the object's and those of all granular markings on the way.
-    fn at(&self, path: &[Step]) -> Result<Marking, MarkingError> {
-        let on_the_way = (0..=path.len()).filter_map(|depth| self.parts.get(path.get(..depth)?));
-        on_the_way.fold(self.whole.clone(), |stated, part| stated.and(part)).marking()
-    }
-}
-
-/// What `object_marking_refs` names; `None` if it is no list of ids.
-fn named_markings(
-    object: &Value<'_>,
-    definitions: &mut Definitions,
-    warnings: &mut Vec<Warning>,
-) -> Option<Vec<Stated>> {
-    let Some(refs) = object.get("object_marking_refs") else { return Some(Vec::new()) };
-    let ids: BTreeSet<String> = texts(refs)?.into_iter().collect();
-    Some(ids.iter().map(|id| definitions.resolve(id, warnings)).collect())
-}
-
-/// What `granular_markings` states of each selector; `None` if it is not shaped as such, or beyond its limit.
-fn granular_markings(
-    object: &Value<'_>,
-    definitions: &mut Definitions,
-    warnings: &mut Vec<Warning>,
-) -> Option<Vec<(Stated, String)>> {
-    let mut selected = Vec::new();
-    let Some(list) = object.get("granular_markings") else { return Some(selected) };
-    let Kind::Array(markings) = &list.kind else { return None };
-    for marking in markings {
-        let selectors = texts(marking.get("selectors")?)?;
-        if selectors.is_empty() || selected.len() + selectors.len() > SELECTORS_MAX {
-            return None;
-        }
-        let stated = match marking.get("marking_ref") {
-            Some(id) => definitions.resolve(&id.text()?, warnings),
-            // A granular marking of language alone.
-            None => marking.get("lang").map(|_| Stated::default())?,
-        };
-        selected.extend(selectors.into_iter().map(|selector| (stated.clone(), selector)));
-    }
-    Some(selected)
-}
-
-/// Selectors of one object. Each is looked up among all its properties, so that their number must not grow with them.
-const SELECTORS_MAX: usize = 1024;
-
-/// The members of a list of texts.
-fn texts(list: &Value<'_>) -> Option<Vec<String>> {
-    let Kind::Array(members) = &list.kind else { return None };
-    members.iter().map(|member| Some(member.text()?.into_owned())).collect()
 }
 
 #[cfg(test)]

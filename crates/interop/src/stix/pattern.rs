@@ -1,7 +1,42 @@
 //! STIX patterns (STIX 2.1 section 9): their syntax, and the values that they look for.
 
+use std::fmt;
+
 /// Parentheses within each other.
 const DEPTH_MAX: usize = 32;
+/// Length of a pattern: about 12,000 comparisons of SHA-256 hashes.
+const BYTES_MAX: usize = 1 << 20;
+/// Values that one pattern compares with. Each becomes a unit, which takes a hundred times the room of a short value.
+const VALUES_MAX: usize = 1 << 14;
+
+/// A limit on the size of one pattern.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PatternLimit {
+    /// Its length.
+    Bytes,
+    /// Parentheses within each other.
+    Depth,
+    /// The values that it compares with.
+    Values,
+}
+
+impl fmt::Display for PatternLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Bytes => write!(f, "more than {BYTES_MAX} bytes"),
+            Self::Depth => write!(f, "more than {DEPTH_MAX} levels of parentheses"),
+            Self::Values => write!(f, "more than {VALUES_MAX} values"),
+        }
+    }
+}
+
+/// Why a pattern is not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The position of the first character that cannot stand there, from 1.
+    Syntax(usize),
+    TooLarge(PatternLimit),
+}
 
 /// A comparison that holds for one value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,12 +63,15 @@ pub(super) struct Pattern {
 }
 
 impl Pattern {
-    /// Parses a pattern. The error is the position of the first character that cannot stand there, from 1.
-    pub(super) fn parse(text: &str) -> Result<Self, usize> {
-        let mut parser = Parser { rest: text, pattern: Self::default() };
-        match parser.expression(false, 0) {
-            Some(_) if parser.rest.trim_start().is_empty() => Ok(parser.pattern),
-            _ => Err(text.chars().count() - parser.rest.trim_start().chars().count() + 1),
+    pub(super) fn parse(text: &str) -> Result<Self, Fault> {
+        if text.len() > BYTES_MAX {
+            return Err(Fault::TooLarge(PatternLimit::Bytes));
+        }
+        let mut parser = Parser { rest: text, pattern: Self::default(), values: 0, exceeded: None };
+        match (parser.expression(false, 0), parser.exceeded) {
+            (_, Some(limit)) => Err(Fault::TooLarge(limit)),
+            (Some(_), None) if parser.rest.trim_start().is_empty() => Ok(parser.pattern),
+            _ => Err(Fault::Syntax(text.chars().count() - parser.rest.trim_start().chars().count() + 1)),
         }
     }
 }
@@ -41,9 +79,11 @@ impl Pattern {
 struct Parser<'t> {
     rest: &'t str,
     pattern: Pattern,
+    values: usize,
+    exceeded: Option<PatternLimit>,
 }
 
-/// Each rule returns `None` at a syntax error. Terms return whether they restrict what matches.
+/// Each rule returns `None` at a syntax error or a limit. Terms return whether they restrict what matches.
 impl<'t> Parser<'t> {
     /// Comparisons or observations, joined by operators.
     fn expression(&mut self, is_inside: bool, depth: usize) -> Option<bool> {
@@ -65,7 +105,8 @@ impl<'t> Parser<'t> {
     }
 
     fn term(&mut self, is_inside: bool, depth: usize) -> Option<bool> {
-        let restricts = if depth < DEPTH_MAX && self.symbol("(") {
+        let restricts = if self.symbol("(") {
+            self.within(depth < DEPTH_MAX, PatternLimit::Depth)?;
             self.expression(is_inside, depth + 1).filter(|_| self.symbol(")"))?
         } else if is_inside {
             self.comparison()?
@@ -122,16 +163,17 @@ impl<'t> Parser<'t> {
     fn path(&mut self) -> Option<(&'t str, String)> {
         self.rest = self.rest.trim_start();
         let type_name = self.run(is_name).filter(|_| self.symbol(":"))?;
-        let mut steps = Vec::new();
+        let mut steps = String::new();
         loop {
             self.rest = self.rest.trim_start();
-            steps.push(if self.rest.starts_with('\'') { self.quoted()? } else { self.run(is_name)?.to_owned() });
+            steps += &if self.rest.starts_with('\'') { self.quoted()? } else { self.run(is_name)?.to_owned() };
             while self.symbol("[") {
                 self.run(|c| c.is_ascii_digit() || "*+-".contains(c)).filter(|_| self.symbol("]"))?;
             }
             if !self.symbol(".") {
-                return Some((type_name, steps.join(".")));
+                return Some((type_name, steps));
             }
+            steps.push('.');
         }
     }
 
@@ -145,7 +187,14 @@ impl<'t> Parser<'t> {
         Some(values)
     }
 
+    fn within(&mut self, is_within: bool, limit: PatternLimit) -> Option<()> {
+        self.exceeded = self.exceeded.or((!is_within).then_some(limit));
+        is_within.then_some(())
+    }
+
     fn literal(&mut self) -> Option<String> {
+        self.values += 1;
+        self.within(self.values <= VALUES_MAX, PatternLimit::Values)?;
         self.rest = self.rest.trim_start();
         // Timestamps, hexadecimal and binary constants.
         let typed = self.rest.strip_prefix(['t', 'h', 'b']).filter(|rest| rest.starts_with('\''));
@@ -227,12 +276,25 @@ mod tests {
 
     #[test]
     fn a_syntax_error_has_its_position() {
-        let deep = "(".repeat(100_000);
         for (text, position) in
             [("", 1), ("a:b = 1", 1), ("[a:b 1]", 6), ("[a:b = 'é", 10), (r"[a:b = 'c:\d']", 11), ("[a:b = 1] x", 11)]
         {
-            assert_eq!(Pattern::parse(text), Err(position), "{text}");
+            assert_eq!(Pattern::parse(text), Err(Fault::Syntax(position)), "{text}");
         }
-        assert_eq!(Pattern::parse(&deep), Err(DEPTH_MAX + 1));
+    }
+
+    #[test]
+    fn each_limit_is_named() {
+        let set = |values: usize| format!("[a:b IN ({})]", vec!["'a'"; values].join(","));
+        assert_eq!(Pattern::parse(&set(VALUES_MAX)).unwrap().comparisons.len(), VALUES_MAX);
+        for (text, limit) in [
+            (set(VALUES_MAX + 1), PatternLimit::Values),
+            (vec!["[a:b != 1]"; VALUES_MAX + 1].join(" OR "), PatternLimit::Values),
+            (set(5 << 20), PatternLimit::Bytes),
+            ("(".repeat(100_000), PatternLimit::Depth),
+            (format!("[{}", "(".repeat(100_000)), PatternLimit::Depth),
+        ] {
+            assert_eq!(Pattern::parse(&text), Err(Fault::TooLarge(limit)));
+        }
     }
 }

@@ -2,26 +2,29 @@
 //!
 //! It works on units, and runs again after the detectors: they restrict objects, too.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
+use jiff::Timestamp;
 
-use super::lattice::strictest;
+use super::lattice::{strictest, unrestricted};
+use super::units::REFERENCE;
 use crate::fields::text;
 use crate::format::ParseError;
-use crate::json::keys;
+use crate::json::{is_derived, keys};
 
 /// Times that a restriction is passed along a reference, on average. Real documents have a few distinct markings.
 const PASSES_MAX: usize = 64;
 const UUID_CHARS: usize = 36;
 
 /// The end of an id: the last letters of its type, and its UUID. In prose nothing shows where the type begins.
-type Id = ([u8; 3], ObjectUuid);
+pub(super) type Id = ([u8; 3], ObjectUuid);
 
-/// Restricts each unit by the objects that it names, and each part of an object by that object.
+/// Restricts each unit by the objects that it names, each part of an object by that object, and each translation by what it translates.
 ///
 /// # Errors
 /// Markings that grow beyond their limits, or too many distinct ones.
@@ -30,28 +33,38 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     if distinct.len() <= 1 {
         return Ok(());
     }
-    // The nodes are the units, and behind them one for each id, which its versions share.
-    let (mut markings, mut ids) = (Vec::with_capacity(units.len()), HashMap::new());
-    let (mut edges, mut object) = (Vec::new(), None);
+    // The nodes are the units, and behind them one for each id.
+    let (mut markings, mut edges) = (Vec::with_capacity(units.len()), Vec::new());
+    let (mut versions, mut translations) = (HashMap::<Id, Vec<_>>::new(), Translations::default());
+    let mut object = None;
     for (number, unit) in units.iter().enumerate() {
         let member = unit.attributes.first().and_then(|field| field.path.get(..2));
         if let Some(id) = own_id(&unit) {
-            let next = units.len() + ids.len();
-            edges.push((number, ids.entry(id).or_insert((next, unit.marking.clone())).0));
-            object = member.map(|member| (member.to_vec(), number));
-        } else if let Some((_, whole)) = object.as_ref().filter(|(path, _)| Some(path.as_slice()) == member) {
+            let modified = property(&unit, "modified").and_then(|time| time.parse::<Timestamp>().ok());
+            versions.entry(id).or_default().push((modified, number));
+            translations.add(&unit, number);
+            object = member.map(|member| (member.to_vec(), number, id));
+        } else if let Some((_, whole, id)) = object.as_ref().filter(|(path, ..)| Some(path.as_slice()) == member) {
             edges.push((*whole, number));
+            translations.add_part(*id, &unit, number);
         }
         markings.push(unit.marking.clone());
     }
+    let mut ids = HashMap::new();
+    for (id, versions) in versions {
+        // Which earlier versions restrict the newest is settled in its marking.
+        let latest = versions.iter().filter_map(|(modified, _)| *modified).max();
+        let newest = versions.iter().filter(|(modified, _)| modified.is_none() || *modified == latest);
+        edges.extend(newest.map(|(_, number)| (*number, markings.len())));
+        ids.insert(id, markings.len());
+        markings.push(unrestricted());
+    }
     for (number, unit) in units.iter().enumerate().skip(1) {
         for field in &unit.attributes {
-            each_id(field, &mut |id| edges.extend(ids.get(&id).map(|(node, _)| (*node, number))));
+            each_id(field, &mut |id| edges.extend(ids.get(&id).map(|node| (*node, number))));
         }
     }
-    let mut of_ids: Vec<_> = ids.into_values().collect();
-    of_ids.sort_unstable_by_key(|(node, _)| *node);
-    markings.extend(of_ids.into_iter().map(|(_, marking)| marking));
+    translations.link(&mut markings, &mut edges);
     edges.sort_unstable();
     edges.dedup();
     if spread(&mut markings, &edges)? {
@@ -59,6 +72,40 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
         units.change(|unit| unit.marking = markings.next().unwrap_or_else(|| unit.marking.clone()));
     }
     Ok(())
+}
+
+/// A translation repeats properties of its original, and is as strict as they are.
+#[derive(Default)]
+struct Translations {
+    /// The units of translations, by the object and the property that they translate.
+    of: HashMap<(Id, String), Vec<usize>>,
+    /// Units that hold a property apart from its object.
+    parts: Vec<((Id, String), usize)>,
+}
+
+impl Translations {
+    fn add(&mut self, unit: &Unit, number: usize) {
+        let Some(original) = id_in(unit, "object_ref").filter(|_| unit.type_name == "language-content") else { return };
+        for field in unit.attributes.iter().filter(|field| keys(field).nth(1) == Some("contents")) {
+            self.of.entry((original, keys(field).nth(3).unwrap_or_default().to_owned())).or_default().push(number);
+        }
+    }
+
+    fn add_part(&mut self, object: Id, unit: &Unit, number: usize) {
+        let field = unit.attributes.first().filter(|field| !is_derived(field) && unit.type_name != REFERENCE);
+        self.parts.extend(field.and_then(|field| keys(field).nth(1)).map(|key| ((object, key.to_owned()), number)));
+    }
+
+    /// Adds a node for each translated property.
+    fn link(self, markings: &mut Vec<Marking>, edges: &mut Vec<(usize, usize)>) {
+        let mut nodes = HashMap::new();
+        for (property, translations) in self.of {
+            edges.extend(translations.into_iter().map(|translation| (markings.len(), translation)));
+            nodes.insert(property, markings.len());
+            markings.push(unrestricted());
+        }
+        edges.extend(self.parts.iter().filter_map(|(property, part)| Some((*part, *nodes.get(property)?))));
+    }
 }
 
 /// Passes markings along sorted edges until nothing changes, and says whether anything did.
@@ -87,15 +134,24 @@ fn spread(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, Pa
 }
 
 /// The id of the object whose main unit this is.
-fn own_id(unit: &Unit) -> Option<Id> {
-    let is_id = |field: &&Attribute| matches!(field.path.as_slice(), [_, PathStep::Uuid(_) | PathStep::Ordinal(_), PathStep::Key(key)] if key == "id");
+pub(super) fn own_id(unit: &Unit) -> Option<Id> {
+    id_in(unit, "id")
+}
+
+fn id_in(unit: &Unit, key: &str) -> Option<Id> {
     let mut id = None;
-    in_text(&text(unit.attributes.iter().find(is_id)?)?, &mut |found| id = Some(found));
+    in_text(&property(unit, key)?, &mut |found| id = Some(found));
     id
 }
 
+/// A property of the object itself, if this unit holds it.
+fn property<'u>(unit: &'u Unit, name: &str) -> Option<Cow<'u, str>> {
+    let is_it = |field: &&Attribute| matches!(field.path.as_slice(), [_, PathStep::Uuid(_) | PathStep::Ordinal(_), PathStep::Key(key)] if key == name);
+    text(unit.attributes.iter().find(is_it)?)
+}
+
 /// The ids in a field, and in its keys: extensions are named by the ids of their definitions.
-fn each_id(field: &Attribute, found: &mut dyn FnMut(Id)) {
+pub(super) fn each_id(field: &Attribute, found: &mut dyn FnMut(Id)) {
     keys(field).filter(|key| key.len() > UUID_CHARS).for_each(|key| in_text(key, found));
     if let Some(text) = (field.value.len() > UUID_CHARS).then(|| text(field)).flatten() {
         in_text(&text, found);

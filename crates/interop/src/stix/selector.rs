@@ -1,6 +1,6 @@
 //! Selectors of granular markings (STIX 2.1 section 7.2.3): `aliases.[1]`, `extensions.pdf-ext.version`.
 
-use crate::json::{Kind, Value};
+use crate::json::{self, Kind, Value};
 
 /// The way from an object to one of its properties. Empty is the object itself.
 pub(super) type Selector = Vec<Step>;
@@ -12,6 +12,15 @@ pub(super) enum Step {
     Key(String),
     /// A member of a list, from 0.
     Index(usize),
+}
+
+impl From<json::Step<'_>> for Step {
+    fn from(step: json::Step<'_>) -> Self {
+        match step {
+            json::Step::Key(key) => Self::Key(key.to_owned()),
+            json::Step::Index(index) => Self::Index(index),
+        }
+    }
 }
 
 pub(super) fn parse(text: &str) -> Option<Selector> {

@@ -6,11 +6,12 @@ use cresset_protocol::object::cti::{PathStep, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::view::VerifiedView;
 
-use super::definition::{colour_of, id_of_colour};
+use super::definition::id_of_colour;
 use super::document::{Edited, OBJECTS, Shape, strings, token};
 use super::selector::{self, Step};
 use super::units::{CREATOR, REFERENCE};
-use super::validate::{is_essential, is_observable, text, validate};
+use super::validate::{Invalid, is_essential, is_observable, text, validate};
+use super::well_known::colour_of;
 use crate::format::{Loss, RebuildError};
 use crate::json::{self, DocumentBuilder, Value, is_derived, keys};
 use crate::labels::narrowest_tlp;
@@ -42,7 +43,8 @@ pub(crate) fn each_object(
         let repaired = repaired.as_ref().map(|text| json::parse(text.as_bytes())).transpose();
         let object = repaired.map_err(RebuildError::Value)?.unwrap_or(object);
         match (validate(&object), text(&object, "type")) {
-            (Ok(()), _) => visit(&object, member.marking),
+            // Earlier releases took patterns of any size. They pass unparsed.
+            (Ok(()) | Err(Invalid::PatternTooLarge(_)), _) => visit(&object, member.marking),
             (Err(_), Some(type_name)) => *invalid.entry(crate::labels::printable(&type_name)).or_default() += 1,
             // A creator who must not be named leaves no trace.
             (Err(_), None) => {}

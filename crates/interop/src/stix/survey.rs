@@ -2,61 +2,86 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::rc::Rc;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
+use cresset_protocol::limits::OBJECT_MARKINGS_MAX;
+use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Pap, Tlp};
+use jiff::Timestamp;
 
-use super::ObjectMarkings;
-use super::definition::{Definitions, colour_of};
 use super::document::{Document, not_stix, strings};
-use super::lattice::{strictest, widest, with};
+use super::inheritance::{self, Node};
+use super::lattice::{restriction, strictest, unrestricted, widest, with};
+use super::links::{self, Link};
+use super::meanings::Definitions;
+use super::object_markings::{ObjectMarkings, restricting};
 use super::selector::{Selector, Step};
-use super::validate::{is_essential, is_observable, split_id, text};
+use super::stored::Outside;
+use super::validate::{is_essential, is_observable, split_id, text, time};
 use super::values::properties;
+use super::versions::Versions;
+use super::well_known::{colour_of, is_well_known};
 use crate::format::{ParseError, Warning};
 use crate::json::Value;
 use crate::labels::{Label, Stated, printable, without_case_and_spaces};
 
 /// Warnings of one document: every object can raise the same.
 const WARNINGS_MAX: usize = 20;
+/// Properties with a granular marking in one document. Each becomes a unit.
+const MARKED_PROPERTIES_MAX: usize = 1 << 18;
+/// Distinct markings, with those that objects have before they inherit.
+const MARKINGS_MAX: usize = 2 * OBJECT_MARKINGS_MAX;
 
 /// What is known of one object.
 pub(super) struct Facts<'a> {
     pub(super) id: Cow<'a, str>,
+    type_name: Cow<'a, str>,
     pub(super) uuid: ObjectUuid,
     /// Of the object as a whole.
     pub(super) marking: Marking,
-    /// Of properties with granular markings.
+    /// What granular markings add for single properties.
     pub(super) parts: BTreeMap<Selector, Marking>,
     /// Whether it states a TLP, or a label that cannot be read.
     pub(super) is_labelled: bool,
-    /// Its own TLP, else the strictest that a label of its own or a container implies.
+    /// Whether that is its producer's label, and not the publisher's. Only then can no other object change it.
+    pub(super) has_own_label: bool,
+    /// The weakest label that it can be given, by its texts and by the objects that name it.
     pub(super) floor: Option<Tlp>,
-    /// Objects that it contains.
-    contains: Vec<Cow<'a, str>>,
+    modified: Option<Timestamp>,
+    stated: Rc<Stated>,
+    /// What it has at least, for reasons that are not in its text.
+    imposed: Option<Marking>,
+    /// The restriction that it has, or will have through the objects that it depends on.
+    restriction: Option<Tlp>,
+    links: Vec<Link<'a>>,
+    creator: Option<Cow<'a, str>>,
     /// Whether it may be about a person, and no label says whose it is.
     is_personal: bool,
     /// Whether it names a victim when it is a target.
     is_identifying: bool,
 }
 
-/// The objects of a document, in order.
+/// The objects of a document in order, and behind them those outside it that count for it.
 pub(super) struct Survey<'a> {
     pub(super) objects: Vec<Facts<'a>>,
-    /// The positions of the versions of each id.
+    /// How many of them are the document's.
+    own: usize,
+    /// The positions of the versions of each id, ascending.
     pub(super) by_id: HashMap<Cow<'a, str>, Vec<usize>>,
-    /// Ids in `created_by_ref`, each with the widest marking under which it stands there.
+    /// Ids in `created_by_ref` of the document's objects, each with the widest marking under which it stands there.
     pub(super) creators: BTreeMap<Cow<'a, str>, Marking>,
     /// Of the bundle: it goes wherever any object goes.
     pub(super) widest: Marking,
     /// Of what belongs to no object.
     pub(super) strictest: Marking,
+    /// The marking definitions that hold an object of the document for review.
+    pub(super) unreadable: BTreeSet<String>,
     pub(super) warnings: Vec<Warning>,
 }
 
 impl Facts<'_> {
     pub(super) fn type_name(&self) -> &str {
-        self.id.rsplit_once("--").map_or("", |(type_name, _)| type_name)
+        &self.type_name
     }
 
     /// Whether it only explains the objects that use it.
@@ -69,104 +94,219 @@ impl Facts<'_> {
         let parts = self.parts.iter().filter(|(part, _)| part.starts_with(path) || path.starts_with(part));
         parts.fold(self.marking.clone(), |all, (_, marking)| strictest(&all, marking))
     }
+
+    /// Whether it is a definition without a label, which goes wherever its users go.
+    fn follows_users(&self) -> bool {
+        self.is_definition() && !self.is_labelled
+    }
 }
 
 /// What objects say about others.
 #[derive(Default)]
 struct Mentions<'a> {
-    /// Definitions, each with the widest marking under which it is used.
-    used: HashMap<Cow<'a, str>, Marking>,
+    /// Definitions, each with the position of a user, and the limits of the properties that it marks there.
+    used: Vec<(Cow<'a, str>, usize, Option<Marking>)>,
     targets: HashSet<Cow<'a, str>>,
     senders: HashSet<Cow<'a, str>>,
 }
 
+/// Reads objects one by one.
+struct Reader<'a> {
+    definitions: Definitions,
+    markings: Markings,
+    mentions: Mentions<'a>,
+    objects: Vec<Facts<'a>>,
+    marked_properties: usize,
+    warnings: Vec<Warning>,
+}
+
+/// Most objects have one of a few markings, and share its memory.
+#[derive(Default)]
+struct Markings(BTreeMap<Rc<Stated>, Marking>);
+
+impl Markings {
+    fn of(&mut self, stated: &Stated) -> Result<(Rc<Stated>, Marking), ParseError> {
+        if let Some((known, marking)) = self.0.get_key_value(stated) {
+            return Ok((known.clone(), marking.clone()));
+        }
+        if self.0.len() == MARKINGS_MAX {
+            return Err(ParseError::TooMany { what: "different markings", max: MARKINGS_MAX });
+        }
+        let (stated, marking) = (Rc::new(stated.clone()), stated.marking()?);
+        self.0.insert(stated.clone(), marking.clone());
+        Ok((stated, marking))
+    }
+}
+
 impl<'a> Survey<'a> {
-    pub(super) fn of(document: &Document<'_, 'a>) -> Result<Self, ParseError> {
-        let mut warnings = Vec::new();
-        let is_definition = |object: &Cow<'_, Value<'_>>| text(object, "type").as_deref() == Some("marking-definition");
-        let definitions: Vec<_> = document.objects().filter(is_definition).map(Cow::into_owned).collect();
-        let mut definitions = Definitions::of(&definitions, &mut warnings);
+    /// `imposed` has, for the first objects of the document, the markings that they got after it was parsed.
+    pub(super) fn of(
+        document: &Document<'_, 'a>,
+        outside: &Outside<'a>,
+        imposed: &[Marking],
+    ) -> Result<Self, ParseError> {
+        let (mut definitions, mut warnings) =
+            (Definitions::new(outside.answers.clone(), outside.ignores_missing), Vec::new());
+        for object in document.objects().chain(outside.objects.iter().map(|it| Cow::Borrowed(&it.value))) {
+            definitions.add(&object, &mut warnings);
+            warnings.truncate(WARNINGS_MAX);
+        }
         // STIX gives a bundle no marking, and some producers do.
         let around =
             document.bundle().map(|bundle| ObjectMarkings::of(bundle, "bundle", &mut definitions, &mut warnings));
         let around = around.iter().flat_map(|it| it.parts.values().chain([&it.whole]));
         let around = around.fold(Stated::default(), |all, stated| stated.and(&all));
-        let mut survey = Self {
-            objects: Vec::new(),
-            by_id: HashMap::new(),
-            creators: BTreeMap::new(),
-            widest: Marking::unlabelled(),
-            strictest: Marking::unlabelled(),
-            warnings: Vec::new(),
-        };
-        let (mut mentions, mut distinct) = (Mentions::default(), BTreeSet::<Marking>::new());
+        let (markings, mentions, objects) = Default::default();
+        let mut reader = Reader { definitions, markings, mentions, objects, marked_properties: 0, warnings };
+        let (labelled, mut imposed) = (HashSet::<Cow<'a, str>>::from_iter(document.labelled()), imposed.iter());
         for object in document.objects() {
             let id = text(&object, "id").ok_or(not_stix("an object has no `id`"))?;
-            let mut stated = ObjectMarkings::of(&object, &printable(&id), &mut definitions, &mut warnings);
-            stated.whole = stated.whole.and(&around);
-            if stated.whole.tlp.is_none() {
-                stated.whole.floor = stated.whole.floor.max(colour_in_texts(&object));
-            }
-            warnings.truncate(WARNINGS_MAX);
-            let mut facts = facts(&object, id, &stated)?;
-            // Most objects have one of a few markings, and can share its memory.
-            facts.marking = distinct.get(&facts.marking).unwrap_or(&facts.marking).clone();
-            distinct.insert(facts.marking.clone());
-            mentions.add(&object, &facts);
-            if let Some(creator) = text(&object, "created_by_ref").filter(|_| !facts.is_definition()) {
-                let marking = facts.covering(&[Step::Key("created_by_ref".to_owned())]);
-                survey.creators.entry(creator).and_modify(|all| *all = widest(all, &marking)).or_insert(marking);
-            }
-            survey.by_id.entry(facts.id.clone()).or_default().push(survey.objects.len());
-            survey.objects.push(facts);
+            split_id(&id).ok_or(not_stix("an object has an invalid `id`"))?;
+            reader.add(&object, &around, labelled.contains(&id), imposed.next())?;
         }
-        survey.warnings = warnings;
-        survey.restrict_contents();
-        survey.mark_definitions(&mentions);
-        survey.assign_roles(&mentions);
+        let (own, unreadable) = (reader.objects.len(), reader.definitions.take_unreadable());
+        let mut warnings = std::mem::take(&mut reader.warnings);
+        let nothing = Stated::default();
+        for object in &outside.objects {
+            let around = if object.is_skipped { &around } else { &nothing };
+            reader.add(&object.value, around, object.has_publisher_label, object.floor)?;
+        }
+        // The cause of a hold may be in an object outside the document.
+        warnings.extend(reader.warnings.into_iter().filter(|it| matches!(it, Warning::MissingDefinition { .. })));
+        let mut by_id = HashMap::<_, Vec<_>>::new();
+        (0..).zip(&reader.objects).for_each(|(at, facts)| by_id.entry(facts.id.clone()).or_default().push(at));
+        let (widest, strictest, creators) = (Marking::unlabelled(), Marking::unlabelled(), BTreeMap::new());
+        let mut survey =
+            Self { objects: reader.objects, own, by_id, creators, widest, strictest, unreadable, warnings };
+        let versions = survey.versions();
+        survey.inherit(&versions, &mut reader.markings)?;
+        survey.impose();
+        survey.release_skipped(outside);
+        versions.share(&mut survey.objects, |facts| &mut facts.marking);
+        survey.find_creators();
+        survey.mark_definitions(&reader.mentions);
+        survey.assign_roles(&reader.mentions);
         Ok(survey)
     }
 
-    /// An object without a label is no wider than a report, grouping or observation that contains it.
-    fn restrict_contents(&mut self) {
-        for floor in [Tlp::Red, Tlp::AmberStrict, Tlp::Amber, Tlp::Green] {
-            let sources = self.objects.iter_mut().filter(|facts| facts.floor == Some(floor));
-            let mut open: Vec<_> = sources.flat_map(|facts| std::mem::take(&mut facts.contains)).collect();
-            let mut seen = HashSet::new();
-            while let Some(id) = open.pop() {
-                for at in self.by_id.get(&id).filter(|_| seen.insert(id)).into_iter().flatten() {
-                    if let Some(facts) = self.objects.get_mut(*at).filter(|facts| !facts.is_labelled) {
-                        facts.floor = facts.floor.max(Some(floor));
-                        if floor >= Tlp::Amber {
-                            // Stated, so that no default for the source lifts it.
-                            facts.marking = with(&facts.marking, Handling::new(floor.max(Tlp::AmberStrict)));
-                        }
-                        open.append(&mut facts.contains);
-                    }
+    /// The objects of the document.
+    pub(super) fn own(&self) -> &[Facts<'a>] {
+        self.objects.get(..self.own).unwrap_or_default()
+    }
+
+    pub(super) fn outside(&self) -> &[Facts<'a>] {
+        self.objects.get(self.own..).unwrap_or_default()
+    }
+
+    /// Whether somebody who gets an object might not get the one with this id. Within a document that is known only after the detectors.
+    pub(super) fn may_be_hidden(&self, id: &str, from: &Facts<'_>) -> bool {
+        let Some(versions) = self.by_id.get(id) else { return false };
+        let is_stricter = |target: &Facts<'_>| {
+            !from.marking.at_least_as_strict_as(&target.marking) || target.restriction > restriction(&from.marking)
+        };
+        let mut targets = versions.iter().take(VERSIONS_COMPARED).filter_map(|at| self.objects.get(*at));
+        versions.first().is_some_and(|at| *at < self.own)
+            || versions.len() > VERSIONS_COMPARED
+            || targets.any(is_stricter)
+    }
+
+    fn versions(&self) -> Versions {
+        let version = |at: &usize| self.objects.get(*at).map(|facts| (*at, facts.modified, facts.has_own_label));
+        Versions::of(self.objects.len(), self.by_id.values().map(|all| all.iter().filter_map(version).collect()))
+    }
+
+    /// Gives objects without a label of their own what follows from the objects that name them.
+    fn inherit(&mut self, versions: &Versions, markings: &mut Markings) -> Result<(), ParseError> {
+        let node = |id: &str| self.by_id.get(id)?.first().map(|at| versions.of_id(*at));
+        let mut graph = inheritance::Graph::new(self.objects.len());
+        for (at, facts) in self.objects.iter().enumerate().filter(|(_, facts)| !facts.is_definition()) {
+            let description = Node {
+                type_name: facts.type_name(),
+                stated: facts.stated.clone(),
+                has_own_label: facts.has_own_label,
+                is_personal: facts.is_personal,
+                imposed: facts.imposed.as_ref().and_then(restriction),
+            };
+            let links = facts.links.iter().filter_map(|link| Some((node(&link.target)?, link)));
+            graph.add(versions.node(at), versions.of_id(at), description, links);
+        }
+        let outcomes = graph.solve(&mut |stated| Ok(markings.of(stated)?.0))?;
+        for (at, facts) in self.objects.iter_mut().enumerate() {
+            let Some(outcome) = outcomes.get(versions.node(at)) else { continue };
+            facts.restriction = outcome.restriction;
+            if facts.has_own_label || facts.is_definition() {
+                continue;
+            }
+            let mut stated =
+                outcome.inherited.as_ref().map_or_else(|| Stated::clone(&facts.stated), |it| facts.stated.and(it));
+            if outcome.floor > stated.tlp.max(stated.floor) && at < self.own && self.warnings.len() < WARNINGS_MAX {
+                let place = printable(&facts.id);
+                self.warnings.extend(outcome.floor.map(|floor| Warning::NamedByRestricted { place, floor }));
+            }
+            stated.floor = stated.floor.max(outcome.floor);
+            facts.floor = stated.floor.max(stated.tlp);
+            (facts.stated, facts.marking) = markings.of(&stated)?;
+        }
+        Ok(())
+    }
+
+    /// A default says nothing about an object, and a definition's marking is that of its users.
+    fn impose(&mut self) {
+        for facts in self.objects.iter_mut().filter(|facts| !facts.follows_users()) {
+            facts.marking = match &facts.imposed {
+                Some(imposed) if !imposed.tlp_is_default => strictest(&facts.marking, imposed),
+                Some(imposed) => {
+                    imposed.identifier_role.iter().fold(facts.marking.clone(), |it, role| with_role(&it, *role))
                 }
+                None => continue,
+            };
+        }
+    }
+
+    /// An invalid object cannot take the publisher's label, so its lack of one must not hold those that name it.
+    fn release_skipped(&mut self, outside: &Outside<'_>) {
+        for (facts, object) in self.objects.iter_mut().skip(self.own).zip(&outside.objects) {
+            if object.is_skipped && facts.marking.tlp_is_default && restriction(&facts.marking).is_none() {
+                facts.marking = unrestricted();
+            }
+        }
+    }
+
+    fn find_creators(&mut self) {
+        let property = [Step::Key("created_by_ref".to_owned())];
+        for facts in self.objects.iter().take(self.own) {
+            if let Some(creator) = &facts.creator {
+                let marking = facts.covering(&property);
+                self.creators.entry(creator.clone()).and_modify(|all| *all = widest(all, &marking)).or_insert(marking);
             }
         }
     }
 
     /// A definition without a label goes wherever something that uses it goes.
     fn mark_definitions(&mut self, mentions: &Mentions<'_>) {
-        let content = self.objects.iter().filter(|facts| facts.is_labelled || !facts.is_definition());
+        let content = self.own().iter().filter(|facts| !facts.follows_users());
         let markings: BTreeSet<Marking> = content.map(|facts| facts.marking.clone()).collect();
         let all = |combine: fn(&Marking, &Marking) -> Marking| {
             markings.iter().cloned().reduce(|all, marking| combine(&all, &marking)).unwrap_or_else(Marking::unlabelled)
         };
         (self.widest, self.strictest) = (all(widest), all(strictest));
-        for facts in self.objects.iter_mut().filter(|facts| facts.is_definition() && !facts.is_labelled) {
-            let unused = if colour_of(&facts.id).is_some() { &self.widest } else { &self.strictest };
-            // Its own marking counts only where a container has raised it.
+        let mut used = HashMap::<&str, Marking>::new();
+        for (id, user, limits) in &mentions.used {
+            let Some(user) = self.objects.get(*user) else { continue };
+            let marking = limits.as_ref().map_or_else(|| user.marking.clone(), |it| strictest(&user.marking, it));
+            used.entry(id).and_modify(|all| *all = widest(all, &marking)).or_insert(marking);
+        }
+        for facts in self.objects.iter_mut().filter(|facts| facts.follows_users()) {
+            let unused = if is_well_known(&facts.id) { &self.widest } else { &self.strictest };
             let own = Some(&facts.marking).filter(|own| !own.tlp_is_default && colour_of(&facts.id).is_none());
-            facts.marking = mentions.used.get(&facts.id).or(own).unwrap_or(unused).clone();
+            facts.marking = used.get(&*facts.id).or(own).unwrap_or(unused).clone();
         }
     }
 
     fn assign_roles(&mut self, mentions: &Mentions<'_>) {
+        let creators: HashSet<_> = self.objects.iter().filter_map(|facts| facts.creator.clone()).collect();
         for facts in &mut self.objects {
-            let is_explained = mentions.senders.contains(&facts.id) || self.creators.contains_key(&facts.id);
+            let is_explained = mentions.senders.contains(&facts.id) || creators.contains(&facts.id);
             if facts.is_identifying && mentions.targets.contains(&facts.id) {
                 facts.marking = with_role(&facts.marking, IdentifierRole::Victim);
             } else if facts.is_personal && !is_explained {
@@ -176,20 +316,92 @@ impl<'a> Survey<'a> {
     }
 }
 
-impl<'a> Mentions<'a> {
-    fn add(&mut self, object: &Value<'a>, facts: &Facts<'a>) {
-        let mut uses = |id: Cow<'a, str>, marking: Marking| {
-            self.used.entry(id).and_modify(|all| *all = widest(all, &marking)).or_insert(marking);
-        };
-        let extensions = properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
-        // What a definition itself uses follows it only if it has a label of its own.
-        if facts.is_labelled || !facts.is_definition() {
-            for id in strings(object, "object_marking_refs").into_iter().chain(extensions) {
-                uses(id, facts.marking.clone());
+/// Stored versions of an id that are looked at for each reference to it.
+const VERSIONS_COMPARED: usize = 8;
+
+impl<'a> Reader<'a> {
+    fn add(
+        &mut self,
+        object: &Value<'a>,
+        around: &Stated,
+        has_publisher_label: bool,
+        imposed: Option<&Marking>,
+    ) -> Result<(), ParseError> {
+        let (id, type_name) = (text(object, "id").unwrap_or_default(), text(object, "type").unwrap_or_default());
+        let stated = ObjectMarkings::of(object, &printable(&id), &mut self.definitions, &mut self.warnings);
+        self.warnings.truncate(WARNINGS_MAX);
+        let mut whole = stated.whole.and(around);
+        let is_labelled = whole.tlp.is_some() || whole.held.is_some();
+        if whole.tlp.is_none() {
+            whole.floor = whole.floor.max(colour_in_texts(object));
+        }
+        let mut parts = BTreeMap::new();
+        for (selector, part) in stated.parts {
+            if is_removable(&type_name, &selector) {
+                let limits = Stated { tlp: part.tlp.or(Some(Tlp::Clear)), pap: part.pap.or(Some(Pap::Clear)), ..part };
+                parts.insert(selector, self.markings.of(&limits)?.1);
+            } else {
+                whole = whole.and(&if selector.is_empty() { part } else { restricting(&part) });
             }
         }
+        self.marked_properties += parts.len();
+        if self.marked_properties > MARKED_PROPERTIES_MAX {
+            return Err(ParseError::TooMany { what: "properties with a granular marking", max: MARKED_PROPERTIES_MAX });
+        }
+        let answer = stated_role(object);
+        whole.role = whole.role.max(answer.filter(|role| *role > IdentifierRole::Attacker));
+        let (stated, marking) = self.markings.of(&whole)?;
+        let class = text(object, "identity_class").unwrap_or_default();
+        let is_personal = matches!(&*type_name, "email-addr" | "user-account") || class == "individual";
+        let facts = Facts {
+            uuid: split_id(&id).map_or(ObjectUuid([0; 16]), |(_, uuid)| uuid),
+            marking,
+            is_labelled,
+            has_own_label: is_labelled && !has_publisher_label,
+            floor: None,
+            modified: time(object, "modified"),
+            stated,
+            imposed: imposed.cloned(),
+            restriction: None,
+            links: links::of(object, &type_name, &parts),
+            parts,
+            creator: text(object, "created_by_ref").filter(|_| !type_name.ends_with("-definition")),
+            is_personal: is_personal && answer.is_none(),
+            // A sector or a country identifies nobody.
+            is_identifying: matches!(&*class, "individual" | "organization" | "system")
+                || type_name == "infrastructure"
+                || (is_observable(&type_name) && type_name != "software"),
+            id,
+            type_name,
+        };
+        self.mentions.add(object, &facts, self.objects.len());
+        self.objects.push(facts);
+        Ok(())
+    }
+}
+
+/// Whether an object can be shown without what a selector names. A placeholder stands in for a name or a content, and a list can lose
+/// members.
+fn is_removable(type_name: &str, selector: &[Step]) -> bool {
+    match selector {
+        [Step::Key(key)] if key == "name" || key == "content" => true,
+        [Step::Key(key), _] if key == "object_refs" => true,
+        [Step::Key(key), ..] => !is_essential(type_name, key),
+        _ => false,
+    }
+}
+
+impl<'a> Mentions<'a> {
+    fn add(&mut self, object: &Value<'a>, facts: &Facts<'a>, at: usize) {
+        let extensions = properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
+        // What a definition itself uses follows it only if it has a label of its own.
+        if !facts.follows_users() {
+            self.used
+                .extend(strings(object, "object_marking_refs").into_iter().chain(extensions).map(|id| (id, at, None)));
+        }
         for entry in object.get("granular_markings").into_iter().flat_map(Value::members) {
-            text(&entry, "marking_ref").into_iter().for_each(|id| uses(id, granular_marking(facts, &entry)));
+            self.used
+                .extend(text(&entry, "marking_ref").map(|id| (id, at, Some(selected_limits(&facts.parts, &entry)))));
         }
         match facts.type_name() {
             "relationship" if text(object, "relationship_type").is_some_and(|it| VICTIM_RELATIONS.contains(&&*it)) => {
@@ -204,14 +416,15 @@ impl<'a> Mentions<'a> {
 /// Relationships whose target is a victim.
 const VICTIM_RELATIONS: [&str; 2] = ["targets", "compromises"];
 
-/// The marking of an entry of `granular_markings`: it names what it marks.
-pub(super) fn granular_marking(facts: &Facts<'_>, entry: &Value<'_>) -> Marking {
-    let selectors = strings(entry, "selectors").into_iter().filter_map(|text| super::selector::parse(&text));
-    let marking_at = |selector: Selector| {
-        let on_the_way = (1..=selector.len()).filter_map(|depth| facts.parts.get(selector.get(..depth)?));
-        on_the_way.fold(facts.marking.clone(), |all, marking| strictest(&all, marking))
-    };
-    selectors.map(marking_at).fold(facts.marking.clone(), |all, marking| strictest(&all, &marking))
+/// The limits of all that an entry of `granular_markings` selects. The entry has them too, because it names what it marks.
+pub(super) fn selected_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value<'_>) -> Marking {
+    let mut all: Option<Marking> = None;
+    for selector in strings(entry, "selectors").into_iter().filter_map(|text| super::selector::parse(&text)) {
+        for limits in (1..=selector.len()).filter_map(|depth| parts.get(selector.get(..depth)?)) {
+            all = Some(all.map_or_else(|| limits.clone(), |all| strictest(&all, limits)));
+        }
+    }
+    all.unwrap_or_else(unrestricted)
 }
 
 pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
@@ -229,49 +442,4 @@ fn colour_in_texts(object: &Value<'_>) -> Option<Tlp> {
     let is_definition = text(object, "type").is_some_and(|name| name.ends_with("-definition"));
     let keys = ["name", "description", "abstract", "content"].into_iter().filter(|_| !is_definition);
     keys.filter_map(|key| Label::colour_in_bytes(text(object, key)?.as_bytes())).max()
-}
-
-fn facts<'a>(object: &Value<'a>, id: Cow<'a, str>, stated: &ObjectMarkings) -> Result<Facts<'a>, ParseError> {
-    let (type_name, uuid) = split_id(&id).ok_or(not_stix("an object has an invalid `id`"))?;
-    let (mut marking, mut parts) = (stated.at(&[])?, BTreeMap::new());
-    for selector in stated.parts.keys() {
-        let part = stated.at(selector)?;
-        match selector.as_slice() {
-            // A placeholder stands in for these, and a list can lose members.
-            [Step::Key(key)] if key == "name" || key == "content" => drop(parts.insert(selector.clone(), part)),
-            [Step::Key(key), _] if key == "object_refs" => drop(parts.insert(selector.clone(), part)),
-            [Step::Key(key), ..] if !is_essential(type_name, key) => drop(parts.insert(selector.clone(), part)),
-            _ => marking = strictest(&marking, &part),
-        }
-    }
-    let answer = stated_role(object);
-    if let Some(role) = answer.filter(|role| *role > IdentifierRole::Attacker) {
-        marking = with_role(&marking, role);
-    }
-    let class = text(object, "identity_class").unwrap_or_default();
-    let is_personal = matches!(type_name, "email-addr" | "user-account") || class == "individual";
-    let contains = match type_name {
-        "report" | "grouping" | "observed-data" => strings(object, "object_refs"),
-        _ if is_observable(type_name) => {
-            let references = properties(Some(object)).filter(|(key, _)| *key != "object_marking_refs");
-            let references = references.filter(|(key, _)| key.ends_with("_ref") || key.ends_with("_refs"));
-            references.flat_map(|(key, value)| value.text().into_iter().chain(strings(object, key))).collect()
-        }
-        _ => Vec::new(),
-    };
-    let is_labelled = stated.whole.tlp.is_some() || stated.whole.held.is_some();
-    Ok(Facts {
-        uuid,
-        floor: if is_labelled { Some(marking.tlp) } else { stated.whole.floor },
-        marking,
-        parts,
-        is_labelled,
-        contains,
-        is_personal: is_personal && answer.is_none(),
-        // A sector or a country identifies nobody.
-        is_identifying: matches!(&*class, "individual" | "organization" | "system")
-            || type_name == "infrastructure"
-            || (is_observable(type_name) && type_name != "software"),
-        id,
-    })
 }

@@ -1,9 +1,10 @@
 //! Labels of STIX on small documents of our own.
 
-use cresset_protocol::object::marking::{Handling, HeldReason, Pap, Tlp};
+use cresset_protocol::object::marking::{Handling, HeldReason, Marking, Pap, Tlp};
 use serde_json::json;
 
 use super::*;
+use crate::format::Warning;
 
 const RED: &str = "marking-definition--5e57c739-391a-4eb3-b6be-7d15ca92d5ed";
 const GREEN: &str = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da";
@@ -130,6 +131,57 @@ fn labels_of_opencti_are_read() {
 }
 
 #[test]
+fn well_known_ids_need_no_definition() {
+    let under_id = |uuid: &str| {
+        let marked = read(&indicator(json!({ "object_marking_refs": [GREEN, format!("marking-definition--{uuid}")] })));
+        assert_eq!(marked.warnings, [], "{uuid}");
+        marked.marking.unwrap()
+    };
+    let with_pap = |pap| stated(Handling { pap, ..Handling::new(Tlp::Green) });
+    assert_eq!(under_id("740d36e5-7714-4c30-961a-3ae632ceee0e"), with_pap(Pap::Red));
+    assert_eq!(under_id("89484dde-e3d2-547f-a6c6-d14824429eb1"), with_pap(Pap::Green));
+    let licences = ["Copyright The MITRE Corporation".to_owned()].into();
+    let attack = under_id("fa42a846-8d90-4e51-bc29-71d5b4802168");
+    assert_eq!(attack, stated(Handling { licences, ..Handling::new(Tlp::Green) }));
+}
+
+#[test]
+fn definitions_in_the_streams_of_opencti_and_of_oasis_pap_are_read() {
+    let streamed = |kind: &str, name: &str| {
+        let extensions = json!({ "extension-definition--ea279b3e-5c71-4632-ac08-831c66a786ba": { "order": 2 } });
+        under(json!({ "definition_type": kind, "name": name, "extensions": extensions }))
+    };
+    let with_pap = |pap| (stated(Handling { pap, ..Handling::unlabelled() }), vec![]);
+    assert_eq!(streamed("TLP", "TLP:GREEN"), (Marking::new(Tlp::Green), vec![]));
+    assert_eq!(streamed("TLP", "TLP:AMBER+STRICT"), (Marking::new(Tlp::AmberStrict), vec![]));
+    assert_eq!(streamed("PAP", "PAP:RED"), with_pap(Pap::Red));
+    assert_eq!(Vec::from_iter(&streamed("statement", "Copyright Example").0.licences), ["Copyright Example"]);
+    assert!(streamed("AUDIENCE", "Board").0.held.is_some() && streamed("TLP", "TLP:PURPLE").0.held.is_some());
+    let extensions = json!({ "extension-definition--f8d78575-edfd-406e-8e84-6162a8450f5b": { "pap": "white" } });
+    assert_eq!(under(json!({ "name": "PAP:WHITE", "extensions": extensions })), with_pap(Pap::Clear));
+}
+
+#[test]
+fn an_acs_marking_passes_only_if_it_limits_nobody() {
+    let is_held =
+        |marking: serde_json::Value| under(json!({ "extensions": { acs::EXTENSION: marking } })).0.held.is_some();
+    let public = json!({ "classification": "U", "formal_determination": ["AIS", "PUBREL"] });
+    assert!(!is_held(json!({ "control_set": public })));
+    let open = "urn:isa:policy:acs:ns:v3.0?privdefault=permit&sharedefault=permit";
+    assert!(!is_held(json!({ "control_set": { "classification": "U" }, "policy_reference": open })));
+    for limited in [
+        json!({ "control_set": { "classification": "U" } }),
+        json!({ "control_set": { "classification": "S", "formal_determination": ["PUBREL"] } }),
+        json!({ "control_set": { "classification": "U", "formal_determination": ["FOUO"] }, "policy_reference": open }),
+        json!({ "control_set": { "classification": "U", "formal_determination": "FOUO" }, "policy_reference": open }),
+        json!({ "control_set": { "classification": "U", "formal_determination": ["PUBREL"], "entity": ["GOV"] } }),
+        json!({ "control_set": public, "further_sharing": [{ "sharing_scope": ["FOREIGNGOV"], "rule_effect": "deny" }] }),
+    ] {
+        assert!(is_held(limited.clone()), "{limited}");
+    }
+}
+
+#[test]
 fn a_definition_that_nobody_can_read_holds_what_refers_to_it() {
     for unclear in [
         json!({}),
@@ -181,17 +233,6 @@ fn a_tag_among_the_labels_of_an_object_counts() {
     let marked =
         read(&indicator(json!({ "object_marking_refs": [GREEN], "labels": ["malicious-activity", "tlp:red"] })));
     assert_eq!(marked.marking, Some(Marking::new(Tlp::Red)));
-}
-
-#[test]
-fn a_colour_in_the_name_of_an_unmarked_report_restricts_its_contents() {
-    let indicator = indicator(json!({}));
-    let id = "report--33333333-3333-4333-8333-333333333333";
-    let report = json!({ "type": "report", "id": id, "name": "[TLP:RED] Ferry", "object_refs": [indicator["id"]] });
-    let bundle = json!({ "type": "bundle", "objects": [report, indicator] }).to_string();
-    let value = crate::json::parse_large(bundle.as_bytes()).unwrap();
-    let survey = survey::Survey::of(&document::Document::of(&value).unwrap()).unwrap();
-    assert_eq!(survey.objects.iter().map(|facts| facts.marking.tlp).collect::<Vec<_>>(), [Tlp::Red; 2]);
 }
 
 #[test]

@@ -4,15 +4,16 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::units::Units;
 
 use super::document::{Document, OBJECTS, token};
-use super::lattice::strictest;
+use super::lattice::{strictest, unrestricted};
+use super::links::is_optional_reference;
 use super::selector;
-use super::survey::{Facts, Survey, granular_marking, stated_role, with_role};
-use super::validate::{is_observable, split_id, text, time};
+use super::survey::{Facts, Survey, selected_limits, stated_role, with_role};
+use super::validate::{split_id, text, time};
 use super::values::{self, Found, properties};
 use crate::format::ParseError;
 use crate::indicator::derived_uuid;
@@ -31,6 +32,9 @@ const TITLE: &str = "Title";
 /// Types whose name can be the title of their document, the best first.
 const TITLED: [&[&str]; 3] =
     [&["report", "x-mitre-collection"], &["grouping", "incident"], &["campaign", "intrusion-set", "threat-actor"]];
+
+/// Values in the patterns and observables of one document. A larger bundle of single indicators has more fields than an object can hold.
+const VALUES_MAX: usize = 1 << 18;
 
 /// The units of a document, and the UUID of the identity that created all of it.
 pub(super) fn cut(
@@ -51,11 +55,36 @@ pub(super) fn cut(
     members.extend(creator.map(|creator| (CREATOR.into(), creator)));
     members.push((OBJECTS.into(), objects));
 
-    let rule = Rule { uuid, survey, outline: &outline };
+    let rule = Rule { uuid, survey, objects: survey.own(), outline: Some(&outline) };
+    let (mut values, mut counted) = (0, None);
     let container = Part::new(UnitKind::Container, document.shape.name(), survey.widest.clone()).with_uuid(uuid);
     let root = Value { raw: "", kind: Kind::Object(members) };
-    let units = json::cut(&root, container, |place, value| Ok(rule.part(place, value)))?;
+    let units = json::cut(&root, container, |place, value| {
+        let part = rule.part(place, value);
+        // The rule is asked twice about the first object.
+        if let ([_, Step::Index(at)], Some(part)) = (place, &part)
+            && counted.replace(*at) != Some(*at)
+        {
+            values += part.derived.len();
+        }
+        match values {
+            ..=VALUES_MAX => Ok(part),
+            _ => Err(ParseError::TooMany { what: "values in patterns and observables", max: VALUES_MAX }),
+        }
+    })?;
     Ok((units, outline.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
+}
+
+/// The units of the objects that a survey has beside those of its document, without a container and without values.
+pub(super) fn cut_outside(
+    objects: Vec<Value<'_>>,
+    survey: &Survey<'_>,
+) -> Result<impl Iterator<Item = Unit> + use<>, ParseError> {
+    let rule = Rule { uuid: ObjectUuid([0; 16]), survey, objects: survey.outside(), outline: None };
+    let root =
+        Value { raw: "", kind: Kind::Object(vec![(OBJECTS.into(), Value { raw: "", kind: Kind::Array(objects) })]) };
+    let container = Part::new(UnitKind::Container, PROPERTY, unrestricted());
+    Ok(json::cut(&root, container, |place, value| Ok(rule.part(place, value)))?.into_iter().skip(1))
 }
 
 /// What some objects say about the document as a whole.
@@ -78,7 +107,7 @@ impl Outline {
     fn of(document: &Document<'_, '_>, survey: &Survey<'_>) -> Self {
         let only_creator = survey.creators.first_key_value().filter(|_| survey.creators.len() == 1);
         let (mut titles, mut name, mut newest) = (None, None, HashMap::new());
-        for (at, (object, facts)) in document.objects().zip(&survey.objects).enumerate() {
+        for (at, (object, facts)) in document.objects().zip(survey.own()).enumerate() {
             let Some(own) = text(&object, "name").map(|name| (name, facts.covering(&key("name")))) else { continue };
             let is_creator = survey.creators.contains_key(&facts.id);
             if !is_creator && !facts.is_definition() && facts.marking.identifier_role.is_none() {
@@ -91,7 +120,7 @@ impl Outline {
         }
         if survey.by_id.len() < survey.objects.len() {
             let mut latest = HashMap::new();
-            for (at, (object, facts)) in document.objects().zip(&survey.objects).enumerate() {
+            for (at, (object, facts)) in document.objects().zip(survey.own()).enumerate() {
                 let version = (time(&object, "modified"), at);
                 latest.entry(&facts.id).and_modify(|known| *known = version.max(*known)).or_insert(version);
             }
@@ -112,16 +141,19 @@ impl Outline {
 struct Rule<'r, 'a> {
     uuid: ObjectUuid,
     survey: &'r Survey<'a>,
-    outline: &'r Outline,
+    /// Those that are cut.
+    objects: &'r [Facts<'a>],
+    /// `None` for objects outside the document.
+    outline: Option<&'r Outline>,
 }
 
 impl Rule<'_, '_> {
     fn part(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<Part> {
         let other = |marking: &Marking| Part::new(UnitKind::Other, PROPERTY, marking.clone());
         match place {
-            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.object(*at, self.survey.objects.get(*at)?, value)),
+            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.object(*at, self.objects.get(*at)?, value)),
             [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.property(*at, inside, value),
-            [Step::Key(CREATOR)] => self.outline.creator.as_ref()?.marking.as_ref().map(other),
+            [Step::Key(CREATOR)] => self.outline?.creator.as_ref()?.marking.as_ref().map(other),
             [Step::Key(OBJECTS | "type" | "id" | "spec_version")] => None,
             // A custom property of the bundle may be about any object.
             [_] => Some(other(&self.survey.strictest)),
@@ -133,10 +165,11 @@ impl Rule<'_, '_> {
         let is_creator = facts.type_name() == "identity" && self.survey.creators.contains_key(&facts.id);
         let kind = if is_creator || facts.is_definition() { UnitKind::Other } else { UnitKind::Object };
         let mut part = Part::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
-        if self.outline.newest.get(&*facts.id).is_none_or(|newest| *newest == at) {
+        let Some(outline) = self.outline else { return part };
+        if outline.newest.get(&*facts.id).is_none_or(|newest| *newest == at) {
             part.derived = self.values(facts, object);
         }
-        if let Some(name) = object.get("name").filter(|_| self.outline.title == Some(at)) {
+        if let Some(name) = object.get("name").filter(|_| outline.title == Some(at)) {
             let (marking, fields) = (facts.covering(&key("name")), vec![("title", name.raw.to_owned())]);
             part.derived.push(Derived { kind: UnitKind::Other, type_name: TITLE.into(), uuid: None, marking, fields });
         }
@@ -179,7 +212,7 @@ impl Rule<'_, '_> {
 
     /// Labels, granular markings, what they mark, and references that their object can do without.
     fn property(&self, at: usize, inside: &[Step<'_>], value: &Value<'_>) -> Option<Part> {
-        let facts = self.survey.objects.get(at)?;
+        let facts = self.objects.get(at)?;
         let granular = (!facts.parts.is_empty()).then(|| facts.parts.get(&selector_of(inside))).flatten();
         let marking = || granular.map_or(facts.marking.clone(), |part| strictest(&facts.marking, part));
         let other = |marking| {
@@ -188,12 +221,14 @@ impl Rule<'_, '_> {
         };
         match inside {
             [Step::Key("labels"), Step::Index(_)] if !self.survey.creators.contains_key(&facts.id) => {
-                let is_of_report = self.outline.title == Some(at) && facts.type_name() == "report";
+                let is_of_report = self.outline.is_some_and(|it| it.title == Some(at)) && facts.type_name() == "report";
                 Some(Part::new(UnitKind::Tag, if is_of_report { OBJECT_LABEL } else { LABEL }, marking()))
             }
-            [Step::Key("granular_markings"), Step::Index(_)] => Some(other(granular_marking(facts, value))),
+            [Step::Key("granular_markings"), Step::Index(_)] => {
+                Some(other(strictest(&facts.marking, &selected_limits(&facts.parts, value))))
+            }
             [Step::Key(key)] | [Step::Key(key), Step::Index(_)] if is_optional_reference(facts.type_name(), key) => {
-                let id = value.text().filter(|id| self.survey.by_id.contains_key(&**id));
+                let id = value.text().filter(|id| self.survey.may_be_hidden(id, facts));
                 match id.as_deref().and_then(split_id) {
                     Some((_, target)) if granular.is_none() => {
                         Some(Part::new(UnitKind::Other, REFERENCE, marking()).with_uuid(target))
@@ -223,26 +258,10 @@ const OF_OBSERVATION: [(&str, &str); 4] = [
 /// Longer ones are not.
 const COPIED_BYTES_MAX: usize = 256;
 
-/// Whether an object still makes sense without what a property refers to. Any other reference makes it as strict as its target.
-fn is_optional_reference(type_name: &str, key: &str) -> bool {
-    let is_custom = key.starts_with("x_") && (key.ends_with("_ref") || key.ends_with("_refs"));
-    let is_about_its_targets = || {
-        is_observable(type_name)
-            || matches!(type_name, "sighting" | "note" | "opinion" | "observed-data" | "malware-analysis")
-    };
-    key == "created_by_ref"
-        || is_custom
-        || (key.ends_with("_refs") && key != "object_marking_refs" && !is_about_its_targets())
-}
-
 fn key(name: &str) -> [selector::Step; 1] {
     [selector::Step::Key(name.to_owned())]
 }
 
 fn selector_of(steps: &[Step<'_>]) -> selector::Selector {
-    let step = |step: &Step<'_>| match *step {
-        Step::Key(key) => selector::Step::Key(key.to_owned()),
-        Step::Index(index) => selector::Step::Index(index),
-    };
-    steps.iter().map(step).collect()
+    steps.iter().map(|step| (*step).into()).collect()
 }

@@ -6,7 +6,7 @@ use cresset_protocol::ids::ObjectUuid;
 use jiff::Timestamp;
 use thiserror::Error;
 
-use super::pattern::Pattern;
+use super::pattern::{Fault, Pattern, PatternLimit};
 use crate::json::{Kind, Value};
 use crate::labels::printable;
 
@@ -111,6 +111,9 @@ pub enum Invalid {
     /// A syntax error in its pattern.
     #[error("invalid `pattern`: syntax error at character {0}")]
     Pattern(usize),
+    /// A pattern beyond a limit.
+    #[error("`pattern` has {0}: divide it among several indicators")]
+    PatternTooLarge(PatternLimit),
 }
 
 /// Checks one STIX 2.0 or 2.1 object. Custom types, properties and extensions pass.
@@ -142,12 +145,19 @@ pub fn validate(object: &Value<'_>) -> Result<(), Invalid> {
             true => {}
         }
     }
-    if let Some(keys) = look_up(&ALTERNATIVES, &type_name).filter(|keys| !keys.iter().any(|key| has(key))) {
+    // OpenCTI writes definitions that have nothing but a name.
+    let is_named_definition = type_name == "marking-definition" && has("name");
+    if let Some(keys) = look_up(&ALTERNATIVES, &type_name).filter(|keys| !keys.iter().any(|key| has(key)))
+        && !is_named_definition
+    {
         return Err(Invalid::MissingAll(keys));
     }
     check_times(object)?;
     match stix_pattern(object).filter(|_| type_name == "indicator") {
-        Some(pattern) => Pattern::parse(&pattern).map(drop).map_err(Invalid::Pattern),
+        Some(pattern) => Pattern::parse(&pattern).map(drop).map_err(|fault| match fault {
+            Fault::Syntax(position) => Invalid::Pattern(position),
+            Fault::TooLarge(limit) => Invalid::PatternTooLarge(limit),
+        }),
         None => Ok(()),
     }
 }

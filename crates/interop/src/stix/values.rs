@@ -36,7 +36,9 @@ pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<Found> {
             let inside = properties(object.get("objects")).flat_map(|(_, observable)| of_observable(observable));
             inside.map(|found| Found { property: "objects".to_owned(), ..found }).collect()
         }
-        _ if is_observable(type_name) => of_observable(object),
+        _ if is_observable(type_name) || CUSTOM_OBSERVABLES.contains(&without_vendor(type_name)) => {
+            of_observable(object)
+        }
         _ => Vec::new(),
     };
     let mut seen = BTreeSet::new();
@@ -69,7 +71,10 @@ fn of_indicator(indicator: &Value<'_>) -> Vec<Found> {
         let suffices = !pattern.is_conjunction || (is_one_file && property.starts_with("hashes."));
         match attribute_type(&type_name, &property, &value) {
             Some(type_name) => values.push(found(type_name, value, suffices)),
-            None => is_complete = false,
+            None => {
+                is_complete = false;
+                values.extend(search_type(&type_name, &property).map(|type_name| found(type_name, value, false)));
+            }
         }
     }
     values.extend((!is_complete).then(|| found(PATTERN, source.into_owned(), true)));
@@ -91,11 +96,14 @@ fn service(pattern: &Pattern) -> Option<(&'static str, String)> {
 
 fn of_observable(observable: &Value<'_>) -> Vec<Found> {
     let type_name = text(observable, "type").unwrap_or_default();
+    let type_name = without_vendor(&type_name);
     let own = properties(Some(observable)).map(|(key, value)| (key, key.to_owned(), value));
     let hashes = properties(observable.get("hashes")).map(|(key, value)| ("hashes", format!("hashes.{key}"), value));
     let found = |(property, path, value): (&str, String, &Value<'_>)| {
         let value = value.text_or_number()?;
-        Some(observed(attribute_type(&type_name, &path, &value)?, value.into_owned(), property))
+        // A listed value counts as the attacker's, and an account that was merely seen may be anybody's.
+        let searched = || search_type(type_name, &path).filter(|_| type_name != "user-account");
+        Some(observed(attribute_type(type_name, &path, &value).or_else(searched)?, value.into_owned(), property))
     };
     own.chain(hashes).filter_map(found).collect()
 }
@@ -135,6 +143,33 @@ fn attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'stat
         ("autonomous-system", "number") => "AS",
         ("mutex", "name") => "mutex",
         ("windows-registry-key", "key") => "regkey",
+        _ => return None,
+    })
+}
+
+/// Observables that STIX does not define and OpenCTI exports.
+const CUSTOM_OBSERVABLES: [&str; 3] = ["cryptocurrency-wallet", "hostname", "user-agent"];
+
+fn without_vendor(type_name: &str) -> &str {
+    type_name.strip_prefix("x-opencti-").unwrap_or(type_name)
+}
+
+/// The type of a value that analysts search for, but that no attribute type describes exactly, so that it is not for detection.
+fn search_type(type_name: &str, property: &str) -> Option<&'static str> {
+    let last = property.rsplit('.').next().unwrap_or(property);
+    Some(match (type_name, last) {
+        // Many things share these names.
+        ("software" | "autonomous-system" | "windows-registry-key", "name") => return None,
+        ("process" | "file" | "email-message", "name") | ("file" | "directory", "path") => "filename",
+        ("app", "id") => "mobile-application-id",
+        ("user-agent", "value") | (_, "User-Agent") => "user-agent",
+        ("software", "cpe") => "cpe",
+        ("artifact", "url") => "url",
+        ("configuration-profile", "id")
+        | ("x509-certificate", "serial_number" | "subject")
+        | ("user-account", "account_login" | "user_id")
+        | (_, "name" | "path" | "value" | "command_line" | "service_name" | "request_value" | "Host") => "text",
+        _ if property.contains("hashes.") || property.starts_with("cert.") => "text",
         _ => return None,
     })
 }

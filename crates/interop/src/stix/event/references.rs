@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use super::Writer;
 use super::element::text;
 use crate::misp::server::Fields;
-use crate::stix::SELECTORS_MAX;
-use crate::stix::definition::{TlpVersion, under_all, write_labels};
+use crate::stix::definition::{under_all, write_labels};
+use crate::stix::object_markings::SELECTORS_MAX;
+use crate::stix::well_known::TlpVersion;
 
 /// The marking definitions that an object refers to.
 pub(super) fn definitions(object: &Fields) -> impl Iterator<Item = &str> {

@@ -4,7 +4,8 @@ use cresset_protocol::object::marking::Tlp;
 use super::*;
 use crate::misp::server::Organisation;
 use crate::misp::server::tests::serve;
-use crate::stix::{SELECTORS_MAX, read_labels};
+use crate::stix::object_markings::SELECTORS_MAX;
+use crate::stix::read_labels;
 
 const EVENT: &str = "0b1c2d3e-0000-4000-8000-000000000001";
 

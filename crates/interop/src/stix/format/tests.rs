@@ -16,7 +16,7 @@ use crate::stix::definition::id_of_colour;
 use crate::stix::validate;
 
 pub(crate) const SAMPLE: &str = include_str!("../../../../../testnet/samples/stix-bundle.json");
-const TIME: &str = "2026-11-20T09:00:00.000Z";
+pub(in crate::stix) const TIME: &str = "2026-11-20T09:00:00.000Z";
 
 pub(crate) fn id(type_name: &str, number: u8) -> String {
     format!("{type_name}--0b1c2d3e-0000-4000-8000-0000000000{number:02x}")
@@ -34,15 +34,15 @@ pub(crate) fn indicator(number: u8, tlp: Option<Tlp>, pattern: &str) -> Value {
     object("indicator", number, tlp, json!({ "pattern": pattern, "pattern_type": "stix", "valid_from": TIME }))
 }
 
-fn tool(number: u8, tlp: Option<Tlp>) -> Value {
+pub(in crate::stix) fn tool(number: u8, tlp: Option<Tlp>) -> Value {
     object("tool", number, tlp, json!({ "name": format!("tool {number}") }))
 }
 
-fn report(number: u8, tlp: Option<Tlp>, refs: &[String]) -> Value {
+pub(in crate::stix) fn report(number: u8, tlp: Option<Tlp>, refs: &[String]) -> Value {
     object("report", number, tlp, json!({ "name": "A report", "published": TIME, "object_refs": refs }))
 }
 
-fn relationship(number: u8, tlp: Option<Tlp>, kind: &str, source: String, target: String) -> Value {
+pub(in crate::stix) fn relationship(number: u8, tlp: Option<Tlp>, kind: &str, source: String, target: String) -> Value {
     object(
         "relationship",
         number,
@@ -55,7 +55,7 @@ pub(crate) fn bundle(objects: &[Value]) -> Value {
     json!({ "type": "bundle", "id": id("bundle", 0), "objects": objects })
 }
 
-fn normalised(text: &[u8]) -> Result<Normalised, IntakeError> {
+pub(in crate::stix) fn normalised(text: &[u8]) -> Result<Normalised, IntakeError> {
     StixFormat.normalise(text.to_vec(), &Context { secret: &[7; 32], groups: &[] })
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn up_to(object: &CtiObject, tlp: Tlp) -> VerifiedView {
     view_of(object, |unit| unit.marking.tlp <= tlp)
 }
 
-fn rebuilt(view: &VerifiedView) -> Value {
+pub(in crate::stix) fn rebuilt(view: &VerifiedView) -> Value {
     let text = StixFormat.rebuild(view).unwrap();
     for object in json::parse(&text).unwrap().get(OBJECTS).into_iter().flat_map(json::Value::members) {
         assert_eq!(validate(&object), Ok(()), "{}", object.raw);
@@ -82,14 +82,14 @@ fn rebuilt(view: &VerifiedView) -> Value {
     serde_json::from_slice(&text).unwrap()
 }
 
-fn marking_of(object: &CtiObject, type_name: &str, number: u8) -> Marking {
+pub(in crate::stix) fn marking_of(object: &CtiObject, type_name: &str, number: u8) -> Marking {
     let uuid = ObjectUuid::parse_hyphenated(&id("", number)[2..]).ok();
     object.units.iter().find(|unit| unit.uuid == uuid && unit.type_name == type_name).unwrap().marking.clone()
 }
 
-const GREEN: Option<Tlp> = Some(Tlp::Green);
-const AMBER: Option<Tlp> = Some(Tlp::Amber);
-const RED: Option<Tlp> = Some(Tlp::Red);
+pub(in crate::stix) const GREEN: Option<Tlp> = Some(Tlp::Green);
+pub(in crate::stix) const AMBER: Option<Tlp> = Some(Tlp::Amber);
+pub(in crate::stix) const RED: Option<Tlp> = Some(Tlp::Red);
 
 #[test]
 fn every_shape_comes_out_as_it_went_in() {
@@ -243,6 +243,45 @@ fn values_are_indexed_and_only_sufficient_ones_are_for_detection() {
 }
 
 #[test]
+fn names_of_processes_and_other_values_without_an_exact_type_are_found() {
+    let parsed = parsed(&bundle(&[
+        indicator(1, GREEN, "[process:name = 'spyd']"),
+        indicator(2, GREEN, "[app:id = 'org.example.spy' AND app:size = 20000]"),
+        indicator(3, GREEN, "[network-traffic:protocols[*] = 'http']"),
+        json!({ "type": "process", "id": id("process", 4), "command_line": "spyd --quiet" }),
+        json!({ "type": "hostname", "id": id("hostname", 5), "value": "relay.example" }),
+    ]));
+    let view = up_to(&parsed, Tlp::Red);
+    let found = indicators(&StixSchema, &view).filter(|it| it.type_name != "stix2-pattern");
+    let found = Vec::from_iter(found.map(|it| format!("{} {} {}", it.type_name, it.value, it.to_detect)));
+    let expected = "filename spyd false, mobile-application-id org.example.spy false, text spyd --quiet false, hostname relay.example false";
+    assert_eq!(found.join(", "), expected);
+}
+
+#[test]
+fn an_invalid_object_is_skipped_and_named_unless_it_could_restrict_others() {
+    let broken = |tlp| object("report", 2, tlp, json!({ "name": "A report", "object_refs": [id("tool", 3)] }));
+    let file = |broken: Value| format!("[{},\n{broken},\nnull,\n{}]", tool(1, GREEN), tool(3, None));
+    let native = normalised(file(broken(GREEN)).as_bytes()).unwrap().document;
+    assert_eq!(normalised(&native).unwrap().document, native);
+    let Parsed { object: valid, warnings } = StixFormat.parse_one(&native).unwrap();
+    let first =
+        format!("invalid STIX object 2 ({}): required property `published` is missing (line 2)", id("report", 2));
+    let second = "invalid STIX object 3: not a JSON object (line 3)".to_owned();
+    assert_eq!(warnings, [first, second].map(Warning::InvalidObject));
+    assert_eq!(rebuilt(&up_to(&valid, Tlp::Green)), json!([tool(1, GREEN), tool(3, None)]));
+
+    let mut definition = object("marking-definition", 2, None, json!({}));
+    definition["definition_type"] = "tlp".into();
+    let mut without_id = broken(RED);
+    without_id["id"] = "report-2".into();
+    for restricting in [broken(RED), broken(AMBER), without_id, definition] {
+        let error = normalised(file(restricting).as_bytes()).unwrap_err().to_string();
+        assert!(error.ends_with("could restrict other objects (line 2, column 1)"), "{error}");
+    }
+}
+
+#[test]
 fn targets_are_victims_and_a_reviewer_says_whose_a_mailbox_is() {
     let identity = |number, class| object("identity", number, GREEN, json!({ "name": "n", "identity_class": class }));
     let document = bundle(&[
@@ -278,7 +317,7 @@ fn a_label_goes_to_the_objects_that_have_none_and_are_not_said_to_be_stricter() 
         assert_eq!((object.version.0, object.marking.tlp), (5, label));
         [1, 2, 3, 5].map(|number| marking_of(&object, "tool", number).tlp)
     };
-    assert_eq!(labelled(Tlp::Green), [Tlp::Green, Tlp::Red, Tlp::AmberStrict, Tlp::AmberStrict]);
+    assert_eq!(labelled(Tlp::Green), [Tlp::Green, Tlp::Red, Tlp::Amber, Tlp::AmberStrict]);
     assert_eq!(labelled(Tlp::Amber), [Tlp::Amber, Tlp::Red, Tlp::Amber, Tlp::Amber]);
 }
 
@@ -327,7 +366,8 @@ fn a_refusal_names_the_object_the_cause_and_the_place() {
     let with = |key: &str, value: Value| {
         let mut object = indicator(1, None, "[a:b = 1]");
         object[key] = value;
-        refusal(&format!("[{},\n {object}]", tool(2, None)))
+        let terms = json!({ "type": "marking-definition", "id": id("marking-definition", 2), "name": "Terms" });
+        refusal(&format!("[{terms},\n {object}]"))
     };
     let expected =
         format!("invalid STIX object 2 ({}): invalid `pattern`: syntax error at character 6", id("indicator", 1));
@@ -349,7 +389,7 @@ fn a_refusal_names_the_object_the_cause_and_the_place() {
 }
 
 #[test]
-fn each_file_of_the_corpus_comes_out_equal_or_is_invalid() {
+fn each_valid_file_of_the_corpus_comes_out_equal_and_is_not_held_for_a_well_known_marking() {
     let Some(corpus) = cresset_test_support::data("corpus") else { return };
     let folders = ["stix", "stix21/examples/examples", "stix21/attack"];
     let mut refused = Vec::new();
@@ -364,10 +404,14 @@ fn each_file_of_the_corpus_comes_out_equal_or_is_invalid() {
                 continue;
             }
         };
+        let [Parsed { object, warnings }] = &StixFormat.parse_all(&native).unwrap()[..] else { panic!("{name}") };
+        // One example refers to a definition that does not exist: its id is that of TLP:RED with another last digit.
+        let is_mistyped = String::from_utf8_lossy(&text).contains("7d15ca92d5ec");
+        assert_eq!(object.units.markings().any(|it| it.held.is_some()), is_mistyped, "{name}: {warnings:?}");
         assert!(StixFormat.recognises(&Sample::of(&text)), "{name}");
         // Hashing the large ones takes most of a minute without optimisation.
         if text.len() < 100_000 {
-            let view = up_to(&StixFormat.parse(&native).unwrap(), Tlp::Red);
+            let view = up_to(object, Tlp::Red);
             assert!(rebuilt(&view) == serde_json::from_slice::<Value>(&text).unwrap(), "{name}");
         }
     }

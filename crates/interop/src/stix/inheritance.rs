@@ -1,0 +1,293 @@
+//! What an object without a label of its own takes from the objects that name it.
+//!
+//! A member has the marking of its containers. Whatever only restricted objects name is as restricted as the widest of them. Each rule
+//! only adds, so the result does not depend on the order of objects, and each reference is followed a bounded number of times.
+
+use std::collections::{HashSet, VecDeque};
+use std::rc::Rc;
+
+use cresset_protocol::object::marking::Tlp;
+
+use super::links::{Link, Relation};
+use crate::format::ParseError;
+use crate::labels::Stated;
+
+/// Times that a marking is passed to a member, on average. Real documents have a few distinct markings.
+const PASSES_MAX: usize = 64;
+
+/// Types that describe the attacker. They are meant to be shared, and identify no victim or source.
+#[rustfmt::skip] // A table.
+const THREAT_TYPES: [&str; 9] = [
+    "attack-pattern", "campaign", "course-of-action", "indicator", "intrusion-set", "malware", "threat-actor", "tool", "vulnerability",
+];
+
+/// One version of an object.
+pub(super) struct Node<'n> {
+    pub(super) type_name: &'n str,
+    pub(super) stated: Rc<Stated>,
+    pub(super) has_own_label: bool,
+    pub(super) is_personal: bool,
+    /// A restriction that it has for any reason, which may be one of the objects that it depends on.
+    pub(super) imposed: Option<Tlp>,
+}
+
+/// What follows for an object.
+#[derive(Clone, Default)]
+pub(super) struct Outcome {
+    /// The markings of its containers.
+    pub(super) inherited: Option<Rc<Stated>>,
+    /// The restriction of the objects that name it.
+    pub(super) floor: Option<Tlp>,
+    /// All in all, with the objects that it depends on.
+    pub(super) restriction: Option<Tlp>,
+}
+
+/// All current versions of an id, or a replaced one.
+#[derive(Clone, Default)]
+struct Vertex {
+    stated: Rc<Stated>,
+    /// Some version has no label of its own.
+    is_open: bool,
+    is_threat: bool,
+    is_personal: bool,
+    is_report: bool,
+    restriction: Option<Tlp>,
+    imposed: Option<Tlp>,
+    outgoing: Vec<usize>,
+    /// The vertices that are as strict as this one.
+    dependents: Vec<usize>,
+}
+
+struct Edge {
+    from: usize,
+    to: usize,
+    relation: Relation,
+    restriction: Option<Tlp>,
+    /// While it is not restricted, it shows that its target is known more widely.
+    vouches: bool,
+}
+
+/// Objects and their references, by position.
+pub(super) struct Graph {
+    vertices: Vec<Vertex>,
+    edges: Vec<Edge>,
+    /// The edges of replaced versions, each with the vertex of their id.
+    replaced: Vec<(usize, Edge)>,
+}
+
+impl Graph {
+    pub(super) fn new(count: usize) -> Self {
+        Self { vertices: vec![Vertex::default(); count], edges: Vec::new(), replaced: Vec::new() }
+    }
+
+    /// Adds a version to the vertex `at`; `of_id` is another one if the version is replaced.
+    pub(super) fn add<'l, 'a: 'l>(
+        &mut self,
+        at: usize,
+        of_id: usize,
+        node: Node<'_>,
+        links: impl Iterator<Item = (usize, &'l Link<'a>)>,
+    ) {
+        let Some(vertex) = self.vertices.get_mut(at) else { return };
+        vertex.restriction = vertex.restriction.max(restriction(&node.stated));
+        let is_first = *vertex.stated == Stated::default() || vertex.stated == node.stated;
+        vertex.stated = if is_first { node.stated } else { Rc::new(vertex.stated.and(&node.stated)) };
+        vertex.is_open |= !node.has_own_label;
+        vertex.is_threat = THREAT_TYPES.contains(&node.type_name);
+        vertex.is_personal |= node.is_personal;
+        vertex.is_report = matches!(node.type_name, "report" | "grouping");
+        vertex.imposed = vertex.imposed.max(node.imposed);
+        for (to, link) in links.filter(|(to, _)| *to != of_id) {
+            // A report lists everything in its bundle, and an unlabelled relationship says nothing about who may know its ends.
+            let vouches =
+                link.relation == Relation::Creator || (node.has_own_label && link.relation != Relation::Member);
+            let edge = Edge { from: at, to, relation: link.relation, restriction: link.restriction, vouches };
+            if at != of_id {
+                self.replaced.push((of_id, Edge { vouches: false, ..edge }));
+                continue;
+            }
+            self.edges.push(edge);
+            self.vertices.get_mut(to).filter(|_| link.is_required).into_iter().for_each(|it| it.dependents.push(at));
+        }
+    }
+
+    /// The outcome for each vertex. `intern` returns a shared copy, or refuses too many distinct markings.
+    pub(super) fn solve(mut self, intern: Intern<'_>) -> Result<Vec<Outcome>, ParseError> {
+        self.connect();
+        let mut spread = Spread::run(&self);
+        // An imposed restriction that references do not explain is the object's own, and reaches what the object names.
+        let mut is_changed = false;
+        for (vertex, state) in self.vertices.iter_mut().zip(&spread) {
+            if vertex.imposed > state.any {
+                (vertex.restriction, is_changed) = (vertex.imposed, true);
+            }
+        }
+        if is_changed {
+            spread = Spread::run(&self);
+        }
+        let outcome =
+            |(state, inherited): (State, _)| Outcome { inherited, floor: state.floor, restriction: state.any };
+        Ok(spread.into_iter().zip(self.inherited(intern)?).map(outcome).collect())
+    }
+
+    /// A replaced version still restricts what it named, unless a current one names that too.
+    fn connect(&mut self) {
+        if !self.replaced.is_empty() {
+            let current: HashSet<_> = self.edges.iter().map(|edge| (edge.from, edge.to)).collect();
+            let dropped = self.replaced.drain(..).filter(|(of_id, edge)| !current.contains(&(*of_id, edge.to)));
+            self.edges.extend(dropped.map(|(_, edge)| edge));
+        }
+        self.edges.retain(|edge| self.vertices.get(edge.to).is_some_and(|target| target.is_open));
+        for (number, edge) in self.edges.iter_mut().enumerate() {
+            edge.vouches |= self.vertices.get(edge.to).is_some_and(|target| target.is_threat);
+            self.vertices.get_mut(edge.from).into_iter().for_each(|from| from.outgoing.push(number));
+        }
+    }
+
+    fn outgoing(&self, at: usize) -> impl Iterator<Item = (usize, &Edge)> {
+        let numbers = self.vertices.get(at).into_iter().flat_map(|vertex| &vertex.outgoing);
+        numbers.filter_map(|number| Some((*number, self.edges.get(*number)?)))
+    }
+
+    /// Passes the markings of containers to their members, and to the members of those.
+    fn inherited(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<Stated>>>, ParseError> {
+        let mut all: Vec<Rc<Stated>> = self.vertices.iter().map(|vertex| vertex.stated.clone()).collect();
+        let (mut queue, mut is_queued) = (VecDeque::from_iter(0..all.len()), vec![true; all.len()]);
+        let mut passes = 0;
+        while let Some(from) = queue.pop_front() {
+            let Some((source, flag)) = all.get(from).cloned().zip(is_queued.get_mut(from)) else { continue };
+            *flag = false;
+            for (_, edge) in self.outgoing(from).filter(|(_, edge)| edge.relation == Relation::Member) {
+                passes += 1;
+                let Some((target, flag)) = all.get_mut(edge.to).zip(is_queued.get_mut(edge.to)) else { continue };
+                // Whose identifier a container holds says nothing about its members.
+                let both = Stated { role: target.role, ..target.and(&source) };
+                if both != **target {
+                    *target = intern(&both)?;
+                    queue.extend((!std::mem::replace(flag, true)).then_some(edge.to));
+                }
+            }
+            if passes > PASSES_MAX * self.edges.len() {
+                return Err(ParseError::Overfull);
+            }
+        }
+        let authors = self.authors(&all);
+        let outcome = |((vertex, stated), author): ((&Vertex, Rc<Stated>), Option<Rc<Stated>>)| match author
+            .filter(|_| stated.tlp.is_none())
+        {
+            Some(report) => Some(Rc::new(Stated { role: stated.role, ..stated.and(&report) })),
+            None => (stated != vertex.stated).then_some(stated),
+        };
+        Ok(self.vertices.iter().zip(all).zip(authors).map(outcome).collect())
+    }
+
+    /// For each organisation that wrote a labelled report, the marking of the widest one: a report is not shared without its author.
+    fn authors(&self, stated: &[Rc<Stated>]) -> Vec<Option<Rc<Stated>>> {
+        let mut authors: Vec<Option<Rc<Stated>>> = vec![None; stated.len()];
+        let rank =
+            |stated: &Rc<Stated>| (stated.held, stated.groups.is_some(), stated.tlp.max(stated.floor), stated.clone());
+        for edge in self.edges.iter().filter(|edge| edge.relation == Relation::Creator && edge.restriction.is_none()) {
+            let ends = self.vertices.get(edge.from).zip(self.vertices.get(edge.to));
+            let is_author = ends.is_some_and(|(report, creator)| report.is_report && !creator.is_personal);
+            let report = stated.get(edge.from).filter(|report| is_author && report.tlp.is_some());
+            if let Some((report, known)) = report.zip(authors.get_mut(edge.to))
+                && known.as_ref().is_none_or(|known| rank(report) < rank(known))
+            {
+                *known = Some(report.clone());
+            }
+        }
+        authors
+    }
+}
+
+/// The colour by which an object's own text keeps it from the community.
+fn restriction(stated: &Stated) -> Option<Tlp> {
+    let implied = [stated.held.map(|_| Tlp::Red), stated.groups.as_ref().map(|_| Tlp::AmberStrict)];
+    implied.into_iter().chain([stated.tlp, stated.floor]).flatten().max().filter(|tlp| *tlp >= Tlp::Amber)
+}
+
+type Intern<'i> = &'i mut dyn FnMut(&Stated) -> Result<Rc<Stated>, ParseError>;
+
+/// How far a vertex is restricted, and what still names it openly.
+#[derive(Clone, Default)]
+struct State {
+    /// Whether it is restricted by its own text or by the objects that name it.
+    is_direct: bool,
+    /// The colour of the latter.
+    floor: Option<Tlp>,
+    /// The strictest colour, which may be that of an object that it depends on.
+    any: Option<Tlp>,
+    is_named_by_restricted: bool,
+    /// Edges to it that are not restricted: those that vouch, and all that are not a container's.
+    vouchers: usize,
+    namers: usize,
+}
+
+/// Restricts vertices colour by colour, the strictest first, so that each gets its final colour at once.
+struct Spread<'g> {
+    graph: &'g Graph,
+    tlp: Tlp,
+    states: Vec<State>,
+    is_closed: Vec<bool>,
+    /// Vertices that are found to be restricted, and whether directly.
+    found: Vec<(usize, bool)>,
+}
+
+impl<'g> Spread<'g> {
+    fn run(graph: &'g Graph) -> Vec<State> {
+        let mut states = vec![State::default(); graph.vertices.len()];
+        for edge in &graph.edges {
+            if let Some(target) = states.get_mut(edge.to) {
+                target.vouchers += usize::from(edge.vouches);
+                target.namers += usize::from(edge.relation != Relation::Member);
+            }
+        }
+        let mut spread =
+            Self { graph, tlp: Tlp::Red, states, is_closed: vec![false; graph.edges.len()], found: Vec::new() };
+        for tlp in [Tlp::Red, Tlp::AmberStrict, Tlp::Amber] {
+            spread.tlp = tlp;
+            let restricted = graph.vertices.iter().enumerate().filter(|(_, vertex)| vertex.restriction == Some(tlp));
+            spread.found.extend(restricted.map(|(at, _)| (at, true)));
+            for (number, edge) in graph.edges.iter().enumerate().filter(|(_, edge)| edge.restriction == Some(tlp)) {
+                spread.close(number, edge, true);
+            }
+            while let Some((at, is_direct)) = spread.found.pop() {
+                spread.restrict(at, is_direct);
+            }
+        }
+        spread.states
+    }
+
+    fn restrict(&mut self, at: usize, is_direct: bool) {
+        let graph = self.graph;
+        let Some((state, vertex)) = self.states.get_mut(at).zip(graph.vertices.get(at)) else { return };
+        if state.is_direct || (!is_direct && state.any.is_some()) {
+            return;
+        }
+        state.is_direct = is_direct;
+        if state.any.is_none() {
+            state.any = Some(self.tlp);
+            self.found.extend(vertex.dependents.iter().map(|dependent| (*dependent, false)));
+        }
+        graph.outgoing(at).for_each(|(number, edge)| self.close(number, edge, is_direct));
+    }
+
+    /// Takes in that an edge is restricted: directly, or only because its object depends on a restricted one.
+    fn close(&mut self, number: usize, edge: &Edge, is_direct: bool) {
+        let Some((target, vertex)) = self.states.get_mut(edge.to).zip(self.graph.vertices.get(edge.to)) else { return };
+        let is_member = edge.relation == Relation::Member;
+        if self.is_closed.get_mut(number).is_some_and(|flag| !std::mem::replace(flag, true)) {
+            target.vouchers -= usize::from(edge.vouches);
+            target.namers -= usize::from(!is_member);
+        }
+        // The secret of a sighting is who saw an indicator, and not the indicator.
+        target.is_named_by_restricted |= is_direct && !(vertex.is_threat && edge.relation == Relation::Sighted);
+        let is_restricted = (is_member && is_direct)
+            || (target.is_named_by_restricted && target.vouchers == 0)
+            || (!vertex.is_threat && !is_member && target.namers == 0);
+        if is_restricted && target.floor.is_none() {
+            target.floor = Some(self.tlp);
+            self.found.push((edge.to, true));
+        }
+    }
+}

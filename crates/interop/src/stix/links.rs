@@ -1,0 +1,101 @@
+//! The references of an object to others, wherever they stand in it.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use cresset_protocol::object::marking::{Marking, Tlp};
+
+use super::lattice::restriction;
+use super::selector::Selector;
+use super::validate::{is_observable, split_id};
+use super::values::properties;
+use crate::json::{Step, Value};
+
+/// What a reference says about its target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Relation {
+    /// It is part of a report, grouping, case, observation or observable.
+    Member,
+    /// It wrote or changed the object.
+    Creator,
+    /// A sighting is of it.
+    Sighted,
+    /// Anything else.
+    Named,
+}
+
+/// One reference.
+pub(super) struct Link<'a> {
+    pub(super) target: Cow<'a, str>,
+    pub(super) relation: Relation,
+    /// Whether its object is as strict as the target.
+    pub(super) is_required: bool,
+    /// That of granular markings on it.
+    pub(super) restriction: Option<Tlp>,
+}
+
+/// The references of an object with these granular markings, but for those to definitions.
+pub(super) fn of<'a>(object: &Value<'a>, type_name: &str, parts: &BTreeMap<Selector, Marking>) -> Vec<Link<'a>> {
+    let mut links = Vec::new();
+    for (key, value) in properties(Some(object)).filter(|(key, _)| *key != "id") {
+        let is_reference = key.ends_with("_ref") || key.ends_with("_refs");
+        let relation = match key {
+            "sighting_of_ref" => Relation::Sighted,
+            "object_refs" if !matches!(type_name, "note" | "opinion") => Relation::Member,
+            _ if is_reference && is_observable(type_name) => Relation::Member,
+            _ => Relation::Named,
+        };
+        let is_required = !is_optional_reference(type_name, key);
+        let mut walk = Walk { parts, path: Selector::new(), is_required, links: &mut links };
+        walk.step(Step::Key(key), value, relation_at(key, relation), None);
+    }
+    links
+}
+
+fn relation_at(key: &str, around: Relation) -> Relation {
+    if key.ends_with("created_by_ref") || key.ends_with("modified_by_ref") { Relation::Creator } else { around }
+}
+
+struct Walk<'w, 'a> {
+    parts: &'w BTreeMap<Selector, Marking>,
+    /// Stays empty in an object without granular markings.
+    path: Selector,
+    is_required: bool,
+    links: &'w mut Vec<Link<'a>>,
+}
+
+impl<'a> Walk<'_, 'a> {
+    fn step(&mut self, step: Step<'_>, value: &Value<'a>, relation: Relation, around: Option<Tlp>) {
+        self.path.extend((!self.parts.is_empty()).then(|| step.into()));
+        let own = self.parts.get(&self.path).and_then(restriction);
+        let restriction = around.max(own);
+        let is_id = |text: &Cow<'_, str>| split_id(text).is_some_and(|(name, _)| !name.ends_with("-definition"));
+        if let Some(target) = (value.raw.len() <= ID_BYTES_MAX).then(|| value.text()).flatten().filter(is_id) {
+            // A restricted property can be left out.
+            let is_required = self.is_required && restriction.is_none();
+            self.links.push(Link { target, relation, is_required, restriction });
+        }
+        for (key, member) in properties(Some(value)) {
+            self.step(Step::Key(key), member, relation_at(key, relation), restriction);
+        }
+        for (index, member) in value.members().enumerate() {
+            self.step(Step::Index(index), &member, relation, restriction);
+        }
+        self.path.pop();
+    }
+}
+
+/// The longest id, with every character escaped. Longer texts are not decoded.
+const ID_BYTES_MAX: usize = 2048;
+
+/// Whether an object still makes sense without what a property refers to. Any other reference makes it as strict as its target.
+pub(super) fn is_optional_reference(type_name: &str, key: &str) -> bool {
+    let is_custom = key.starts_with("x_") && (key.ends_with("_ref") || key.ends_with("_refs"));
+    let is_about_its_targets = || {
+        is_observable(type_name)
+            || matches!(type_name, "sighting" | "note" | "opinion" | "observed-data" | "malware-analysis")
+    };
+    key == "created_by_ref"
+        || is_custom
+        || (key.ends_with("_refs") && key != "object_marking_refs" && !is_about_its_targets())
+}

@@ -1,0 +1,157 @@
+//! Reads marking definitions: TLP, PAP, statements, IEP 2.0, ACS, and the forms in which OpenCTI writes them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::object::marking::{HeldReason, Tlp};
+
+use super::definition::TLP_2_EXTENSION;
+use super::validate::text;
+use super::values::properties;
+use super::{acs, well_known};
+use crate::format::Warning;
+use crate::iep;
+use crate::json::Value;
+use crate::labels::{Label, Reading, Stated, printable};
+
+const IEP_2_EXTENSION: &str = "extension-definition--762e2e97-ee51-43e5-a9ea-165fbb862c4a";
+const PAP_EXTENSION: &str = "extension-definition--f8d78575-edfd-406e-8e84-6162a8450f5b";
+/// What OpenCTI's streams add to every object: its own ids, times and sort order.
+const OPENCTI_EXTENSION: &str = "extension-definition--ea279b3e-5c71-4632-ac08-831c66a786ba";
+/// Where OpenCTI's connectors put a label for which STIX 2.1 has no definition; the definition itself then says `custom`.
+const OPENCTI_LABEL: &str = "x_opencti_definition";
+const OPENCTI_PLACEHOLDER: &str = "custom";
+
+/// What the marking definitions of a set of objects state, by id.
+#[derive(Default)]
+pub(super) struct Definitions {
+    known: BTreeMap<String, Stated>,
+    /// What reviewers said about definitions that are missing or cannot be read.
+    answers: BTreeMap<String, Tlp>,
+    ignores_missing: bool,
+    /// Those that are referred to, and that nobody has answered for.
+    unreadable: BTreeSet<String>,
+}
+
+impl Definitions {
+    pub(super) fn new(answers: BTreeMap<String, Tlp>, ignores_missing: bool) -> Self {
+        Self { answers, ignores_missing, ..Self::default() }
+    }
+
+    /// Reads an object if it is a marking definition. All of them must be added before the first is resolved.
+    pub(super) fn add(&mut self, object: &Value<'_>, warnings: &mut Vec<Warning>) {
+        let is_definition = text(object, "type").as_deref() == Some("marking-definition");
+        let Some(id) = text(object, "id").filter(|_| is_definition) else { return };
+        let mut own_warnings = Vec::new();
+        let mut stated = read(object, &id, &mut own_warnings);
+        match self.answers.get(&*id).filter(|_| is_unreadable(&stated)) {
+            Some(answer) => (stated.held, stated.tlp) = (None, stated.tlp.max(Some(*answer))),
+            None => warnings.append(&mut own_warnings),
+        }
+        // One id with two meanings has both.
+        let known = self.known.entry(id.into_owned()).or_default();
+        *known = known.and(&stated);
+    }
+
+    /// What a reference to a definition states. One that is nowhere could say anything.
+    pub(super) fn resolve(&mut self, id: &str, warnings: &mut Vec<Warning>) -> Stated {
+        let stated = self.known.get(id).cloned().unwrap_or_else(|| {
+            let answered = || self.answers.get(id).map(|tlp| Stated { tlp: Some(*tlp), ..Stated::default() });
+            let ignored = || self.ignores_missing.then(Stated::default);
+            let stated = well_known::meaning(id).or_else(answered).or_else(ignored).unwrap_or_else(|| {
+                warnings.push(Warning::MissingDefinition { id: printable(id) });
+                Stated::held()
+            });
+            self.known.insert(id.to_owned(), stated.clone());
+            stated
+        });
+        if is_unreadable(&stated) {
+            self.unreadable.insert(id.to_owned());
+        }
+        stated
+    }
+
+    /// The ids of the definitions that have held an object for review since the last call.
+    pub(super) fn take_unreadable(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.unreadable)
+    }
+}
+
+/// No answer releases classified content.
+fn is_unreadable(stated: &Stated) -> bool {
+    stated.held.is_some_and(|reason| reason != HeldReason::Classified) && stated.classifications.is_empty()
+}
+
+/// Everything that a definition says counts, and so does what its id stands for: nobody redefines RED as white.
+fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated {
+    let place = format!("marking definition {}", printable(id));
+    let mut reading = Reading::new(&place, warnings);
+    let meaning = well_known::meaning(id);
+    // The definition has the exact words of its terms.
+    meaning.iter().for_each(|stated| reading.add(&Stated { tlp: stated.tlp, pap: stated.pap, ..Stated::default() }));
+    let name = text(definition, "name").unwrap_or_default();
+    let named = Label::of_text(&name);
+    if matches!(named, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
+        reading.label(named, &name);
+    }
+    match definition.get(OPENCTI_LABEL).map(Value::text) {
+        Some(Some(label)) => reading.text(&label),
+        Some(None) => reading.malformed(OPENCTI_LABEL),
+        None => {}
+    }
+    let content = text(definition, "definition_type").map(|kind| read_content(definition, &kind, &name, &mut reading));
+    let extensions = properties(definition.get("extensions")).filter(|(key, _)| *key != OPENCTI_EXTENSION);
+    let extensions: Vec<bool> = extensions.map(|(key, value)| read_extension(key, value, &mut reading)).collect();
+    let is_understood = match extensions.is_empty() {
+        true => content == Some(true) || meaning.is_some(),
+        false => extensions.iter().all(|is_understood| *is_understood),
+    };
+    if !is_understood {
+        reading.add(&Stated::held());
+        reading.warn(Warning::UnknownDefinition { id: printable(id) });
+    }
+    reading.finish()
+}
+
+/// `definition`, in the form of its type; says whether it was understood. OpenCTI's streams have the name in its place.
+fn read_content(definition: &Value<'_>, kind: &str, name: &str, reading: &mut Reading<'_>) -> bool {
+    let content = match definition.get("definition") {
+        Some(content) => {
+            let member = properties(Some(content)).find(|(key, _)| key.eq_ignore_ascii_case(kind));
+            member.map_or(content, |(_, value)| value).text()
+        }
+        None => (!name.is_empty()).then(|| name.into()),
+    };
+    match (kind.to_ascii_lowercase().as_str(), content) {
+        ("tlp", Some(colour)) => reading.label(Label::of_colour(without_scheme(&colour, "tlp:")), &colour),
+        ("pap", Some(colour)) => read_pap(&colour, reading),
+        ("statement", Some(text)) if text == OPENCTI_PLACEHOLDER && definition.get(OPENCTI_LABEL).is_some() => {}
+        ("statement", Some(text)) => reading.text(&text),
+        _ => return false,
+    }
+    true
+}
+
+/// Says whether it was understood.
+fn read_extension(key: &str, extension: &Value<'_>, reading: &mut Reading<'_>) -> bool {
+    match key {
+        TLP_2_EXTENSION => text(extension, "tlp_2_0").map(|it| reading.label(Label::of_colour(&it), &it)).is_some(),
+        PAP_EXTENSION => text(extension, "pap").map(|colour| read_pap(&colour, reading)).is_some(),
+        IEP_2_EXTENSION => {
+            iep::read_policy(extension, reading);
+            true
+        }
+        acs::EXTENSION => acs::is_public(extension),
+        _ => false,
+    }
+}
+
+fn read_pap(colour: &str, reading: &mut Reading<'_>) {
+    reading.label(Label::of_tag(&format!("PAP:{}", without_scheme(colour, "pap:"))), colour);
+}
+
+fn without_scheme<'t>(label: &'t str, scheme: &str) -> &'t str {
+    match label.split_at_checked(scheme.len()) {
+        Some((start, colour)) if start.eq_ignore_ascii_case(scheme) => colour,
+        _ => label,
+    }
+}

@@ -1,0 +1,187 @@
+//! What one object itself states about handling: as a whole, for single properties, and in nested or custom ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cresset_protocol::object::marking::{Marking, MarkingError, Pap};
+
+use super::document::OBJECTS;
+use super::meanings::Definitions;
+use super::selector::{self, Selector, Step};
+use super::validate::text;
+use super::values::properties;
+use crate::format::Warning;
+use crate::json::{Kind, Value};
+use crate::labels::{Reading, Stated, printable};
+
+/// The markings of one object and of its properties.
+pub(super) struct ObjectMarkings {
+    pub(super) whole: Stated,
+    pub(super) parts: BTreeMap<Selector, Stated>,
+}
+
+impl ObjectMarkings {
+    pub(super) fn of(
+        object: &Value<'_>,
+        name: &str,
+        definitions: &mut Definitions,
+        warnings: &mut Vec<Warning>,
+    ) -> Self {
+        let named = named_markings(object, definitions, warnings);
+        let granular = granular_markings(object, definitions, warnings);
+        let mut parts: BTreeMap<Selector, Stated> = BTreeMap::new();
+        for (stated, text) in granular.iter().flatten() {
+            let selector = selector::parse(text).filter(|selector| selector::points_into(object, selector));
+            if selector.is_none() {
+                let (selector, place) = (printable(text), name.to_owned());
+                warnings.push(Warning::SelectorWithoutTarget { selector, place });
+            }
+            let part = parts.entry(selector.unwrap_or_default()).or_default();
+            *part = part.and(stated);
+        }
+        let mut nested = Nested { definitions, warnings, name, found: BTreeMap::new() };
+        nested.read(object);
+        let mut nested = nested.found;
+        let whole = nested.remove(&Selector::new()).unwrap_or_default();
+        for (selector, stated) in nested {
+            let part = parts.entry(selector).or_default();
+            *part = part.and(&stated);
+        }
+        let mut reading = Reading::new(name, warnings);
+        named.iter().flatten().for_each(|stated| reading.add(stated));
+        match object.get("labels").map(texts) {
+            Some(Some(labels)) => labels.iter().for_each(|label| reading.tag(label)),
+            Some(None) => reading.malformed("labels"),
+            None => {}
+        }
+        if named.is_none() {
+            reading.malformed("object_marking_refs");
+        }
+        if granular.is_none() {
+            reading.malformed("granular_markings");
+        }
+        Self { whole: reading.finish().and(&whole), parts }
+    }
+
+    /// Effective marking of what stands at a path: the object's and those of all granular markings on the way.
+    pub(super) fn at(&self, path: &[Step]) -> Result<Marking, MarkingError> {
+        let on_the_way = (0..=path.len()).filter_map(|depth| self.parts.get(path.get(..depth)?));
+        on_the_way.fold(self.whole.clone(), |stated, part| stated.and(part)).marking()
+    }
+}
+
+/// What `object_marking_refs` names; `None` if it is no list of ids.
+fn named_markings(
+    object: &Value<'_>,
+    definitions: &mut Definitions,
+    warnings: &mut Vec<Warning>,
+) -> Option<Vec<Stated>> {
+    let Some(refs) = object.get("object_marking_refs") else { return Some(Vec::new()) };
+    let ids: BTreeSet<String> = texts(refs)?.into_iter().collect();
+    Some(ids.iter().map(|id| definitions.resolve(id, warnings)).collect())
+}
+
+/// What `granular_markings` states of each selector; `None` if it is not shaped as such, or beyond its limit.
+fn granular_markings(
+    object: &Value<'_>,
+    definitions: &mut Definitions,
+    warnings: &mut Vec<Warning>,
+) -> Option<Vec<(Stated, String)>> {
+    let mut selected = Vec::new();
+    let Some(list) = object.get("granular_markings") else { return Some(selected) };
+    is_list(list).then_some(())?;
+    for marking in list.members() {
+        let selectors = texts(marking.get("selectors")?)?;
+        if selectors.is_empty() || selected.len() + selectors.len() > SELECTORS_MAX {
+            return None;
+        }
+        let stated = match marking.get("marking_ref") {
+            Some(id) => definitions.resolve(&id.text()?, warnings),
+            // A granular marking of language alone.
+            None => marking.get("lang").map(|_| Stated::default())?,
+        };
+        selected.extend(selectors.into_iter().map(|selector| (stated.clone(), selector)));
+    }
+    Some(selected)
+}
+
+/// Selectors of one object. Each is looked up among all its properties, so that their number must not grow with them.
+pub(super) const SELECTORS_MAX: usize = 1024;
+
+/// The members of a list of texts.
+fn texts(list: &Value<'_>) -> Option<Vec<String>> {
+    is_list(list).then(|| list.members().map(|member| Some(member.text()?.into_owned())).collect())?
+}
+
+fn is_list(value: &Value<'_>) -> bool {
+    matches!(value.kind, Kind::Array(_) | Kind::Long(_))
+}
+
+/// Properties in which OpenCTI limits an object to some organisations or users, with or without the prefix `x_opencti_`.
+const ACCESS_LISTS: [&str; 3] = ["granted_refs", "authorized_members", "restricted_members"];
+
+/// Reads markings where STIX has none: in the observables of STIX 2.0, in extensions and in custom properties. They only restrict.
+struct Nested<'n> {
+    definitions: &'n mut Definitions,
+    warnings: &'n mut Vec<Warning>,
+    name: &'n str,
+    /// By what they restrict: the object, or one of its attached files.
+    found: BTreeMap<Selector, Stated>,
+}
+
+impl Nested<'_> {
+    fn read(&mut self, object: &Value<'_>) {
+        let is_bundle = text(object, "type").as_deref() == Some("bundle");
+        for (key, value) in properties(Some(object)) {
+            if !(matches!(key, "object_marking_refs" | "granular_markings") || is_bundle && key == OBJECTS) {
+                self.property(key, value, &mut Vec::new(), &[]);
+            }
+        }
+    }
+
+    /// `path` leads to the property's owner. A member of a list has the empty key.
+    fn property<'v>(&mut self, key: &'v str, value: &'v Value<'_>, path: &mut Vec<&'v str>, scope: &[Step]) {
+        if ACCESS_LISTS.iter().any(|list| key.ends_with(list)) && is_filled(value) {
+            self.warnings.push(Warning::LimitedAtSource { field: printable(key), place: self.name.to_owned() });
+            self.add(scope, &Stated::default().own_organisation_only());
+        } else if key.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"marking")) {
+            self.markings(value, scope);
+        } else if value.kind != Kind::Scalar {
+            path.push(key);
+            for (key, value) in properties(Some(value)) {
+                self.property(key, value, path, scope);
+            }
+            let is_files = key.ends_with("files") && scope.is_empty() && !path.contains(&"");
+            for (index, member) in value.members().enumerate().filter(|(_, member)| member.kind != Kind::Scalar) {
+                let file = || path.iter().map(|key| Step::Key((*key).to_owned())).chain([Step::Index(index)]);
+                let file = (is_files && self.found.len() < SELECTORS_MAX).then(|| Selector::from_iter(file()));
+                self.property("", &member, &mut Vec::new(), file.as_deref().unwrap_or(scope));
+            }
+            path.pop();
+        }
+    }
+
+    /// Every id of a marking definition in a value.
+    fn markings(&mut self, value: &Value<'_>, scope: &[Step]) {
+        if let Some(id) = value.text().filter(|text| text.starts_with("marking-definition--")) {
+            let stated = self.definitions.resolve(&id, self.warnings);
+            self.add(scope, &restricting(&stated));
+        }
+        properties(Some(value)).for_each(|(_, inside)| self.markings(inside, scope));
+        value.members().for_each(|member| self.markings(&member, scope));
+    }
+
+    fn add(&mut self, scope: &[Step], stated: &Stated) {
+        let known = self.found.entry(scope.to_vec()).or_default();
+        *known = known.and(stated);
+    }
+}
+
+fn is_filled(list: &Value<'_>) -> bool {
+    if is_list(list) { list.members().next().is_some() } else { !matches!(list.raw, "null" | "\"\"") }
+}
+
+/// The limits of a marking, without what would label an object that has no label.
+pub(super) fn restricting(stated: &Stated) -> Stated {
+    let pap = stated.pap.filter(|pap| *pap >= Pap::Amber);
+    Stated { tlp: None, floor: stated.floor.max(stated.tlp), pap, ..stated.clone() }
+}

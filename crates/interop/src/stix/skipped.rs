@@ -1,0 +1,119 @@
+//! Invalid objects beside valid ones. They move from the document into its header, where they are not published and still restrict others.
+
+use cresset_protocol::object::marking::IdentifierRole;
+
+use super::document::{Document, Header, token};
+use super::lattice::restriction;
+use super::stored::Outside;
+use super::survey::{Facts, Survey};
+use super::validate::{text, validate};
+use crate::format::Warning;
+use crate::json::{self, Kind, Value};
+use crate::labels::printable;
+
+/// The member of the header that lists them, each as its `cause` and the `object`.
+pub(super) const MEMBER: &str = "skipped";
+/// Invalid objects that are named one by one.
+const LISTED_MAX: usize = 20;
+/// Invalid objects in one document. A file with more is not a few mistakes away from valid STIX.
+const SKIPPED_MAX: usize = 10_000;
+
+/// Finds the lines of values that follow each other in a file.
+pub(super) struct Lines<'f> {
+    file: &'f [u8],
+    offset: usize,
+    line: usize,
+}
+
+impl<'f> Lines<'f> {
+    pub(super) fn of(file: &'f [u8]) -> Self {
+        Self { file, offset: 0, line: 1 }
+    }
+
+    /// The offset and the line of the next value.
+    fn locate(&mut self, value: &Value<'_>) -> (usize, usize) {
+        let offset = value.raw.as_ptr().addr().saturating_sub(self.file.as_ptr().addr());
+        self.line += self.file.get(self.offset..offset).unwrap_or_default().iter().filter(|c| **c == b'\n').count();
+        self.offset = offset;
+        (offset, self.line)
+    }
+}
+
+/// The offset of an object that refuses its file, and why.
+type Refusal = (usize, String);
+
+/// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid.
+pub(super) fn set_aside(
+    document: &Document<'_, '_>,
+    header: &mut Header,
+    lines: &mut Lines<'_>,
+) -> Result<Option<String>, Refusal> {
+    let (mut faults, mut positions, mut entries) = (Vec::<Refusal>::new(), Vec::new(), Vec::new());
+    let mut has_content = false;
+    for (at, object) in document.objects().enumerate() {
+        let Err(invalid) = validate(&object) else {
+            has_content |= text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
+            continue;
+        };
+        let id = text(&object, "id").map(|id| format!(" ({})", printable(&id))).unwrap_or_default();
+        let (cause, (offset, line)) = (format!("invalid STIX object {}{id}: {invalid}", at + 1), lines.locate(&object));
+        if faults.len() == SKIPPED_MAX {
+            return Err((offset, format!("{cause}; more than {SKIPPED_MAX} objects are invalid")));
+        }
+        // A list in the place of an object may hold objects whose markings nobody would read.
+        if !matches!(object.kind, Kind::Object(_) | Kind::Scalar) {
+            return Err((offset, cause));
+        }
+        entries.push(format!(r#"{{"cause":{},"object":{}}}"#, token(&format!("{cause} (line {line})")), object.raw));
+        faults.push((offset, cause));
+        positions.push(at);
+    }
+    let Some(first) = faults.first().cloned() else { return Ok(None) };
+    if !has_content {
+        return Err(first);
+    }
+    let valid = document.rewritten(|at, _| positions.binary_search(&at).is_ok().then(String::new), None);
+    header.other = vec![(MEMBER.to_owned(), format!("[{}]", entries.join(",")))];
+    match first_restricting(header, &valid).ok_or(first)?.and_then(|at| faults.into_iter().nth(at)) {
+        Some((offset, cause)) => {
+            Err((offset, format!("{cause}; it is not skipped, because it could restrict other objects")))
+        }
+        None => Ok(Some(valid)),
+    }
+}
+
+/// The first invalid object that is a marking definition, a victim, or stricter than some valid object. The detectors would not find
+/// its values in the others. The outer `None` is a document that cannot be read.
+fn first_restricting(header: &Header, valid: &str) -> Option<Option<usize>> {
+    let mut native = Vec::new();
+    header.write(&mut native, valid);
+    let value = json::parse_large(&native).ok()?;
+    let document = Document::of(&value).ok()?;
+    let survey = Survey::of(&document, &Outside::of_header(&document), &[]).ok()?;
+    let content = survey.own().iter().filter(|facts| !facts.is_definition());
+    let widest = content.map(|facts| restriction(&facts.marking)).min()?;
+    let could_restrict = |facts: &Facts<'_>| {
+        facts.type_name() == "marking-definition"
+            || facts.marking.identifier_role > Some(IdentifierRole::Unknown)
+            || facts.parts.values().chain([&facts.marking]).any(|marking| restriction(marking) > widest)
+    };
+    Some(survey.outside().iter().position(could_restrict))
+}
+
+/// The invalid objects in the header of a document.
+pub(super) fn objects<'v, 'a>(document: &Document<'v, 'a>) -> impl Iterator<Item = Value<'a>> + use<'v, 'a> {
+    document.header_member(MEMBER).into_iter().flat_map(Value::members).filter_map(|entry| entry.get("object").cloned())
+}
+
+/// Names them to the publisher.
+pub(super) fn warnings(document: &Document<'_, '_>) -> Vec<Warning> {
+    let mut entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
+    let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| text(&entry, "cause"));
+    // The header may have been submitted with the document.
+    let shown = causes.map(|cause| cause.chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect());
+    let mut warnings: Vec<_> = shown.map(Warning::InvalidObject).collect();
+    warnings.extend(Some(entries.count()).filter(|more| *more > 0).map(Warning::MoreInvalidObjects));
+    warnings
+}
+
+const CAUSE_CHARS_MAX: usize = 400;

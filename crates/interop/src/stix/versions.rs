@@ -1,0 +1,70 @@
+//! Several versions of one id. A version that states its own TLP replaces the earlier ones; all others share the strictest marking.
+
+use std::cmp::Reverse;
+
+use cresset_protocol::object::marking::Marking;
+use jiff::Timestamp;
+
+use super::lattice::strictest;
+
+/// The position of a version, its `modified`, and whether it states its own TLP.
+type Version = (usize, Option<Timestamp>, bool);
+
+/// Which objects of a list are versions of each other.
+pub(super) struct Versions {
+    /// For each object, the position that stands for the current versions of its id.
+    of_id: Vec<usize>,
+    is_replaced: Vec<bool>,
+    /// For each id with several versions: the current ones, then the replaced ones of each time, the latest first.
+    histories: Vec<Vec<Vec<usize>>>,
+}
+
+impl Versions {
+    /// `ids` has the versions of each id among `count` objects.
+    pub(super) fn of(count: usize, ids: impl Iterator<Item = Vec<Version>>) -> Self {
+        let mut versions = Self { of_id: (0..count).collect(), is_replaced: vec![false; count], histories: Vec::new() };
+        for all in ids.filter(|all| all.len() > 1) {
+            let deciding = all.iter().filter(|(.., has_label)| *has_label).filter_map(|(_, time, _)| *time).max();
+            let (mut replaced, current): (Vec<_>, Vec<_>) =
+                all.into_iter().partition(|(_, time, _)| time.is_some() && *time < deciding);
+            replaced.sort_unstable_by_key(|(_, time, _)| Reverse(*time));
+            let groups = std::iter::once(current.as_slice()).chain(replaced.chunk_by(|one, other| one.1 == other.1));
+            let history: Vec<Vec<usize>> = groups.map(|group| group.iter().map(|(at, ..)| *at).collect()).collect();
+            let first = current.first().map(|(at, ..)| *at).unwrap_or_default();
+            for (age, at) in (0..).zip(&history).flat_map(|(age, group)| group.iter().map(move |at| (age, *at))) {
+                if let Some((of_id, is_replaced)) = versions.of_id.get_mut(at).zip(versions.is_replaced.get_mut(at)) {
+                    (*of_id, *is_replaced) = (first, age > 0);
+                }
+            }
+            versions.histories.push(history);
+        }
+        versions
+    }
+
+    /// The position that stands for the current versions of an object's id.
+    pub(super) fn of_id(&self, at: usize) -> usize {
+        self.of_id.get(at).copied().unwrap_or(at)
+    }
+
+    /// The same, but a replaced version stands for itself.
+    pub(super) fn node(&self, at: usize) -> usize {
+        if self.is_replaced.get(at) == Some(&true) { at } else { self.of_id(at) }
+    }
+
+    /// Gives each version the markings of all current ones, and of all that are not earlier.
+    pub(super) fn share<T>(&self, objects: &mut [T], marking: impl Fn(&mut T) -> &mut Marking) {
+        for history in &self.histories {
+            let mut all: Option<Marking> = None;
+            for group in history {
+                for own in group.iter().filter_map(|at| Some(marking(objects.get_mut(*at)?).clone())) {
+                    all = Some(all.map_or_else(|| own.clone(), |all| strictest(&all, &own)));
+                }
+                for at in group {
+                    if let Some((object, all)) = objects.get_mut(*at).zip(all.as_ref()) {
+                        *marking(object) = all.clone();
+                    }
+                }
+            }
+        }
+    }
+}
