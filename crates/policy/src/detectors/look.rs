@@ -6,6 +6,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 use super::field::text;
 use super::findings::class_of_type;
+use super::impersonal::{is_desk_phone, is_impersonal_mailbox, is_published};
 use super::internal::{Internal, is_private, is_range_bound};
 use super::known::Known;
 use super::text::{Found, any_identifier, readings};
@@ -33,13 +34,18 @@ impl Look<'_> {
         if text.len() > SHORT_TEXT_BYTES && is_public() {
             return IdentifierRole::Attacker;
         }
-        let seen = readings(&text).iter().map(|text| self.in_text(text, judged_by_type, is_version)).max();
+        let is_published =
+            is_published(&unit.marking, || (self.schema.unit_role(unit), self.schema.roles(unit, attribute)));
+        let seen =
+            readings(&text).iter().map(|text| self.in_text(text, judged_by_type, is_version, is_published)).max();
         seen.filter(|role| *role > IdentifierRole::Attacker && !is_public()).unwrap_or_default()
     }
 
     /// Only what the operator configured or the document states makes a victim. Any guess is [`IdentifierRole::Unknown`], which a
-    /// person can answer in review.
-    fn in_text(&self, text: &str, judged_by_type: bool, is_version: bool) -> IdentifierRole {
+    /// person can answer in review. In published text only payment data is worth a guess.
+    fn in_text(&self, text: &str, judged_by_type: bool, is_version: bool, is_published: bool) -> IdentifierRole {
+        let guess = if is_published { IdentifierRole::Attacker } else { IdentifierRole::Unknown };
+        let before = |part: &str| text.get(..part.as_ptr().addr() - text.as_ptr().addr()).unwrap_or_default();
         // First of all: an attacker who used the own side's names did not make them his.
         if self.internal.is_named_in(text) {
             return IdentifierRole::Victim;
@@ -53,11 +59,15 @@ impl Look<'_> {
                     IdentifierRole::Attacker
                 }
                 Found::Address(address, _) if self.internal.holds(address) => IdentifierRole::Victim,
-                Found::Address(address, _) if is_private(address) => IdentifierRole::Unknown,
+                Found::Address(address, _) if is_private(address) => guess,
                 Found::Address(..) => IdentifierRole::Attacker,
                 _ if judged_by_type => IdentifierRole::Attacker,
-                Found::Mailbox(mailbox) if is_desk(mailbox) || is_placeholder(mailbox) => IdentifierRole::Attacker,
-                Found::Mailbox(text) | Found::Phone(text) | Found::BankAccount(text) | Found::PaymentCard(text) => {
+                Found::Mailbox(mailbox) if is_impersonal_mailbox(mailbox) => IdentifierRole::Attacker,
+                Found::Phone(phone) if is_desk_phone(phone, before(phone)) => {
+                    self.known.role_of(phone).unwrap_or(IdentifierRole::Attacker)
+                }
+                Found::Mailbox(text) | Found::Phone(text) => self.known.role_of(text).unwrap_or(guess),
+                Found::BankAccount(text) | Found::PaymentCard(text) => {
                     self.known.role_of(text).unwrap_or(IdentifierRole::Unknown)
                 }
             });
@@ -75,20 +85,3 @@ fn is_dotted_number(value: &str) -> bool {
 const TEXT_BYTES_MIN: usize = 4;
 /// Most fields are this short and hold no identifier, so their roles are looked up only after a find.
 const SHORT_TEXT_BYTES: usize = 64;
-
-/// Mailboxes of a desk (RFC 2142, and what incident response added): no person is told by them.
-fn is_desk(mailbox: &str) -> bool {
-    const DESKS: [&str; 10] =
-        ["abuse", "cert", "csirt", "hostmaster", "info", "noc", "noreply", "postmaster", "security", "soc"];
-    let name = mailbox.split('@').next().unwrap_or_default().to_ascii_lowercase();
-    DESKS.contains(&name.as_str())
-}
-
-/// Mailboxes of examples and templates: at the domains that RFC 2606 reserves or that manuals use, or with a name to be filled in.
-fn is_placeholder(mailbox: &str) -> bool {
-    const DOMAINS: [&str; 6] =
-        ["example.com", "example.net", "example.org", "domain.com", "domain.tld", "yourdomain.com"];
-    const NAMES: [&str; 7] = ["email", "firstname.lastname", "name", "redacted", "user", "username", "yourname"];
-    let mailbox = mailbox.to_ascii_lowercase();
-    mailbox.rsplit_once('@').is_some_and(|(name, domain)| DOMAINS.contains(&domain) || NAMES.contains(&name))
-}

@@ -16,6 +16,7 @@ mod coarser;
 mod cut;
 mod field;
 mod findings;
+mod impersonal;
 mod information;
 mod internal;
 mod ipv6;
@@ -58,7 +59,7 @@ use look::Look;
 use repeats::{Restricted, VALUES_MAX};
 
 /// Name and version of the detectors, as recorded with each release. What they found is claimed: only who has the values can repeat it.
-pub const DETECTORS_VERSION: &str = "cresset-detectors/2";
+pub const DETECTORS_VERSION: &str = "cresset-detectors/3";
 
 /// The detectors of one hub.
 #[derive(Clone, Debug, Default)]

@@ -21,7 +21,7 @@ pub(super) enum Found<'t> {
     BankAccount(&'t str),
     /// A card number of a known issuer with the right check digit.
     PaymentCard(&'t str),
-    /// An IP address, and whether the text before it calls it a version.
+    /// An IP address, and whether the text around it calls it a version.
     Address(IpAddr, bool),
 }
 
@@ -163,7 +163,8 @@ fn addresses(text: &str) -> impl Iterator<Item = Found<'_>> {
         !joins(text.get(..found.start()).and_then(|before| before.chars().next_back())) && !goes_on
     });
     let v4 = v4.filter_map(move |found| {
-        Some(Found::Address(found.as_str().parse().ok()?, announces_version(text.get(..found.start())?)))
+        let is_version = announces_version(text.get(..found.start())?) || ends_version(text.get(found.end()..)?);
+        Some(Found::Address(found.as_str().parse().ok()?, is_version))
     });
     v4.chain(ipv6::addresses(text).map(|address| Found::Address(address.into(), false)))
 }
@@ -179,7 +180,16 @@ fn announces_version(before: &str) -> bool {
     }
     let mut words = before.rsplit(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     let word = words.next().unwrap_or_default().to_ascii_lowercase();
-    word.ends_with("version") || matches!(word.as_str(), "versions" | "ver" | "v" | "build" | "release" | "firmware")
+    let earlier = words.next().unwrap_or_default().to_ascii_lowercase();
+    word.ends_with("version")
+        || matches!(word.as_str(), "versions" | "ver" | "v" | "build" | "release" | "firmware")
+        || matches!((earlier.as_str(), word.as_str()), ("prior" | "update" | "upgrade", "to") | ("fixed", "in"))
+}
+
+/// Whether a text begins as advisories go on after a version: `or later`, `and prior`.
+fn ends_version(after: &str) -> bool {
+    let rest = after.strip_prefix(" or ").or_else(|| after.strip_prefix(" and ")).unwrap_or_default();
+    ["earlier", "higher", "later", "newer", "older", "prior"].iter().any(|word| rest.starts_with(word))
 }
 
 /// E.164: 8 to 15 digits.
@@ -256,6 +266,9 @@ mod tests {
         check("from 192.0.2.1.", "Address(192.0.2.1, false)");
         check("Mozilla/5.0 Agent/10.2.0.1", "Address(10.2.0.1, true)");
         check("FileVersion=\"10.2.0.1\"", "Address(10.2.0.1, true)");
+        check("Update to 10.2.0.1", "Address(10.2.0.1, true)");
+        check("Pump 10.2.0.1 and prior", "Address(10.2.0.1, true)");
+        check("connects to 10.2.0.1 and waits", "Address(10.2.0.1, false)");
         check("https://evil.example/Bot/10.2.0.1", "Address(10.2.0.1, false)");
         check("src:10.1.2.3:443", "Address(10.1.2.3, false)");
         check("http%3A%2F%2F10.1.2.3%2Fx", "Address(10.1.2.3, false)");

@@ -116,6 +116,43 @@ fn the_role_decides_and_not_that_something_looks_personal() {
     assert_eq!(comment("resolves to 198.51.100.9", "boss@evil.example"), None);
 }
 
+#[test]
+fn published_text_and_role_addresses_are_not_personal_data() {
+    let role = |marking: &Marking, text: &str| {
+        let report = Unit {
+            kind: UnitKind::Other,
+            type_name: "EventReport".into(),
+            uuid: None,
+            marking: marking.clone(),
+            attributes: vec![attribute(&["Event", "EventReport", "content"], text)],
+        };
+        let container = Unit { marking: marking.clone(), ..event("x y z") };
+        let listed = Unit { marking: marking.clone(), ..indicator(1, ATTACKER, "ip-dst", "198.51.100.7", text) };
+        let mut object = CtiObject { marking: marking.clone(), ..object(vec![container, report, listed]) };
+        detectors().examine(&mut object).unwrap();
+        let units = Vec::from_iter(object.units);
+        let of = |name| roles(&units).into_iter().find(|(known, _)| *known == name).map_or(ATTACKER, |(_, role)| role);
+        [of("EventReport"), of("comment")]
+    };
+    let (clear, green, unknown) = (Marking::new(Tlp::Clear), Marking::new(Tlp::Green), IdentifierRole::Unknown);
+    for harmless in
+        ["Disable chacha20-poly1305@openssh.com.", "Ask techsupport@vendor.example.", "Hotline: +43 1 234 56 78"]
+    {
+        assert_eq!(role(&green, harmless), [ATTACKER; 2], "{harmless}");
+    }
+    let licences = ["Copyright 2026, The MITRE Corporation.".to_owned()].into();
+    let catalogue = Marking::stated(Handling { licences, ..Handling::new(Tlp::Green) }).unwrap();
+    for guessed in ["Found by joe@firm.example", "The converter at 10.0.0.1", "Call +43 1 234 56 78"] {
+        assert_eq!(role(&green, guessed), [unknown; 2], "{guessed}");
+        assert_eq!(role(&clear, guessed), [ATTACKER, unknown], "{guessed}");
+        assert_eq!(role(&catalogue, guessed), [ATTACKER; 2], "{guessed}");
+    }
+    // No label overrules the operator's configuration, or releases payment data.
+    assert_eq!(role(&clear, "seen on 193.0.2.9"), [VICTIM; 2]);
+    assert_eq!(role(&catalogue, "ask support@ministry.example"), [VICTIM; 2]);
+    assert_eq!(role(&clear, "paid to AT61 1904 3002 3457 3201"), [unknown; 2]);
+}
+
 /// Otherwise it would wait for a person for ever.
 #[test]
 fn a_person_says_whose_the_identifiers_in_a_text_are() {

@@ -86,7 +86,7 @@ fn victims_stay_national_by_default() {
     let plan = plan(&event(), &bundles(""), &[LU]);
     assert_eq!(plan.hubs[0].released[..], [0, 1]);
     assert_eq!(held(&plan), [(2, "victim-stays-national"), (3, "victim-stays-national")]);
-    assert_eq!(plan.audit.detectors, "cresset-detectors/2");
+    assert_eq!(plan.audit.detectors, "cresset-detectors/3");
 }
 
 /// The address leaves as its network; the user name has no coarser form and stays. An auditor comes to the same.

@@ -1,0 +1,116 @@
+//! What looks like somebody's identifier and is not: role addresses, placeholders, names of algorithms, and published text.
+
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, UnitRole};
+
+/// Whether `name@domain` tells of no person.
+pub(super) fn is_impersonal_mailbox(mailbox: &str) -> bool {
+    let mailbox = mailbox.to_ascii_lowercase();
+    let Some((name, domain)) = mailbox.rsplit_once('@') else { return false };
+    is_role(name) || is_mailing_list(name, domain) || is_placeholder(name, domain) || is_ssh_name(name, domain)
+}
+
+/// The mailbox of a desk: RFC 2142, and what vendors and response teams have added.
+fn is_role(name: &str) -> bool {
+    /// No person's name ends in these.
+    const ENDINGS: [&str; 9] =
+        ["cert", "helpdesk", "hotline", "secure", "security", "sirt", "support", "vulnerabilities", "vulnerability"];
+    #[rustfmt::skip] // A table.
+    const WORDS: [&str; 39] = [
+        "abuse", "advisories", "bugs", "care", "central", "contact", "customer", "customercare", "customerservice", "cve", "cyber",
+        "desk", "disclosure", "git", "help", "hostmaster", "ics", "incident", "info", "it", "kontakt", "no", "noc", "noreply",
+        "postmaster", "privacy", "product", "reply", "report", "response", "sales", "service", "services", "soc", "team", "tech",
+        "technical", "us", "webmaster",
+    ];
+    let is_role_word = |word: &str| WORDS.contains(&word) || ENDINGS.iter().any(|ending| word.ends_with(ending));
+    let words = || name.split(['.', '-', '_', '+']);
+    // One other word may name a product or a region. Two may be a person's name.
+    let others = words().filter(|word| !is_role_word(word)).count();
+    others == 0 || (others == 1 && words().any(|word| ENDINGS.iter().any(|ending| word.ends_with(ending))))
+}
+
+/// Archives of mailing lists have the list's address in their links.
+fn is_mailing_list(name: &str, domain: &str) -> bool {
+    domain.starts_with("lists.") || name.ends_with("announce")
+}
+
+/// Mailboxes of examples and templates: at the domains that RFC 2606 reserves or that manuals use, or with a name to be filled in.
+fn is_placeholder(name: &str, domain: &str) -> bool {
+    const DOMAINS: [&str; 6] =
+        ["example.com", "example.net", "example.org", "domain.com", "domain.tld", "yourdomain.com"];
+    const NAMES: [&str; 7] = ["email", "firstname.lastname", "name", "redacted", "user", "username", "yourname"];
+    DOMAINS.contains(&domain) || NAMES.contains(&name)
+}
+
+/// SSH names its algorithms and extensions `name@domain` (RFC 4251, section 6).
+fn is_ssh_name(name: &str, domain: &str) -> bool {
+    const DOMAINS: [&str; 5] = ["libssh.org", "lysator.liu.se", "openssh.com", "openssh.org", "ssh.com"];
+    const EXTENSIONS: [&str; 7] = ["eow", "fsync", "hardlink", "keepalive", "ping", "statvfs", "zlib"];
+    #[rustfmt::skip] // A table.
+    const ALGORITHMS: [&str; 14] = [
+        "aes128-", "aes192-", "aes256-", "chacha20-", "curve25519-", "diffie-hellman-", "ecdh-", "ecdsa-", "hmac-", "kex-", "mlkem768",
+        "rsa-sha2-", "sntrup761", "ssh-",
+    ];
+    ALGORITHMS.iter().any(|start| name.starts_with(start))
+        || (DOMAINS.contains(&domain) && (name.contains('-') || EXTENSIONS.contains(&name)))
+}
+
+/// Whether a telephone number is free of charge, or the text just before it calls it a desk's.
+pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
+    const FREE: [&str; 8] = ["800", "1800", "1833", "1844", "1855", "1866", "1877", "1888"];
+    const DESKS: [&str; 6] = ["customer service", "help desk", "helpdesk", "hotline", "service desk", "support"];
+    const CONTEXT_BYTES: usize = 48;
+    let digits: String = phone.chars().filter(char::is_ascii_digit).collect();
+    let start = before.ceil_char_boundary(before.len().saturating_sub(CONTEXT_BYTES));
+    let context = before.get(start..).unwrap_or_default().to_ascii_lowercase();
+    FREE.iter().any(|prefix| digits.starts_with(prefix)) || DESKS.iter().any(|desk| context.contains(desk))
+}
+
+/// Whether a field was written for the public: any field of MITRE's catalogues, and the prose and credits of what is TLP:CLEAR.
+/// A title, an indicator and its comment are an analyst's working notes, whatever their label.
+pub(super) fn is_published(marking: &Marking, field: impl FnOnce() -> (UnitRole, FieldRoles)) -> bool {
+    let is_open = marking.tlp <= Tlp::Green || marking.tlp_is_default;
+    let is_catalogue = is_open && marking.licences.iter().any(|terms| terms.contains("The MITRE Corporation"));
+    let is_prose = || {
+        let (unit, roles) = field();
+        let is_credit = roles.has(FieldRoles::ATTRIBUTION) && roles.has(FieldRoles::DESCRIPTION);
+        (roles.has(FieldRoles::FREE_TEXT) || is_credit)
+            && !roles.has(FieldRoles::TITLE)
+            && !matches!(unit, UnitRole::Indicator | UnitRole::Proposal | UnitRole::Quotation)
+    };
+    is_catalogue || (marking.tlp == Tlp::Clear && is_prose())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn desks_lists_and_algorithms_are_told_from_people() {
+        for impersonal in [
+            "productcert@vendor.example",
+            "PSIRT@vendor.example",
+            "product.security@vendor.example",
+            "drives-support@vendor.example",
+            "customer_service@vendor.example",
+            "no-reply@vendor.example",
+            "package-announce@lists.project.example",
+            "chacha20-poly1305@openssh.com",
+            "-etm@openssh.com",
+            "zlib@openssh.com",
+            "curve25519-sha256@vendor.example",
+        ] {
+            assert!(is_impersonal_mailbox(impersonal), "{impersonal}");
+        }
+        for personal in [
+            "jane@vendor.example",
+            "jane.sales@vendor.example",
+            "jane.doe+support@vendor.example",
+            "jane@support.vendor.example",
+            "jane@openssh.com",
+            "jean-luc@vendor.example",
+        ] {
+            assert!(!is_impersonal_mailbox(personal), "{personal}");
+        }
+    }
+}
