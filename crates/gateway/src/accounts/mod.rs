@@ -6,6 +6,7 @@ mod api_key;
 mod delegation;
 mod error;
 mod registry;
+mod revocations;
 mod types;
 
 pub use account::{Account, AccountKey, KeyScope, Organisation};
@@ -15,5 +16,6 @@ pub(crate) use api_key::ApiKey;
 pub use api_key::KeyDigest;
 pub use error::AccountError;
 pub use registry::{AccountIndex, Accounts};
+pub use revocations::learn_revocations;
 pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountSummary};
 pub(crate) use types::{ColleagueRequest, KeyRequest};

@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
 
 use super::account::{KEYS_MAX, NAME_BYTES_MAX};
+use super::revocations::RevocationFiles;
 use super::{Account, AccountError, KeyDigest, KeyScope};
 
 const FILE: &str = "accounts.cbor";
@@ -29,6 +30,7 @@ pub struct Accounts {
     index: RwLock<Arc<AccountIndex>>,
     /// Serialises changes, so that none is lost.
     write_lock: Mutex<()>,
+    revocations: Option<RevocationFiles>,
 }
 
 /// One state of the accounts, indexed by credential.
@@ -43,10 +45,31 @@ pub struct AccountIndex {
 impl Accounts {
     /// Reads the file in a directory, which is created if it is missing. A missing file means no accounts.
     pub fn open(folder: impl Into<Folder>) -> Result<Self, AccountError> {
-        let accounts = Self { folder: folder.into(), index: RwLock::default(), write_lock: Mutex::new(()) };
+        let accounts =
+            Self { folder: folder.into(), index: RwLock::default(), write_lock: Mutex::new(()), revocations: None };
         data_dir::create_private(accounts.folder.directory())?;
         accounts.reload()?;
         Ok(accounts)
+    }
+
+    /// As [`Accounts::open`], for the process that changes accounts. It lists what is disabled, removed or ended early, also in `local`, a
+    /// directory that no restore touches, and takes it away again if a restore has brought it back.
+    pub fn open_as_writer(folder: impl Into<Folder>, local: impl Into<Folder>) -> Result<Self, AccountError> {
+        let accounts = Self::open(folder)?;
+        let files = RevocationFiles { accounts: accounts.folder.clone(), local: local.into() };
+        let mut revocations = files.read()?;
+        let stored: Vec<Account> = accounts.snapshot().all().map(|account| Account::clone(account)).collect();
+        let allowed: Vec<Account> =
+            stored.iter().filter_map(|account| revocations.applied_to(account.clone())).collect();
+        allowed.iter().for_each(|account| revocations.record(account, Some(account)));
+        if let Err(error) = files.write(&revocations) {
+            tracing::warn!(%error, "cannot update the list of revoked accounts");
+        }
+        if allowed != stored {
+            tracing::warn!("a restore brought back accounts or keys that were revoked; they are revoked again");
+            accounts.save(allowed)?;
+        }
+        Ok(Self { revocations: Some(files), ..accounts })
     }
 
     /// Reads the file again, after another process has changed it.
@@ -105,13 +128,23 @@ impl Accounts {
         change: impl FnOnce(&mut BTreeMap<AccountId, Arc<Account>>) -> Result<T, AccountError>,
     ) -> Result<T, AccountError> {
         let _guard = self.write_lock.lock();
-        let mut accounts = self.snapshot().accounts.clone();
+        let before = self.snapshot();
+        let mut accounts = before.accounts.clone();
         let outcome = change(&mut accounts)?;
-        let accounts: Vec<Account> = accounts.into_values().map(Arc::unwrap_or_clone).collect();
-        accounts.iter().try_for_each(check)?;
+        accounts.values().try_for_each(|account| check(account))?;
+        if let Some(files) = &self.revocations {
+            let mut revocations = files.read()?;
+            before.all().for_each(|old| revocations.record(old, accounts.get(&old.id).map(Arc::as_ref)));
+            files.write(&revocations)?;
+        }
+        self.save(accounts.into_values().map(Arc::unwrap_or_clone).collect())?;
+        Ok(outcome)
+    }
+
+    fn save(&self, accounts: Vec<Account>) -> Result<(), AccountError> {
         self.folder.write(FILE, &codec::encode(&accounts))?;
         *self.index.write() = Arc::new(AccountIndex::new(accounts));
-        Ok(outcome)
+        Ok(())
     }
 }
 

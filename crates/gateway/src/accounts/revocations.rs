@@ -1,0 +1,210 @@
+//! Which accounts were disabled or removed, and which keys were ended early, so that a restore does not bring them back.
+//!
+//! The list holds pseudonyms and digests only. It is kept beside the accounts, and so in every backup, and again on the disk of the fence,
+//! which no restore touches.
+
+use std::collections::BTreeMap;
+
+use cresset_hub::access::AccountId;
+use cresset_hub::state::data_dir::{self, DataDirError};
+use cresset_hub::state::folder::Folder;
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
+use minicbor::{Decode, Encode};
+
+use super::{Account, KeyDigest};
+
+const FILE: &str = "revoked-accounts.cbor";
+const COPY: &str = "revoked-accounts.copy";
+/// Over a million accounts and keys.
+const FILE_BYTES_MAX: usize = 64 << 20;
+
+/// What was taken from each account.
+#[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
+#[cbor(transparent)]
+pub(super) struct Revocations(#[n(0)] BTreeMap<AccountId, Revoked>);
+
+#[derive(Clone, Debug, Default, PartialEq, Encode, Decode)]
+#[cbor(map)]
+struct Revoked {
+    /// Counts the changes of `disabled`, so that an outdated list does not disable an account that was enabled again.
+    #[n(0)]
+    changes: u64,
+    #[n(1)]
+    disabled: Option<UnixSeconds>,
+    #[n(2)]
+    removed: bool,
+    /// Keys with the time at which they end.
+    #[n(3)]
+    keys: Vec<(KeyDigest, UnixSeconds)>,
+}
+
+/// The two places of the list.
+#[derive(Debug)]
+pub(super) struct RevocationFiles {
+    pub(super) accounts: Folder,
+    pub(super) local: Folder,
+}
+
+impl Revocations {
+    /// Notes what a change takes from an account. `after` is `None` if it is removed.
+    pub(super) fn record(&mut self, before: &Account, after: Option<&Account>) {
+        let mut entry = self.0.remove(&before.id).unwrap_or_default();
+        match after {
+            None => entry = Revoked { removed: true, ..Revoked::default() },
+            Some(after) => {
+                if entry.disabled != after.disabled {
+                    (entry.changes, entry.disabled) = (entry.changes.saturating_add(1), after.disabled);
+                }
+                for key in &before.keys {
+                    let kept = after.keys.iter().find(|kept| kept.digest == key.digest);
+                    let end = kept.map_or(key.created, |kept| kept.expires);
+                    if end < key.expires {
+                        entry.end_key(key.digest, end);
+                    }
+                }
+            }
+        }
+        if entry != Revoked::default() {
+            self.0.insert(before.id, entry);
+        }
+    }
+
+    /// An account as it may be used; `None` if it was removed.
+    pub(super) fn applied_to(&self, mut account: Account) -> Option<Account> {
+        let Some(entry) = self.0.get(&account.id) else { return Some(account) };
+        account.disabled = account.disabled.or(entry.disabled);
+        for key in &mut account.keys {
+            let ended = entry.keys.iter().find(|(digest, _)| *digest == key.digest);
+            key.expires = ended.map_or(key.expires, |(_, end)| key.expires.min(*end));
+        }
+        (!entry.removed).then_some(account)
+    }
+
+    fn merge(mut self, other: Self) -> Self {
+        for (id, theirs) in other.0 {
+            let entry = self.0.entry(id).or_default();
+            (entry.changes, entry.disabled) = (entry.changes, entry.disabled).max((theirs.changes, theirs.disabled));
+            entry.removed |= theirs.removed;
+            theirs.keys.into_iter().for_each(|(digest, end)| entry.end_key(digest, end));
+        }
+        self
+    }
+
+    fn read(folder: &Folder, name: &str) -> Result<Self, DataDirError> {
+        match folder.read(name, FILE_BYTES_MAX) {
+            Err(DataDirError::Missing { .. }) => Ok(Self::default()),
+            bytes => codec::decode(&bytes?, FILE_BYTES_MAX)
+                .map_err(|_| DataDirError::Damaged { path: folder.path(name), what: "a list of revoked accounts" }),
+        }
+    }
+
+    /// Writes nothing if the file is up to date: a hub must start on a full disk.
+    fn write(&self, folder: &Folder, name: &str) -> Result<(), DataDirError> {
+        if Self::read(folder, name)? == *self {
+            return Ok(());
+        }
+        data_dir::create_private(folder.directory())?;
+        folder.write(name, &codec::encode(self))
+    }
+}
+
+impl Revoked {
+    fn end_key(&mut self, digest: KeyDigest, end: UnixSeconds) {
+        match self.keys.iter_mut().find(|(known, _)| *known == digest) {
+            Some((_, known)) => *known = end.min(*known),
+            None => self.keys.push((digest, end)),
+        }
+    }
+}
+
+impl RevocationFiles {
+    /// What either of them knows.
+    pub(super) fn read(&self) -> Result<Revocations, DataDirError> {
+        Ok(Revocations::read(&self.accounts, FILE)?.merge(Revocations::read(&self.local, COPY)?))
+    }
+
+    /// A failure of the local copy does not keep an account from being disabled.
+    pub(super) fn write(&self, revocations: &Revocations) -> Result<(), DataDirError> {
+        revocations.write(&self.accounts, FILE)?;
+        if let Err(error) = revocations.write(&self.local, COPY) {
+            tracing::warn!(%error, "cannot copy the list of revoked accounts; a restore could enable them again");
+        }
+        Ok(())
+    }
+}
+
+/// Adds what the accounts folder of a backup knows of revoked accounts and keys to this machine's list in `local`.
+pub fn learn_revocations(backup: &Folder, local: &Folder) -> Result<(), DataDirError> {
+    Revocations::read(local, COPY)?.merge(Revocations::read(backup, FILE)?).write(local, COPY)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use cresset_protocol::ids::ObjectUuid;
+
+    use super::*;
+    use crate::accounts::admin::{new_key, replace_keys};
+    use crate::accounts::{Accounts, KeyScope, Organisation};
+
+    const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
+
+    fn open(root: &Path, machine: &str) -> Accounts {
+        Accounts::open_as_writer(&root.join("national"), &root.join(machine)).unwrap()
+    }
+
+    fn add(accounts: &Accounts, name: &str) -> Account {
+        let organisation =
+            Organisation { uuid: ObjectUuid([1; 16]), name: "CERT".into(), sector: None, public_body: true };
+        let keys = vec![new_key(NOW, 90, KeyScope::Full).unwrap().1];
+        let account = Account { keys, ..Account::of_connector(name, organisation) };
+        accounts.add(account.clone()).unwrap();
+        account
+    }
+
+    fn copy(from: &Path, to: &Path) {
+        drop(std::fs::remove_dir_all(to));
+        std::fs::create_dir(to).unwrap();
+        for file in cresset_test_support::files_under(from) {
+            std::fs::copy(&file, to.join(file.file_name().unwrap())).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_restore_revives_no_account_or_key() {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        let [national, older, newer] = ["national", "older", "newer"].map(|name| root.join(name));
+        let accounts = open(root, "fence");
+        let all = ["disabled", "removed", "rotated", "untouched"].map(|name| add(&accounts, name));
+        copy(&national, &older);
+        accounts.change(&all[0].id, |account| account.disabled = Some(NOW)).unwrap();
+        accounts.remove(&all[1].id).unwrap();
+        let key = new_key(NOW, 90, KeyScope::Full).unwrap().1;
+        accounts.change(&all[2].id, |account| replace_keys(account, key, NOW, true)).unwrap();
+        copy(&national, &newer);
+        let working_after_restore = |machine| {
+            copy(&older, &national);
+            drop(open(root, machine));
+            // As a gateway process reads them.
+            let index = Accounts::open(&national).unwrap().snapshot();
+            all.each_ref().map(|account| index.by_key(&account.keys[0].digest, NOW).is_some())
+        };
+        assert_eq!(working_after_restore("fence"), [false, false, false, true]);
+        assert_eq!(working_after_restore("new-machine"), [true; 4]);
+        learn_revocations(&Folder::from(&newer), &Folder::from(&root.join("new-machine"))).unwrap();
+        assert_eq!(working_after_restore("new-machine"), [false, false, false, true]);
+    }
+
+    #[test]
+    fn a_former_writer_does_not_disable_an_account_that_was_enabled_again() {
+        let root = tempfile::tempdir().unwrap();
+        let first = open(root.path(), "first");
+        let id = add(&first, "sensor").id;
+        first.change(&id, |account| account.disabled = Some(NOW)).unwrap();
+        open(root.path(), "second").change(&id, |account| account.disabled = None).unwrap();
+        assert!(open(root.path(), "first").snapshot().get(&id).unwrap().is_enabled());
+    }
+}
