@@ -22,6 +22,7 @@ tests:
       - {series: 'cresset_roster_expires_timestamp_seconds', values: 2000000+0x3000}
       - {series: 'cresset_certificate_expires_timestamp_seconds', values: 2000000+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 90000+0x3000}
+      - {series: 'cresset_erasure_incomplete', values: 0+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 0+0x3000}
       - {series: 'cresset_targets_failing', values: 0+0x3000}
       - {series: 'cresset_review_overdue', values: 0+0x3000}
@@ -54,6 +55,7 @@ tests:
       - {series: 'cresset_roster_expires_timestamp_seconds', values: 900000+0x3000}
       - {series: 'cresset_certificate_expires_timestamp_seconds', values: 900000+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x3000}
+      - {series: 'cresset_erasure_incomplete', values: 1+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 1+0x3000}
       - {series: 'cresset_targets_failing', values: 1+0x3000}
       - {series: 'cresset_review_overdue', values: 1+0x3000}
@@ -77,6 +79,7 @@ tests:
           - {labels: '{alertname="CressetRosterExpiring"}', value: 1}
           - {labels: '{alertname="CressetCertificateExpiring"}', value: 1}
           - {labels: '{alertname="CressetBackupOld"}', value: 1}
+          - {labels: '{alertname="CressetErasureIncomplete"}', value: 1}
           - {labels: '{alertname="CressetTimeStampsFailing"}', value: 1}
           - {labels: '{alertname="CressetDeliveryFailing"}', value: 1}
           - {labels: '{alertname="CressetReviewOverdue"}', value: 1}

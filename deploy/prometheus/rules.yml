@@ -86,12 +86,19 @@ groups:
           summary: "The hub's certificate expires within 14 days."
           description: "Run `cresset renew --certificate-only -o FILE` and send the file to the officers."
       - alert: CressetBackupOld
-        expr: time() - cresset_last_backup_timestamp_seconds > 2 * 86400 unless cresset_database_epoch > 0
+        expr: time() - cresset_last_backup_timestamp_seconds > 2 * 86400 unless (cresset_database_epoch > 0 and cresset_last_backup_timestamp_seconds == 0)
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "No backup in the last two days."
           description: "Run `cresset backup DIRECTORY` daily."
+      - alert: CressetErasureIncomplete
+        expr: cresset_erasure_incomplete == 1
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "PostgreSQL keeps erased keys or rows in its files."
+          description: "`cresset status` has the cause, usually an old transaction. The hub tries again every minute."
       - alert: CressetTimeStampsFailing
         expr: cresset_time_stamps_failing == 1
         for: 30m

@@ -171,6 +171,12 @@ pub(crate) fn render(figures: &Figures) -> Result<String, fmt::Error> {
     );
     gauge(
         &mut registry,
+        "erasure_incomplete",
+        "Whether the last attempt to take erased rows out of PostgreSQL's files failed",
+        u64::from(figures.erasure_incomplete),
+    );
+    gauge(
+        &mut registry,
         "last_time_stamp_timestamp_seconds",
         "POSIX time in the newest RFC 3161 time stamp of the own log; 0 for none",
         figures.last_time_stamp,
@@ -250,6 +256,7 @@ mod tests {
             stopped: true,
             roster_expires: 1_810_000_000,
             last_backup: 1_790_000_001,
+            erasure_incomplete: false,
             last_time_stamp: 0,
             time_stamps_failing: false,
             targets: vec![TargetStatus {

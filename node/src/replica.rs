@@ -10,6 +10,7 @@ use cresset_gateway::forwarding::View;
 use cresset_hub::startup::StartError as HubStartError;
 use cresset_hub::state::backend::Backend;
 use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::state::folder::Folder;
 use cresset_provenance::postgres::{Postgres, PostgresError, ReadFrom, Replica};
 use cresset_token::KeyStore;
 use parking_lot::Mutex;
@@ -78,8 +79,10 @@ impl ReplicaView {
         Ok(view)
     }
 
-    pub(crate) const fn backend(&self) -> &Backend {
-        &self.node.services.backend
+    /// The folder with the HTTPS certificate and its key.
+    pub(crate) fn national(&self, config: &Config) -> Folder {
+        let services = &self.node.services;
+        services.backend.national(&config.hub).with_store(services.log.store.clone())
     }
 
     /// The age of the oldest commit that the view may lack; `None` if that is unknown.

@@ -8,7 +8,9 @@ use cresset_gateway::{GatewayContext, forwarding};
 use cresset_hub::config::{BackendKind, Database, HubConfig};
 use cresset_hub::state::backend::Backend;
 use cresset_provenance::StoreError;
-use cresset_provenance::postgres::{DatabaseSettings, DatabaseStatus, Postgres, PostgresError, ReadFrom, Settings};
+use cresset_provenance::postgres::{
+    DatabaseSettings, DatabaseStatus, Lease, Postgres, PostgresError, ReadFrom, Settings,
+};
 
 pub(crate) use self::error::StorageError;
 
@@ -45,6 +47,11 @@ pub(crate) fn try_acquire(postgres: &Postgres, config: &HubConfig) -> Result<Opt
     let Some(backend) = postgres.try_acquire()?.map(Backend::Writer) else { return Ok(None) };
     files::adopt(config, &backend)?;
     Ok(Some(backend))
+}
+
+/// Becomes the writer of the configured databases, whatever they and the data directory hold.
+pub(crate) fn acquire(config: &HubConfig) -> Result<Lease, StorageError> {
+    databases(config)?.try_acquire()?.ok_or(StorageError::WriterRuns)
 }
 
 /// The back end for a command that works while the hub is stopped.

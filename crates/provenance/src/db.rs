@@ -162,11 +162,6 @@ impl Db {
         }
     }
 
-    /// Fails for PostgreSQL.
-    pub(crate) fn ensure_embedded(&self, what: &'static str) -> Result<()> {
-        self.rocks(what).map(drop)
-    }
-
     /// A consistent copy by hard links.
     pub(crate) fn snapshot_to(&self, path: &Path) -> Result<()> {
         self.rocks("a snapshot")?.snapshot_to(path)
@@ -205,6 +200,19 @@ impl Db {
             batch.commit_unlogged()?;
         }
         self.flush_family(rocks, cf)
+    }
+
+    /// Writes the sorted rows of another database, unsynced.
+    pub(crate) fn load(&self, cf: Cf, rows: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)]) -> Result<()> {
+        if cf == Cf::Piece {
+            // Each value in files of its own, as an erasure expects.
+            return rows
+                .chunk_by(|a, b| a.0.as_ref().get(..16) == b.0.as_ref().get(..16))
+                .try_for_each(|pieces| self.write_apart(cf, pieces.iter().map(|(key, piece)| (key, piece.as_ref()))));
+        }
+        let mut batch = self.batch();
+        rows.iter().for_each(|(key, value)| batch.put(cf, key, value));
+        batch.commit_unsynced()
     }
 
     /// Bytes of a family on disk.

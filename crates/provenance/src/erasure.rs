@@ -211,11 +211,11 @@ impl DataKeys {
     /// # Errors
     /// I/O errors; some may then still be there, and the call can be repeated.
     pub fn destroy(&self, ids: &[DataKeyId]) -> Result<()> {
+        // No slot may be added to a segment while it is being rewritten, and no key destroyed while a backup begins.
+        let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(rows) = &self.rows {
             return Ok(rows.erase(ids.iter().map(|id| id.0), &[ERASED; SLOT_BYTES])?);
         }
-        // No slot may be added to a segment while it is being rewritten.
-        let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let mut ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
         ids.sort_unstable();
         for segment in ids.chunk_by(|a, b| a / SLOTS_PER_SEGMENT == b / SLOTS_PER_SEGMENT) {

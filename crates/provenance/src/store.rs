@@ -119,10 +119,7 @@ impl Store {
         let db = open_embedded(path, options, lock)?;
         db.refuse_if_moved()?;
         let store = Self::on(db)?;
-        // An interrupted backup leaves copies of data keys, which no erasure would reach.
-        if let Err(error) = store.remove_snapshot() {
-            tracing::warn!(%error, "cannot remove the snapshot of an interrupted backup");
-        }
+        store.remove_interrupted_backup();
         // A full or damaged disk must not keep a node from starting.
         if let Err(error) = store.sweep_pieces() {
             tracing::warn!(%error, "pieces of large values that nobody needs stay on the disk until the next start");

@@ -1,22 +1,31 @@
 //! `cresset backup` and `cresset restore`.
 
+use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cresset_gateway::accounts::learn_revocations;
+use cresset_hub::config::{BackendKind, HubConfig};
+use cresset_hub::state::backend::Backend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::state::folder::Folder;
+use cresset_hub::state::shared_keys::SharedKeys;
 use cresset_hub::state::software_keys::SoftwareKeys;
-use cresset_provenance::backup::{Staged, latest};
+use cresset_provenance::backup::{RestoreError, Staged, latest};
+use cresset_provenance::postgres::Lease;
+use cresset_provenance::postgres::migrate::{Embedded, MigrateError, delete_outdated_fences, prepare_restore};
 use cresset_provenance::{Store, StoreOptions};
 
 use super::client::{Client, ClientError, Query};
 use super::exit_code::ExitCode;
+use super::migrate::{self, Target};
 use super::output::{Output, disk};
 use super::{CommandError, Outcome, block_on, init};
 use crate::config::Config;
 use crate::control::disk::backup::{answer, back_up, restore_warnings};
 use crate::control::disk::{BackupAnswer, BackupRequest};
-use crate::storage;
+use crate::storage::{self, StorageError, files};
 
 #[derive(Debug, Args)]
 pub(crate) struct BackupArguments {
@@ -38,7 +47,6 @@ pub(crate) struct RestoreArguments {
 
 /// Through the daemon if it runs, else from the files themselves.
 pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> Outcome {
-    storage::require_embedded(&config.hub, "`cresset backup`")?;
     let directory = absolute(&arguments.directory)?;
     let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
     let body = serde_json::to_vec(&request).map_err(CommandError::Json)?;
@@ -46,7 +54,7 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
     let made: BackupAnswer = match block_on(client.post("/v1/backup", Query::default(), body)) {
         Err(CommandError::Client(ClientError::Unreachable { .. })) => {
             super::refuse_root(config)?;
-            let store = Store::open(&config.hub.database_dir(), &StoreOptions::default())?;
+            let store = open(&config.hub)?;
             back_up(&store, &SoftwareKeys::new(&config.hub), &directory, system_clock()())?
         }
         made => made.map_err(CommandError::with_write_hint)?,
@@ -55,9 +63,20 @@ pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Outpu
     Ok(ExitCode::Ok)
 }
 
-/// The fence of this machine, if there is one, stays: it is what tells the node that it was restored.
+/// The store of a stopped hub.
+fn open(hub: &HubConfig) -> Result<Store, CommandError> {
+    if hub.storage.backend == BackendKind::Embedded {
+        return Ok(Store::open(&hub.database_dir(), &StoreOptions::default())?);
+    }
+    let lease = storage::acquire(hub)?;
+    // The last writer may have been another machine.
+    SharedKeys::restore(&Backend::Writer(lease.clone()), hub)?;
+    Ok(Store::open_postgres(&lease, &hub.database_dir())?)
+}
+
+/// The fence of this machine, if there is one, stays: it is what tells the node that it was restored. A hub on PostgreSQL is restored
+/// into the data directory, and migrated from there.
 pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Output) -> Outcome {
-    storage::require_embedded(&config.hub, "`cresset restore`")?;
     let directory = absolute(&arguments.directory)?;
     let name = match &arguments.name {
         Some(name) => name.clone(),
@@ -69,6 +88,7 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         (Err(DataDirError::Missing { .. }), None) => return Err(CommandError::ConsortiumUnknown),
         (known, _) => known?,
     };
+    let lease = prepare_target(&config.hub)?;
     let mut warnings = Vec::new();
     let staged = Staged::new(&directory, Some(&name), &config.hub.data_dir, &consortium)?;
     if let Some(keys) = SoftwareKeys::of_backup(|name| staged.folder(name)).snapshot(staged.manifest().created)? {
@@ -77,14 +97,44 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
         }
         home.software_keys().restore(&keys)?;
     }
+    // Accounts that were disabled between this backup and the newest stay disabled.
+    let newest = directory.join(latest(&directory)?.0).join("national");
+    if let Err(error) = learn_revocations(&Folder::from(&newest), &Folder::from(&config.hub.fence_dir())) {
+        warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
+    }
     let restored = staged.commit()?;
     warnings.extend(restore_warnings(&restored, &config.hub.data_dir));
     // The roster in the backup could be another one's than its manifest says.
     home.set_consortium(&consortium)?;
-    let fenced = config.hub.fence_dir().read_dir().is_ok_and(|mut files| files.next().is_some());
+    let is_fence = |file: DirEntry| file.path().extension().is_some_and(|extension| extension == "fence");
+    let fenced = config.hub.fence_dir().read_dir().is_ok_and(|files| files.flatten().any(is_fence));
+    if let Some(lease) = lease {
+        migrate::migrate(&config.hub, &lease, Target::Postgres)?;
+        lease.release();
+        let copy = config.hub.database_dir();
+        std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file(&copy, source))?;
+    }
     let answer = BackupAnswer { warnings, ..answer(&directory, &name, &restored.manifest, 0) };
     output.print(&answer, |answer| disk::restored(answer, fenced));
     Ok(ExitCode::Ok)
+}
+
+/// The lease of an empty PostgreSQL, if the hub is configured for that.
+fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, CommandError> {
+    let (database, data_keys, fences) = (hub.database_dir(), hub.erase_dir(), hub.fence_dir());
+    let directories = Embedded { database: &database, data_keys: &data_keys, fences: &fences };
+    if database.exists() {
+        return Err(RestoreError::Occupied { path: database }.into());
+    }
+    let lease = (hub.storage.backend == BackendKind::Postgres).then(|| storage::acquire(hub)).transpose()?;
+    match lease.as_ref().map_or(Ok(()), |lease| prepare_restore(lease, &directories)) {
+        Err(MigrateError::TargetInUse) => return Err(StorageError::Occupied.into()),
+        prepared => prepared?,
+    }
+    if files::marker(hub).exists() {
+        delete_outdated_fences(&directories)?;
+    }
+    Ok(lease)
 }
 
 fn absolute(directory: &Path) -> Result<std::path::PathBuf, CommandError> {

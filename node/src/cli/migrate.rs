@@ -4,18 +4,20 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::Backend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::shared_keys::SharedKeys;
+use cresset_provenance::postgres::Lease;
 use cresset_provenance::postgres::migrate::{self, Embedded, MigrateError, Phase, Progress, Totals};
 use cresset_provenance::{Store, StoreOptions};
 use serde::Serialize;
 
-use super::Outcome;
 use super::exit_code::ExitCode;
 use super::output::{Output, bytes};
+use super::{CommandError, Outcome};
 use crate::config::Config;
-use crate::storage::{self, StorageError, files};
+use crate::storage::{self, files};
 
 #[derive(Debug, Args)]
 pub(crate) struct MigrateArguments {
@@ -26,7 +28,7 @@ pub(crate) struct MigrateArguments {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-enum Target {
+pub(super) enum Target {
     /// PostgreSQL.
     Postgres,
     /// RocksDB, in this machine's data directory.
@@ -34,7 +36,7 @@ enum Target {
 }
 
 #[derive(Debug, Serialize)]
-struct Migrated {
+pub(super) struct Migrated {
     backend: Target,
     rows: u64,
     bytes: u64,
@@ -42,23 +44,30 @@ struct Migrated {
 }
 
 pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output) -> Outcome {
-    let hub = &config.hub;
-    let lease = storage::databases(hub)?.try_acquire().map_err(StorageError::from)?.ok_or(StorageError::WriterRuns)?;
+    let lease = storage::acquire(&config.hub)?;
+    let migrated = migrate(&config.hub, &lease, arguments.to)?;
+    lease.release();
+    output.print(&migrated, text);
+    Ok(ExitCode::Ok)
+}
+
+/// Moves the store, and then the hub's files.
+pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: Target) -> Result<Migrated, CommandError> {
     let (database, disk) = (Backend::Writer(lease.clone()), Backend::Embedded);
     files::require_same_hub(hub, &database)?;
     let (path, data_keys, fences) = (hub.database_dir(), hub.erase_dir(), hub.fence_dir());
     let embedded = Embedded { database: &path, data_keys: &data_keys, fences: &fences };
-    let (source, target) = if arguments.to == Target::Postgres { (&disk, &database) } else { (&database, &disk) };
+    let (source, target) = if to == Target::Postgres { (&disk, &database) } else { (&database, &disk) };
     files::check(hub, source, target)?;
-    let moved = match arguments.to {
-        Target::Postgres => migrate::to_postgres(&embedded, &lease, &mut reporter()),
-        Target::Embedded => migrate::to_embedded(&lease, &embedded, &mut reporter()),
+    let moved = match to {
+        Target::Postgres => migrate::to_postgres(&embedded, lease, &mut reporter()),
+        Target::Embedded => migrate::to_embedded(lease, &embedded, &mut reporter()),
     };
     let (totals, files) = match moved {
         Err(MigrateError::AlreadyMoved) => {
             // The files follow only if the store went to this very target. An empty one opens too, but has no identity.
-            let store = match arguments.to {
-                Target::Postgres => Store::open_postgres(&lease, &path),
+            let store = match to {
+                Target::Postgres => Store::open_postgres(lease, &path),
                 // Opening would create one on a machine that is not the target.
                 Target::Embedded if !path.join("CURRENT").exists() => return Err(MigrateError::AlreadyMoved.into()),
                 Target::Embedded => Store::open(&path, &StoreOptions::default()),
@@ -69,7 +78,7 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
         moved => (moved?, files::replace(hub, source, target)?),
     };
     let software_keys = SharedKeys::restore(&database, hub)?;
-    match arguments.to {
+    match to {
         Target::Postgres => {
             software_keys.map(|keys| keys.store(system_clock()())).transpose()?;
             files::mark(hub)?;
@@ -79,9 +88,7 @@ pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output)
             files::unmark(hub)?;
         }
     }
-    lease.release();
-    output.print(&Migrated { backend: arguments.to, rows: totals.rows, bytes: totals.bytes, files }, text);
-    Ok(ExitCode::Ok)
+    Ok(Migrated { backend: to, rows: totals.rows, bytes: totals.bytes, files })
 }
 
 /// Reports on stderr: each phase at once, then every second at a terminal and less often in a log.

@@ -203,7 +203,7 @@ async fn live(
     signals: &mut Signals,
     reopen_pause: Duration,
 ) -> Result<End, CommandError> {
-    let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
+    let accounts = Arc::new(Accounts::open_as_writer(backend.national(&config.hub), &config.hub.fence_dir())?);
 
     let authority = config.timestamp_authority()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
@@ -315,7 +315,8 @@ fn open_gateways(
     };
     let gateways = gateways.with_notify(&config.notify, Arc::new(conditions))?;
     let operations = crate::console::operations(node, &gateways);
-    let gateways = gateways.with_console(config, &node.services.backend, operations)?;
+    let folder = folder.with_store(node.services.log.store.clone());
+    let gateways = gateways.with_console(config, folder.clone(), operations)?;
     let listener = Listener::open(&config.national, folder, &domain(&gateways), gateways.context.hub.now())?;
     let listener = listener
         .map(|listener| storage::announce(&config.hub, &gateways.context, storage::NATIONAL, listener))

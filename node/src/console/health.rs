@@ -22,8 +22,8 @@ const ROSTER_WARN_S: u64 = 30 * 86_400;
 pub(super) fn of_hub(log: &LocalLog, lifecycle: &Lifecycle, disk: &Disk, status: &Status) -> Vec<Check> {
     let now = log.now();
     let mut checks = vec![signing(log), token(lifecycle), storage(log, disk), expiry(lifecycle, now), roster(log)];
-    // PostgreSQL is backed up with its own tools, of which the hub learns nothing.
-    checks.extend((!log.store.is_postgres()).then(|| last_backup(log)));
+    // PostgreSQL may be backed up with its own tools, of which the hub learns nothing.
+    checks.extend((!log.store.is_postgres() || backup::last_time(&log.store).is_some()).then(|| last_backup(log)));
     if status.timestamps.failing.load(Ordering::Relaxed) {
         let remedy = "check `[timestamps]` with `cresset config check`; the hub's log file has the cause";
         checks.push(check("Time stamps", Verdict::Warning, "the authority does not answer", remedy));

@@ -318,6 +318,8 @@ impl Status {
     fn warnings_with(&self, now: UnixSeconds, backlogs: Vec<String>) -> Vec<String> {
         let snapshot = self.membership.snapshot();
         let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
+        let kept = self.lease.as_ref().and_then(Lease::scrub_failure);
+        warnings.extend(kept.map(|cause| format!("an erasure is not complete: {cause}").replace("\nhint: ", "; ")));
         warnings.extend(orders::warnings(&snapshot, &self.me));
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };

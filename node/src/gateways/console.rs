@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_console::operations::Operations;
 use cresset_console::{Console, OpenError, server};
-use cresset_hub::state::backend::Backend;
+use cresset_hub::state::folder::Folder;
 
 use super::Gateways;
 use crate::config::Config;
@@ -15,7 +15,7 @@ impl Gateways {
     pub(crate) fn with_console(
         self,
         config: &Config,
-        backend: &Backend,
+        folder: Folder,
         operations: Operations,
     ) -> Result<Self, OpenError> {
         if let (Some(console), Some(api)) = (&config.console.oidc, &config.national.oidc)
@@ -25,7 +25,7 @@ impl Gateways {
         }
         let hub = &self.context.hub;
         let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
-        let Some(listener) = server::bind(&config.console, backend.national(&config.hub), &domain, hub.now())? else {
+        let Some(listener) = server::bind(&config.console, folder, &domain, hub.now())? else {
             return Ok(self);
         };
         let listener = storage::announce(&config.hub, &self.context, storage::CONSOLE, listener)?;

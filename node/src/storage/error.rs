@@ -37,6 +37,11 @@ pub(crate) enum StorageError {
          data_dir and [storage.database]; finish an interrupted migration on the machine where it began"
     )]
     NoFiles,
+    #[error(
+        "PostgreSQL holds a hub, which is not overwritten\nhint: move it away first with ALTER SCHEMA ... RENAME TO ..., and keep it until \
+         the hub runs again"
+    )]
+    Occupied,
     #[error("`{}` differs from its copy\nhint: nothing was deleted; compare the two, and remove the outdated one", .0.display())]
     Differs(PathBuf),
     #[error("another process is this hub's writer\nhint: stop the standbys, then the writer, and repeat the command")]

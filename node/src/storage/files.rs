@@ -31,7 +31,7 @@ const NAMES: [&[&str]; 4] = [
         "brake.cbor",
         "leaving.cbor",
     ],
-    &["accounts.cbor", "local-tags.cbor", CERTIFICATE, "key.pem"],
+    &["accounts.cbor", "revoked-accounts.cbor", "local-tags.cbor", CERTIFICATE, "key.pem"],
     &["erased-objects.cbor"],
     &[
         MANIFEST,
@@ -45,7 +45,7 @@ const NAMES: [&[&str]; 4] = [
 ];
 
 /// The file which says that the hub of this data directory is in PostgreSQL.
-pub(super) fn marker(config: &HubConfig) -> PathBuf {
+pub(crate) fn marker(config: &HubConfig) -> PathBuf {
     config.data_dir.join(MARKER)
 }
 

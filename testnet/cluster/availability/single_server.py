@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from harness import check, eventually
-from hubs import BEACON, RED_VALUE, Hub, event, found_consortium, storage
+from hubs import BEACON, RED_VALUE, Hub, event, found_consortium, run, storage
 
 POSTGRES = ('backend = "postgres"', "single_server = true")
 VIEW = f"/events/view/{BEACON}"
@@ -24,6 +24,10 @@ def publish(hub: Hub) -> str:
     name, document = event()
     check(hub.control("/v1/publish", document), "the event was not accepted")
     return name
+
+
+def dump(host: str) -> str:
+    return run("psql", f"postgresql://cresset@{host}/postgres", "--no-psqlrc", "--command", "COPY (TABLE cresset.rows) TO STDOUT")
 
 
 def migrate(hub: Hub, hosts: list[str]) -> None:
@@ -45,7 +49,7 @@ def migrate(hub: Hub, hosts: list[str]) -> None:
     hub.configure(storage(hosts, *POSTGRES))
     hub.cli("config", "check")
     hub.cli("log", "fsck")
-    refuses(hub, "backup /nonexistent", 1, "pg_basebackup")
+    hub.cli("backup", hub.directory / "while-stopped")
 
 
 def same_responses(writer: Hub, gateway: Hub) -> None:
@@ -102,6 +106,29 @@ def without_writer(gateway: Hub) -> None:
     check(gateway.https("misp", "/events/add", event()[1])[0] >= 500, "a write is acknowledged without a writer")
 
 
+def back_up_and_restore(hub: Hub, peer: Hub, hosts: list[str], backups: Path) -> list[str]:
+    """Returns the events that were published before and after the backup."""
+    added = json.loads(hub.cli("--json", "account", "add", "leaver", "--kind", "person", "--organisation", "CERT"))
+    hub.site.keys["leaver"] = added["key"]
+    names = [publish(hub)]
+    hub.cli("backup", backups)
+    hub.cli("account", "disable", added["accounts"][0]["id"])
+    later = publish(hub)
+    check(peer.control(f"/v1/objects/{later}?wait_s=25"), "the peer lacks the event")
+    consortium = hub.control("/v1/status")["consortium_id"]
+    restore = f"restore {backups} --consortium {consortium}"
+    refuses(hub, restore, 6, "another process")
+    hub.stop()
+    refuses(hub, restore, 1, "PostgreSQL holds a hub")
+    hub.configure(storage(hosts, *POSTGRES, schema="restored"))
+    print(hub.cli(*restore.split()), end="")
+    hub.start()
+    eventually("the restored hub", hub.is_ready)
+    check(RED_VALUE in hub.https("analyst", VIEW)[1], "accounts, the HTTPS key or TLP:RED did not come back")
+    check(hub.https("leaver", VIEW)[0] in (401, 403), "a disabled account works again")
+    return [*names, later]
+
+
 def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
     site, peer_site = found_consortium(work / "consortium")
     first, second, peer = Hub(site), Hub(site.add_machine(work / "second")), Hub(peer_site)
@@ -140,7 +167,15 @@ def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
     gateway.stop()
     print("ok: a machine with an empty disk takes over, and reads go on without a writer")
 
+    check(b"PRIVATE KEY".hex() not in dump(hosts[0]), "a dump holds the HTTPS key")
+    second.start()
+    eventually("the writer", second.is_ready)
+    names += back_up_and_restore(second, peer, hosts, work / "backups")
+    second.stop()
+    print("ok: a backup is restored into an empty schema, and a disabled account stays disabled")
+
     print(second.cli("migrate", "--to", "embedded"), end="")
+    first.configure(storage(hosts, *POSTGRES, schema="restored"))
     refuses(first, "run", 1, "holds no hub")
     second.configure("")
     second.cli("log", "fsck")

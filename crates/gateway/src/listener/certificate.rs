@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cresset_hub::state::data_dir;
+use cresset_hub::state::data_dir::{self, DataDirError};
 use cresset_hub::state::folder::Folder;
 use cresset_protocol::ids::UnixSeconds;
 use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P384_SHA384, date_time_ymd};
@@ -35,13 +35,21 @@ impl Identity {
     pub(super) fn own(folder: &Folder, domain: &str, now: UnixSeconds) -> Result<Self, ListenerError> {
         let copy = self_signed_path(folder.directory());
         // The certificate is written last: if it exists, so does the key.
-        if !folder.has(CERTIFICATE)? {
-            let (made, pair) = self_signed(domain, now)?;
-            folder.write(KEY, pair.serialize_pem().as_bytes())?;
-            folder.write(CERTIFICATE, made.as_bytes())?;
-            tracing::info!(path = %copy.display(), "generated a self-signed HTTPS certificate");
-        }
-        let (certificate, key) = (folder.read(CERTIFICATE, PEM_BYTES_MAX)?, folder.read(KEY, PEM_BYTES_MAX)?);
+        let key = match (folder.has(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
+            (true, Some(key)) => key,
+            (true, None) if !folder.is_shared() => return Err(DataDirError::Missing { path: folder.path(KEY) }.into()),
+            // On PostgreSQL the key is lost with the data keys, and nobody can put it back.
+            _ => {
+                let (made, pair) = self_signed(domain, now)?;
+                let key = pair.serialize_pem().into_bytes();
+                folder.remove(CERTIFICATE)?;
+                folder.write_secret(KEY, &key)?;
+                folder.write(CERTIFICATE, made.as_bytes())?;
+                tracing::info!(path = %copy.display(), "generated a self-signed HTTPS certificate");
+                key
+            }
+        };
+        let certificate = folder.read(CERTIFICATE, PEM_BYTES_MAX)?;
         if folder.is_shared() {
             copy_for_clients(&copy, &certificate)?;
         }

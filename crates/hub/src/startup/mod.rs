@@ -21,7 +21,6 @@ use cresset_policy::EngineError;
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_provenance::erasure::DataKeys;
 use cresset_provenance::{Store, StoreError, WriterEvent};
 use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
@@ -159,7 +158,7 @@ impl Services {
         erasures::apply(log)?;
         subjects.apply_ledger();
         ingest::resume_deferred(ingest)?;
-        DataKeys::after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
+        store.after_restore(&config.erase_dir(), || hold::stop_restored(&store))?;
         if let Some(stamp) = Stamp::of(&services.backend, config) {
             if stamp.is_restored()? {
                 tracing::warn!("PostgreSQL was restored from a backup; publishes on hold are stopped");

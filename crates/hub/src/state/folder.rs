@@ -5,10 +5,15 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use cresset_provenance::postgres::Files;
+use cresset_provenance::{Store, StoreError};
 
 use super::error::DataDirError;
+
+/// The store encrypts cursors that begin with `private/`.
+const SECRET_ROWS: &str = "private/file/";
 
 /// A folder of the data directory. State that another machine needs in order to take over must be kept through it.
 #[derive(Clone)]
@@ -16,11 +21,19 @@ pub struct Folder {
     path: PathBuf,
     /// The database that holds the files instead of `path`, and the folder's name there.
     shared: Option<(Files, &'static str)>,
+    /// Encrypts secrets in PostgreSQL.
+    store: Option<Arc<Store>>,
 }
 
 impl Folder {
     pub(super) const fn new(path: PathBuf, shared: Option<(Files, &'static str)>) -> Self {
-        Self { path, shared }
+        Self { path, shared, store: None }
+    }
+
+    /// Lets the hub's store encrypt the folder's secrets while they are in PostgreSQL.
+    #[must_use]
+    pub fn with_store(self, store: Arc<Store>) -> Self {
+        Self { store: Some(store), ..self }
     }
 
     /// The directory on this disk, whether or not the files are in it.
@@ -50,6 +63,39 @@ impl Folder {
             Some(bytes) if bytes.len() > bytes_max => Err(DataDirError::Damaged { path, what: "of a sane size" }),
             Some(bytes) => Ok(bytes),
         }
+    }
+
+    /// Reads what [`Folder::write_secret`] wrote. `None` if it is missing, or was encrypted under data keys that are lost.
+    pub fn read_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
+        let row = format!("{SECRET_ROWS}{name}");
+        let (secret, is_file) = match (self.read(name, bytes_max), &self.store) {
+            (Err(DataDirError::Missing { .. }), Some(store)) => (store.cursor(&row).map_err(self.failed(name))?, false),
+            (Err(DataDirError::Missing { .. }), None) => (None, false),
+            (content, _) => (Some(content?), true),
+        };
+        // After a migration or an upgrade, it is not where this back end keeps it.
+        let must_move = is_file == self.is_shared() && self.store.as_ref().is_some_and(|store| !store.is_read_only());
+        if let Some(secret) = secret.as_ref().filter(|_| must_move) {
+            self.write_secret(name, secret)?;
+        }
+        Ok(secret)
+    }
+
+    /// Writes a file that a dump must not reveal: as an encrypted row on PostgreSQL, else as it is.
+    pub fn write_secret(&self, name: &str, secret: &[u8]) -> Result<(), DataDirError> {
+        let Some(store) = &self.store else { return self.write(name, secret) };
+        let row = format!("{SECRET_ROWS}{name}");
+        if self.is_shared() {
+            store.set_cursor(&row, secret).map_err(self.failed(name))?;
+            return self.remove(name);
+        }
+        self.write(name, secret)?;
+        store.change_cursors([(row, None)]).map_err(self.failed(name))
+    }
+
+    fn failed(&self, name: &str) -> impl FnOnce(StoreError) -> DataDirError {
+        let path = self.path(name);
+        move |error| DataDirError::Io { path, source: std::io::Error::other(error) }
     }
 
     /// Whether a file exists.

@@ -3,6 +3,9 @@
 //! A directory holds any number of backups. What never changes once it is written (tables and blobs) is in `files/` under
 //! its digest, shared by all of them; each backup has a folder with the rest and a manifest, which is written last.
 //!
+//! A store in PostgreSQL is backed up as files of rows, which a restore turns into an embedded database. Any backup can so be restored
+//! to either back end.
+//!
 //! The data keys are in `data-keys/`, once for all backups, so that an erasure reaches older backups with the next one.
 //!
 //! Deliberately absent: the fence, which must never go back.
@@ -11,15 +14,18 @@ mod data_keys;
 mod files;
 mod manifest;
 mod restore;
+mod rows;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use aws_lc_rs::digest::SHA256;
 use cresset_protocol::ids::UnixSeconds;
 
 use crate::erasure::KEK;
 use crate::error::{Result, StoreError};
+use crate::postgres::{Databases, Snapshot};
 use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
 use files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
@@ -32,6 +38,10 @@ pub use restore::{RestoreError, Restored, Staged, latest, restore};
 const POOL: &str = "files";
 /// Layout 1 had no data keys.
 const LAYOUT: u16 = 2;
+/// Layout 2 with `rows/` in the place of `db/`.
+const LAYOUT_OF_ROWS: u16 = 3;
+/// The folders whose files a hub on PostgreSQL keeps there.
+const SHARED_FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 /// One backup at a time: all use the same snapshot folder.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
@@ -47,7 +57,7 @@ pub struct Backup {
 impl Store {
     /// Writes a backup named `name` into `directory`. Each of `beside` is a folder of small files, with the name under
     /// which it is kept; one that does not exist is left out. The data keys are those attached, or else those in `erase/` beside the
-    /// database.
+    /// database. On PostgreSQL, the data keys and the folders `roster`, `keys` and `national` come from there.
     ///
     /// # Errors
     /// I/O errors; an interrupted backup has no manifest and is no backup.
@@ -58,7 +68,6 @@ impl Store {
         beside: &[(&str, &Path)],
         created: UnixSeconds,
     ) -> Result<Backup> {
-        self.db.ensure_embedded("a backup")?;
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let identity = self.identity()?.ok_or(StoreError::Inconsistent { what: "identity" })?;
         let head = self.head(&identity.log)?.map(|head| head.head);
@@ -66,13 +75,17 @@ impl Store {
         create_private(&directory.join(POOL))?;
         create_private(&writer.folder)?;
         self.remove_snapshot()?;
-        let written = self.snapshot_with_keys().and_then(|snapshot| writer.add_snapshot(&snapshot, name));
+        let (layout, written) = match self.db.databases() {
+            None => (LAYOUT, self.snapshot_with_keys().and_then(|snapshot| writer.add_snapshot(&snapshot))),
+            Some(databases) => (LAYOUT_OF_ROWS, self.export(databases, &mut writer)),
+        };
+        let written = written.and_then(|()| writer.add_data_keys(&self.snapshot_path().join("erase"), name));
         written.and(self.remove_snapshot())?;
-        for (name, folder) in beside {
+        sync_folder(&directory.join(POOL))?;
+        for (name, folder) in beside.iter().filter(|(name, _)| layout == LAYOUT || !SHARED_FOLDERS.contains(name)) {
             writer.add_folder(folder, name)?;
         }
-        let manifest =
-            BackupManifest { layout: LAYOUT, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
+        let manifest = BackupManifest { layout, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
         manifest.write(&writer.folder)?;
         sync_folder(directory)?;
         Ok(Backup { manifest, new_bytes: writer.new_bytes })
@@ -90,7 +103,35 @@ impl Store {
         Ok(snapshot)
     }
 
-    pub(crate) fn remove_snapshot(&self) -> Result<()> {
+    /// Adds the rows and files of one moment in PostgreSQL, and leaves the data keys of that moment in the snapshot folder.
+    fn export(&self, databases: &Databases, writer: &mut Writer<'_>) -> Result<()> {
+        let snapshot = match self.data_keys.get() {
+            Some(keys) => keys.frozen(|_| Snapshot::begin(databases))?,
+            None => Snapshot::begin(databases)?,
+        };
+        let folder = self.snapshot_path();
+        snapshot.write_data_keys(&folder.join("erase"))?;
+        for file in snapshot.files() {
+            let (name, content) = file?;
+            let place = str::from_utf8(&name).ok().and_then(|name| name.split_once('/'));
+            if let Some((of, name)) = place.filter(|(of, name)| SHARED_FOLDERS.contains(of) && !name.contains('/')) {
+                create_private(&folder.join(of))?;
+                write_synced(&folder.join(of).join(name), &content)?;
+            }
+        }
+        rows::export(&snapshot, |name, content| writer.add_rows(name, content))?;
+        snapshot.end()?;
+        SHARED_FOLDERS.iter().try_for_each(|name| writer.add_folder(&folder.join(name), name))
+    }
+
+    /// An interrupted backup leaves copies of data keys, which no erasure would reach.
+    pub(crate) fn remove_interrupted_backup(&self) {
+        if let Err(error) = self.remove_snapshot() {
+            tracing::warn!(%error, "cannot remove the snapshot of an interrupted backup");
+        }
+    }
+
+    fn remove_snapshot(&self) -> Result<()> {
         remove(&self.snapshot_path())
     }
 
@@ -108,18 +149,36 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn add_snapshot(&mut self, snapshot: &Path, backup: &str) -> Result<()> {
+    fn add_snapshot(&mut self, snapshot: &Path) -> Result<()> {
         self.add_folder(snapshot, "db")?;
         let has = |start: &str| self.files.iter().any(|file| file.name.starts_with(start));
         if !has("db/CURRENT") || !has("db/MANIFEST-") {
             return Err(StoreError::Inconsistent { what: "snapshot" });
         }
-        sync_folder(&self.directory.join(POOL))?;
-        let keys = snapshot.join("erase");
+        Ok(())
+    }
+
+    /// Takes a file of rows into the pool, unless it is there.
+    fn add_rows(&mut self, name: String, content: &[u8]) -> Result<()> {
+        let hash = aws_lc_rs::digest::digest(&SHA256, content);
+        let hash = hash.as_ref().try_into().map_err(|_| StoreError::Inconsistent { what: "digest" })?;
+        let file = BackedUpFile { name, bytes: content.len() as u64, digest: hash, place: Place::Pool };
+        let target = file.path(self.directory, &self.folder);
+        if !digest(&target).is_ok_and(|there| there == file.digest) {
+            let new = target.with_extension("new");
+            write_synced(&new, content)?;
+            fs::rename(&new, &target).map_err(StoreError::io(&target))?;
+            self.new_bytes += file.bytes;
+        }
+        self.files.push(file);
+        Ok(())
+    }
+
+    fn add_data_keys(&mut self, keys: &Path, backup: &str) -> Result<()> {
         if !keys.join(KEK).is_file() {
             return Ok(());
         }
-        let (reference, written) = data_keys::update(self.directory, backup, &keys)?;
+        let (reference, written) = data_keys::update(self.directory, backup, keys)?;
         self.new_bytes += written;
         write_synced(&keys.join(data_keys::REFERENCE), reference.as_bytes())?;
         for name in [KEK, data_keys::REFERENCE] {

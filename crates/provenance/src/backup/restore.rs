@@ -8,13 +8,14 @@ use cresset_protocol::ids::ConsortiumId;
 use thiserror::Error;
 
 use super::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
-use super::{BackupManifest, data_keys};
+use super::{BackupManifest, LAYOUT_OF_ROWS, data_keys, rows};
 use crate::erasure::RESTORED;
 use crate::error::StoreError;
 use crate::schema::SCHEMA_VERSION;
 
 /// Folders that a backup may hold. A foreign one could otherwise bring a fence of its own.
-const FOLDERS: [&str; 7] = ["db", "erase", "roster", "keys", "national", "software-keys", "former-software-keys"];
+const FOLDERS: [&str; 8] =
+    ["db", rows::FOLDER, "erase", "roster", "keys", "national", "software-keys", "former-software-keys"];
 
 /// Why a backup is not restored.
 #[derive(Debug, Error)]
@@ -155,6 +156,9 @@ impl Staged {
             if digest(&to)? != file.digest {
                 return Err(damaged());
             }
+        }
+        if staged.manifest.layout == LAYOUT_OF_ROWS {
+            rows::load(&staged.staging, &staged.manifest.files)?;
         }
         staged.faulty_key_files = data_keys::stage(directory, &staged.staging.join("erase"))?;
         Ok(staged)

@@ -75,11 +75,19 @@ pub enum PostgresError {
     },
     /// Something that works on RocksDB's files.
     #[error(
-        "{what} needs the embedded store\nhint: with PostgreSQL, use its own backups (pg_basebackup), checksums and standbys"
+        "{what} needs the embedded store\nhint: with PostgreSQL, rely on its checksums and standbys, or restore a backup"
     )]
     EmbeddedOnly {
         /// What was asked for.
         what: &'static str,
+    },
+    /// A table was rewritten, and erased rows stayed in it.
+    #[error(
+        "an older transaction or a lagging standby keeps erased rows in `{table}`\nhint: let it finish, or end it; `backend_xmin` in pg_stat_activity and pg_stat_replication shows it"
+    )]
+    ErasedRowsKept {
+        /// The first such table.
+        table: String,
     },
     /// A file or its name exceeds the limit.
     #[error("`{name}` is too large for the database\nhint: a name may have 512 bytes and a file 64 MiB")]

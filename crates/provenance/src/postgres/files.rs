@@ -63,6 +63,10 @@ impl Files {
             }
             writes.set(FILES, name.as_bytes(), *content);
         }
+        // A deleted file may have held a key.
+        if changes.iter().any(|(_, content)| content.is_none()) {
+            super::scrub::request(&mut writes, FILES);
+        }
         self.0.commit(writes, Durability::Replicated)
     }
 }

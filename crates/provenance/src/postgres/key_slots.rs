@@ -18,6 +18,8 @@ use crate::schema::last_number;
 const KEK: (&str, &[u8]) = (KEY_SLOTS[0], &[]);
 /// Row of the main database. It tells a new store from one whose key database is set wrongly.
 const HAS_KEYS: &[u8] = b"has-data-keys";
+/// Row of the main database while the keys have come from a backup and no writer has run since.
+const RESTORED: &[u8] = b"restored";
 
 pub(crate) struct KeySlots(Databases);
 
@@ -36,6 +38,16 @@ impl KeySlots {
             true => Err(PostgresError::KeysMissing { schema: self.0.main.schema().to_owned() }),
             false => Ok(()),
         }
+    }
+
+    pub(super) fn are_restored(&self) -> Result<bool, PostgresError> {
+        self.0.main.contains(STATE, RESTORED)
+    }
+
+    pub(super) fn set_restored(&self, are_restored: bool) -> Result<(), PostgresError> {
+        let mut writes = Writes::default();
+        writes.set(STATE, RESTORED, are_restored.then_some(&[][..]));
+        self.0.main.commit(writes, Durability::Replicated)
     }
 
     pub(crate) fn set_kek(&self, wrapped: &[u8]) -> Result<(), PostgresError> {

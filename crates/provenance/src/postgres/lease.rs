@@ -60,9 +60,14 @@ impl Lease {
     /// Takes erased data keys and rows out of the server's files now. A background thread does so within two minutes.
     ///
     /// # Errors
-    /// The database's.
+    /// [`PostgresError::ErasedRowsKept`], the database's. The background thread then tries again every minute.
     pub fn scrub(&self) -> Result<(), PostgresError> {
         self.writers.iter().try_for_each(|writer| scrub::rewrite(writer, &scrub::requests(writer)?))
+    }
+
+    /// Why erased data keys or rows are still in the server's files, if the last attempt to take them out failed. Does not block.
+    pub fn scrub_failure(&self) -> Option<PostgresError> {
+        self.writers.iter().find_map(|writer| super::lock(&writer.scrub_failure).clone())
     }
 
     /// The hub's files, for reading and writing.

@@ -13,8 +13,11 @@ use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use thiserror::Error;
 
 use super::lease::Lease;
+use super::snapshot::Snapshot;
 use crate::db::Move;
+use crate::erasure::KEK;
 use crate::error::StoreError;
+use crate::schema::Cf;
 use side::{Part, Side};
 
 /// Rows are written, and progress is reported, in steps of this size.
@@ -74,6 +77,7 @@ pub enum MigrateError {
     #[error("the target already holds a hub\nhint: nothing was changed; migrate into an empty schema or directory")]
     TargetInUse,
     /// The source was restored from a backup and has not run since.
+    #[deprecated(since = "0.3.0", note = "a restored store can be migrated")]
     #[error("the hub has not run since it was restored\nhint: start it once, stop it, and migrate then")]
     JustRestored,
     /// The copy is not equal to the source.
@@ -99,9 +103,6 @@ pub fn to_postgres(
     if !source.database.join("CURRENT").is_file() {
         return Err(MigrateError::NoSource);
     }
-    if source.data_keys.join(crate::erasure::RESTORED).exists() {
-        return Err(MigrateError::JustRestored);
-    }
     run(&Side::embedded(source)?, &Side::postgres(target, source.database), progress)
 }
 
@@ -126,6 +127,39 @@ pub fn to_embedded(
     Ok(totals)
 }
 
+/// Prepares PostgreSQL for a backup that is restored into `directories` and then moved there by [`to_postgres`].
+///
+/// Data keys that have survived in a key database are moved to the directories. The restore prefers them to those of the backup, because
+/// they know what was erased since.
+///
+/// # Errors
+/// [`MigrateError::TargetInUse`] if PostgreSQL holds a store; nothing is changed then.
+pub fn prepare_restore(target: &Lease, directories: &Embedded<'_>) -> Result<(), MigrateError> {
+    let side = Side::postgres(target, directories.database);
+    if side.db.move_state()?.is_some() {
+        return Ok(());
+    }
+    if !side.has_none_of(Cf::ALL.iter().copied().map(Part::Family).chain([Part::Fences]))? {
+        return Err(MigrateError::TargetInUse);
+    }
+    let Some((_, kek)) = side.rows(Part::Kek)?.next().transpose()? else { return Ok(()) };
+    if std::fs::read(directories.data_keys.join(KEK)).is_ok_and(|other| other != kek) {
+        return Err(MigrateError::TargetInUse);
+    }
+    let snapshot = Snapshot::begin(&target.databases).map_err(StoreError::from)?;
+    snapshot.write_data_keys(directories.data_keys)?;
+    snapshot.end().map_err(StoreError::from)?;
+    Ok(side.delete_data_keys()?)
+}
+
+/// Deletes the fences that a hub left on this disk when it moved to PostgreSQL. They are outdated, and would hide a restore.
+///
+/// # Errors
+/// I/O errors.
+pub fn delete_outdated_fences(directories: &Embedded<'_>) -> Result<(), StoreError> {
+    side::delete_fences(directories.fences)
+}
+
 fn run(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress)) -> Result<Totals, MigrateError> {
     let totals = match (source.db.move_state()?, target.db.move_state()?) {
         // Interrupted after the comparison.
@@ -144,6 +178,9 @@ fn run(source: &Side<'_>, target: &Side<'_>, progress: &mut dyn FnMut(Progress))
             target.clear()?;
             copy(source, target, progress)?;
             let totals = verify(source, target, progress)?;
+            if source.is_restored()? {
+                target.mark_restored()?;
+            }
             source.db.set_move_state(Some(Move::Left(id)))?;
             totals
         }

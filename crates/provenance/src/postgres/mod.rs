@@ -8,7 +8,7 @@
 //! commit with an unknown outcome the lease is lost, and nothing is read or written through it again. The next lease commits a new
 //! epoch, which replicates everything before it.
 //!
-//! Deliberately absent: failover of PostgreSQL itself, repair and backups. PostgreSQL's own tools do these.
+//! Deliberately absent: failover of PostgreSQL itself, and repair. PostgreSQL's own tools do these.
 
 pub mod migrate;
 
@@ -29,6 +29,7 @@ mod replica;
 mod scrub;
 mod servers;
 mod settings;
+mod snapshot;
 mod tables;
 mod writer;
 mod writes;
@@ -48,6 +49,7 @@ pub use progress::Changes;
 pub use replica::Replica;
 use servers::Servers;
 pub use settings::{DatabaseSettings, Settings};
+pub(crate) use snapshot::Snapshot;
 pub(crate) use tables::{Databases, Tables};
 pub(crate) use writes::{Durability, Writes};
 

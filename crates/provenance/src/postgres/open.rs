@@ -21,7 +21,7 @@ use crate::store::Store;
 impl Store {
     /// Creates the store in PostgreSQL, or opens the one that is there, as its writer. Open one store per lease.
     ///
-    /// `path` is what [`Store::path`] returns: where the embedded database would be. Nothing is written there.
+    /// `path` is what [`Store::path`] returns: where the embedded database would be. Only a backup writes there, temporarily.
     ///
     /// # Errors
     /// [`StoreError::NewerSchema`]; [`StoreError::Database`], also for a store that was migrated away or only in part.
@@ -30,6 +30,7 @@ impl Store {
         db.refuse_if_moved()?;
         upgrade_schema(&db)?;
         let store = Self::on(db)?;
+        store.remove_interrupted_backup();
         store.sweep_pieces()?;
         Ok(store)
     }
@@ -80,7 +81,7 @@ impl Store {
         Ok(store)
     }
 
-    /// Whether the store is in PostgreSQL. Backups, snapshots and repair then fail with [`PostgresError::EmbeddedOnly`]'s message.
+    /// Whether the store is in PostgreSQL. Snapshots and repair then fail with [`PostgresError::EmbeddedOnly`]'s message.
     pub fn is_postgres(&self) -> bool {
         self.db.databases().is_some()
     }
@@ -110,6 +111,20 @@ impl Store {
             Some(databases) => DataKeys::rewrap_in(&KeySlots::new(databases), keys, name),
             None => DataKeys::rewrap(dir, keys, name),
         }
+    }
+
+    /// [`DataKeys::after_restore`] for either back end.
+    ///
+    /// # Errors
+    /// Those of `handle`, I/O errors, and the database's.
+    pub fn after_restore(&self, dir: &Path, handle: impl FnOnce() -> Result<()>) -> Result<()> {
+        let Some(databases) = self.db.databases() else { return DataKeys::after_restore(dir, handle) };
+        let slots = KeySlots::new(databases);
+        if slots.are_restored()? {
+            handle()?;
+            slots.set_restored(false)?;
+        }
+        Ok(())
     }
 
     /// [`Fence::open`] for either back end; with PostgreSQL, `dir` only appears in messages. [`crate::LogWriter`] calls this itself.

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use super::Row;
+use super::connection::{Connection, READ_TIMEOUT, Session};
 use super::error::PostgresError;
 use super::tables::Tables;
 use crate::db::range_end;
@@ -22,6 +23,8 @@ const BYTES_PER_ROW: usize = 8 << 10;
 /// The rows of a key range.
 pub(crate) struct Pages<'a> {
     tables: &'a Tables,
+    /// Reads every page from this connection's transaction instead.
+    transaction: Option<&'a Connection>,
     sql: String,
     is_backward: bool,
     /// What is left to fetch: the lower end with, the upper one without its key.
@@ -48,8 +51,15 @@ impl<'a> Pages<'a> {
         Self { is_backward: true, ..Self::new(tables, rows_query(family, "DESC"), (prefix.to_vec(), end)) }
     }
 
+    /// All rows of a family, as an open transaction sees them.
+    pub(super) fn in_transaction(tables: &'a Tables, transaction: &'a Connection, family: &str) -> Self {
+        let all = Self::new(tables, rows_query(family, "ASC"), (Vec::new(), range_end(&[])));
+        Self { transaction: Some(transaction), ..all }
+    }
+
     fn new(tables: &'a Tables, sql: String, range: (Vec<u8>, Vec<u8>)) -> Self {
-        Self { tables, sql, is_backward: false, range: Some(range), limit: FIRST_PAGE_ROWS, rows: VecDeque::new() }
+        let (limit, rows) = (FIRST_PAGE_ROWS, VecDeque::new());
+        Self { tables, transaction: None, sql, is_backward: false, range: Some(range), limit, rows }
     }
 
     fn complete(tables: &'a Tables, rows: VecDeque<Row>) -> Self {
@@ -60,7 +70,7 @@ impl<'a> Pages<'a> {
     fn fill(&mut self) -> Result<(), PostgresError> {
         let Some((from, end)) = self.range.take_if(|_| self.rows.is_empty()) else { return Ok(()) };
         let (sql, range, limit) = (self.sql.clone(), (from.clone(), end.clone()), self.limit);
-        let (rows, has_more) = self.tables.read(move |session| {
+        let page = move |session: &mut Session| {
             let limits = [limit, limit * BYTES_PER_ROW].map(|limit| i64::try_from(limit).unwrap_or(i64::MAX));
             let (found, mut rows) = (session.query(&sql, &[&range.0, &range.1, &limits[0], &limits[1]])?, Vec::new());
             for row in &found {
@@ -68,7 +78,11 @@ impl<'a> Pages<'a> {
                 rows.push((row.try_get(0)?, value));
             }
             Ok((rows, found.len() == limit))
-        })?;
+        };
+        let (rows, has_more) = match self.transaction {
+            Some(connection) => connection.run(READ_TIMEOUT, page)?,
+            None => self.tables.read(page)?,
+        };
         self.rows = rows.into();
         self.range = self.rows.back().filter(|_| has_more).map(|(last, _)| match self.is_backward {
             true => (from, last.clone()),

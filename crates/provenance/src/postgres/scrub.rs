@@ -1,12 +1,15 @@
 //! Takes erased rows out of the server's files. Deleted bytes survive `VACUUM`, so their table is rewritten.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::connection::Fault;
+use postgres::error::SqlState;
+
+use super::connection::{Fault, Session};
 use super::error::PostgresError;
-use super::layout::{KEY_SLOTS, STATE};
+use super::layout::{FILES, KEY_SLOTS, STATE};
+use super::lock;
 use super::pages::Pages;
 use super::servers::Purpose;
 use super::tables::Tables;
@@ -41,9 +44,11 @@ pub(super) fn start(writer: &Arc<Writer>) -> Result<(), Fault> {
         while loss.wait(PERIOD).is_none()
             && let Some(writer) = writer.upgrade()
         {
-            match rewrite(&writer, &waiting).and_then(|()| requests(&writer)) {
-                Ok(next) => waiting = next,
-                Err(error) => tracing::warn!(%error, "erased rows are still in PostgreSQL's files; trying again"),
+            if let Err(error) = rewrite(&writer, &waiting) {
+                tracing::warn!(%error, "erased rows are still in PostgreSQL's files; trying again");
+            }
+            if let Ok(next) = requests(&writer) {
+                waiting = next;
             }
         }
     })?;
@@ -54,29 +59,63 @@ pub(super) fn requests(writer: &Arc<Writer>) -> Result<Vec<Request>, PostgresErr
     Pages::forward(&Tables::Writer(Arc::clone(writer)), STATE, DUE, None).collect()
 }
 
+/// Rewrites the tables of these requests, and deletes the requests whose rows are gone. The writer remembers a failure, for its status.
 pub(super) fn rewrite(writer: &Writer, requests: &[Request]) -> Result<(), PostgresError> {
+    let outcome = try_rewrite(writer, requests);
+    *lock(&writer.scrub_failure) = outcome.clone().err();
+    outcome
+}
+
+fn try_rewrite(writer: &Writer, requests: &[Request]) -> Result<(), PostgresError> {
     if requests.is_empty() {
         return Ok(());
     }
-    let requested: BTreeSet<&[u8]> = requests.iter().map(|(_, family)| family.as_slice()).collect();
-    let known = Cf::ALL.iter().map(|cf| cf.name()).chain(KEY_SLOTS);
-    let families: Vec<_> = known.filter(|family| requested.contains(family.as_bytes())).collect();
-    writer.pool.connect(writer.pool.server(), Purpose::Write)?.run(TIMEOUT, move |session| {
+    let mut by_family: BTreeMap<&'static str, Vec<Vec<u8>>> = BTreeMap::new();
+    for (key, family) in requests {
+        let mut known = Cf::ALL.iter().map(|cf| cf.name()).chain(KEY_SLOTS).chain([FILES]);
+        if let Some(family) = known.find(|known| known.as_bytes() == family) {
+            by_family.entry(family).or_default().push(key.clone());
+        }
+    }
+    let kept = writer.pool.connect(writer.pool.server(), Purpose::Write)?.run(TIMEOUT, move |session| {
         // Waiting for a lock, behind a dump for example, would block everybody else.
         session.client.batch_execute("SET lock_timeout = '2s'")?;
-        for family in &families {
-            let size = session.query_one(&format!("SELECT pg_table_size('rows_{family}')"), &[])?;
-            if KEY_SLOTS.contains(family) || size.try_get::<_, i64>(0)? <= TABLE_BYTES_MAX {
-                session.client.batch_execute(&format!("VACUUM FULL rows_{family}"))?;
+        let mut kept = BTreeSet::new();
+        for (family, keys) in &by_family {
+            if !rewrite_table(session, family, keys)? {
+                kept.insert(*family);
             }
         }
         // The write-ahead log has the keys, too. Without the privileges, it keeps them until it is retired anyway.
-        if families.iter().any(|family| KEY_SLOTS.contains(family)) {
+        if by_family.keys().any(|family| KEY_SLOTS.contains(family) && !kept.contains(family)) {
             ["SELECT pg_switch_wal()", "CHECKPOINT"].iter().for_each(|sql| drop(session.client.batch_execute(sql)));
         }
-        Ok(())
+        Ok(kept)
     })?;
     let mut done = Writes::default();
-    requests.iter().for_each(|(key, _)| done.set(STATE, key, None));
-    writer.commit(done, Durability::Deferred)
+    for (key, _) in requests.iter().filter(|(_, family)| !kept.iter().any(|kept| kept.as_bytes() == family)) {
+        done.set(STATE, key, None);
+    }
+    writer.commit(done, Durability::Deferred)?;
+    kept.first().map_or(Ok(()), |family| Err(PostgresError::ErasedRowsKept { table: format!("rows_{family}") }))
+}
+
+/// Returns whether nothing is left to do for the requests with these keys.
+///
+/// `VACUUM FULL` copies deleted rows that some transaction might still see, and records its horizon as `relfrozenxid`. A request is
+/// committed with its erasure or after it, so the rows are gone if every request is older than that horizon.
+fn rewrite_table(session: &mut Session, family: &str, requests: &[Vec<u8>]) -> Result<bool, Fault> {
+    let size: i64 = session.query_one(&format!("SELECT pg_table_size('rows_{family}')"), &[])?.try_get(0)?;
+    if !KEY_SLOTS.contains(&family) && size > TABLE_BYTES_MAX {
+        return Ok(true);
+    }
+    match session.client.batch_execute(&format!("VACUUM FULL rows_{family}")).map_err(Fault::from) {
+        Err(fault) if fault.code == Some(SqlState::LOCK_NOT_AVAILABLE) => return Ok(false),
+        rewritten => rewritten?,
+    }
+    let newer = format!(
+        "SELECT FROM rows_{STATE} request, pg_class class
+         WHERE class.oid = 'rows_{family}'::regclass AND request.key = ANY ($1) AND age(request.xmin) <= age(class.relfrozenxid)"
+    );
+    Ok(session.query(&newer, &[&requests])?.is_empty())
 }

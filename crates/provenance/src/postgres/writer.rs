@@ -46,6 +46,8 @@ pub(crate) struct Writer {
     renewed: Arc<Mutex<Instant>>,
     renewal: Mutex<Option<JoinHandle<()>>>,
     pub(super) loss: Arc<Loss>,
+    /// Why the last attempt left erased rows in the server's files.
+    pub(super) scrub_failure: Mutex<Option<PostgresError>>,
 }
 
 impl Loss {
@@ -77,7 +79,18 @@ impl Writer {
             .spawn(move || renew(&session, epoch, &shared.0, &shared.1))
             .map_err(Fault::from)?;
         let (renewal, prefetched) = (Mutex::new(Some(renewal)), Prefetched::default());
-        let writer = Arc::new(Self { pool, prefetched, epoch, synchronous_commit, commits, renewed, renewal, loss });
+        let scrub_failure = Mutex::default();
+        let writer = Arc::new(Self {
+            pool,
+            prefetched,
+            epoch,
+            synchronous_commit,
+            commits,
+            renewed,
+            renewal,
+            loss,
+            scrub_failure,
+        });
         super::scrub::start(&writer)?;
         Ok(Some(writer))
     }

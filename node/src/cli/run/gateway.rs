@@ -43,7 +43,7 @@ pub(super) async fn serve(
         next = signals.next(config, "localhost") => return Ok(next),
     };
     let hub = view.gateways.context.hub.clone();
-    let (domain, folder) = (hub.domain().unwrap_or_default(), view.backend().national(&config.hub));
+    let (domain, folder) = (hub.domain().unwrap_or_default(), view.national(config));
     let listener =
         Listener::open(&config.national, folder.clone(), &domain, hub.now())?.ok_or(StorageError::NoGateway)?;
     let console = cresset_console::server::bind(&config.console, folder, &domain, hub.now())?;

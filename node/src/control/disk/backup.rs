@@ -13,12 +13,24 @@ use crate::control::disk::BackupAnswer;
 /// Folders of small files beside the database: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 
-/// File beside the database with the POSIX time of the last complete backup, for monitoring.
+/// The POSIX time of the last complete backup, for monitoring: a file beside the database, or a cursor that the next writer on PostgreSQL sees.
 const LAST_BACKUP: &str = "last-backup";
 
 /// When the last complete backup was made.
 pub(crate) fn last_time(store: &Store) -> Option<u64> {
-    std::fs::read_to_string(store.path().with_file_name(LAST_BACKUP)).ok()?.trim().parse().ok()
+    let text = match store.is_postgres() {
+        true => store.cursor(LAST_BACKUP).ok()??,
+        false => std::fs::read(store.path().with_file_name(LAST_BACKUP)).ok()?,
+    };
+    str::from_utf8(&text).ok()?.trim().parse().ok()
+}
+
+fn set_last_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
+    let text = format!("{}\n", time.0);
+    match store.is_postgres() {
+        true => store.set_cursor(LAST_BACKUP, text.as_bytes()).map_err(std::io::Error::other),
+        false => std::fs::write(store.path().with_file_name(LAST_BACKUP), text),
+    }
 }
 
 /// Writes a backup of everything but the fence.
@@ -37,7 +49,7 @@ pub(crate) fn back_up(
     if !manifest.has_data_keys() {
         warnings
             .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
-    } else if let Err(error) = std::fs::write(store.path().with_file_name(LAST_BACKUP), format!("{}\n", now.0)) {
+    } else if let Err(error) = set_last_time(store, now) {
         warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
     }
     let loss = unreadable::summary(store.unreadable());
@@ -71,8 +83,8 @@ pub(crate) fn restore_warnings(restored: &Restored, data_dir: &Path) -> Vec<Stri
     }
     if restored.data_keys {
         warnings.push(
-            "orders given after the backup are undone: disable accounts, block hubs and drop objects again. Publishes on hold do not \
-             go out"
+            "orders given after the backup are undone: block hubs and drop objects again. Disable accounts and replace keys again, unless \
+             this machine's fence directory or the newest backup knows of it. Publishes on hold do not go out"
                 .to_owned(),
         );
     }

@@ -66,6 +66,8 @@ pub(crate) struct Figures {
     pub(crate) roster_expires: u64,
     /// POSIX seconds of the last backup; 0 if there is none.
     pub(crate) last_backup: u64,
+    /// Whether PostgreSQL keeps erased rows in its files.
+    pub(crate) erasure_incomplete: bool,
     /// POSIX seconds of the newest RFC 3161 time stamp; 0 if there is none.
     pub(crate) last_time_stamp: u64,
     /// Whether the last request for one failed.
@@ -118,6 +120,7 @@ impl Status {
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,
             last_backup: backup::last_time(&self.store).unwrap_or(0),
+            erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),
             targets: self.targets.all(),

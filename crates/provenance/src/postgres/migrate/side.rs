@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::Embedded;
 use crate::db::{Db, MOVE_KEY, range_end};
-use crate::erasure::{self, KEK, SLOTS_PER_SEGMENT, segments};
+use crate::erasure::{self, KEK, RESTORED, SLOTS_PER_SEGMENT, segments};
 use crate::error::{Result, StoreError};
 use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, Pages, Writes};
 use crate::schema::{Cf, last_number};
@@ -62,7 +62,12 @@ impl<'a> Side<'a> {
 
     /// Whether it has nothing but bookkeeping.
     pub(super) fn is_empty(&self) -> Result<bool> {
-        for part in Part::all().filter(|part| !matches!(part, Part::Family(Cf::Meta))) {
+        self.has_none_of(Part::all())
+    }
+
+    /// Whether it has no identity, and nothing but bookkeeping in these parts.
+    pub(super) fn has_none_of(&self, parts: impl Iterator<Item = Part>) -> Result<bool> {
+        for part in parts.filter(|part| !matches!(part, Part::Family(Cf::Meta))) {
             if self.rows(part)?.next().transpose()?.is_some() {
                 return Ok(false);
             }
@@ -84,6 +89,21 @@ impl<'a> Side<'a> {
         match &self.rest {
             Rest::Tables(_, slots) if slots.kek()?.is_none() => Ok(slots.ensure_never_used()?),
             _ => Ok(()),
+        }
+    }
+
+    /// Whether the data keys came from a backup, and the hub has not run since.
+    pub(super) fn is_restored(&self) -> Result<bool> {
+        match &self.rest {
+            Rest::Directories(at) => Ok(at.data_keys.join(RESTORED).exists()),
+            Rest::Tables(_, slots) => Ok(slots.are_restored()?),
+        }
+    }
+
+    pub(super) fn mark_restored(&self) -> Result<()> {
+        match &self.rest {
+            Rest::Directories(at) => write(at.data_keys, RESTORED, b""),
+            Rest::Tables(_, slots) => Ok(slots.set_restored(true)?),
         }
     }
 
@@ -115,17 +135,7 @@ impl<'a> Side<'a> {
     pub(super) fn write(&self, part: Part, rows: &[Row]) -> Result<()> {
         let slots = || rows.iter().filter_map(|(id, slot)| Some((last_number(id)?, slot.as_slice())));
         match (part, &self.rest) {
-            // In files of their own, as an erasure expects.
-            (Part::Family(Cf::Piece), _) => {
-                rows.chunk_by(|a, b| a.0.get(..16) == b.0.get(..16)).try_for_each(|pieces| {
-                    self.db.write_apart(Cf::Piece, pieces.iter().map(|(key, piece)| (key, piece.as_slice())))
-                })
-            }
-            (Part::Family(cf), _) => {
-                let mut batch = self.db.batch();
-                rows.iter().for_each(|(key, value)| batch.put(cf, key, value));
-                batch.commit_unsynced()
-            }
+            (Part::Family(cf), _) => self.db.load(cf, rows),
             (Part::Kek, Rest::Directories(at)) => rows.iter().try_for_each(|(_, kek)| write(at.data_keys, KEK, kek)),
             (Part::Kek, Rest::Tables(_, to)) => Ok(rows.iter().try_for_each(|(_, kek)| to.set_kek(kek))?),
             (Part::Slots, Rest::Directories(at)) => {
@@ -153,9 +163,7 @@ impl<'a> Side<'a> {
         Cf::ALL.iter().for_each(|cf| self.db.compact(*cf, &[]));
         self.delete_data_keys()?;
         match &self.rest {
-            Rest::Directories(at) => fence_files(at.fences)?
-                .iter()
-                .try_for_each(|(name, _)| remove(&at.fences.join(&*String::from_utf8_lossy(name)))),
+            Rest::Directories(at) => delete_fences(at.fences),
             Rest::Tables(databases, _) => {
                 let mut writes = Writes::default();
                 writes.delete_range(FENCES, &[], &range_end(&[]));
@@ -168,11 +176,13 @@ impl<'a> Side<'a> {
         match &self.rest {
             Rest::Directories(at) if !at.data_keys.exists() => Ok(()),
             Rest::Directories(at) => {
-                let files = segments::list(at.data_keys)?.into_values().chain([at.data_keys.join(KEK)]);
+                let files = segments::list(at.data_keys)?
+                    .into_values()
+                    .chain([KEK, RESTORED].map(|name| at.data_keys.join(name)));
                 files.into_iter().try_for_each(|path| remove(&path))?;
                 erasure::sync_dir(at.data_keys)
             }
-            Rest::Tables(_, slots) => Ok(slots.clear()?),
+            Rest::Tables(_, slots) => Ok(slots.clear().and_then(|()| slots.set_restored(false))?),
         }
     }
 }
@@ -186,6 +196,11 @@ fn flatten<'a>(chunks: impl Iterator<Item = Result<Vec<Row>>> + 'a) -> Rows<'a> 
 
 fn is_fence(name: &str) -> bool {
     name.strip_prefix("prov-").and_then(|rest| rest.strip_suffix(".fence")).is_some_and(|n| n.parse::<u64>().is_ok())
+}
+
+/// Deletes the fences in a directory.
+pub(super) fn delete_fences(dir: &Path) -> Result<()> {
+    fence_files(dir)?.iter().try_for_each(|(name, _)| remove(&dir.join(&*String::from_utf8_lossy(name))))
 }
 
 fn fence_files(dir: &Path) -> Result<Vec<Row>> {

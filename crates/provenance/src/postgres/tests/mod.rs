@@ -1,5 +1,6 @@
 //! What only PostgreSQL does, against real servers. The store's other tests run on it through `.ci/test-postgres`.
 
+mod backup;
 mod faults;
 mod migration;
 mod rows;
@@ -84,7 +85,7 @@ fn a_replica_follows_the_writer_and_cannot_write() {
     assert_eq!(reader.payload(&object).unwrap().unwrap().as_slice(), b"canary-payload");
     assert_fails(reader.erase_object(&object), "only reads");
     assert_eq!(replica.files().put("roster", b""), Err(PostgresError::ReadOnly));
-    assert_fails(writer.back_up(dir.path(), "backup", &[], UnixSeconds(0)), "needs the embedded store");
+    assert_fails(writer.snapshot_to(dir.path()), "needs the embedded store");
 
     // The client would panic on a thread of a runtime.
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -111,9 +112,16 @@ fn an_erased_key_leaves_the_files_of_the_key_database() {
         let bytes: Vec<u8> = tables.iter().flat_map(|file| std::fs::read(file).unwrap_or_default()).collect();
         slots.each_ref().map(|slot| bytes.windows(slot.len()).any(|window| window == slot))
     };
+    let mut older = server.connect("keys");
+    older.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").unwrap();
     store.erase_object(&erased).unwrap();
+    assert!(matches!(lease.scrub(), Err(PostgresError::ErasedRowsKept { .. })));
+    assert!(lease.scrub_failure().is_some());
     assert_eq!(on_disk(), [true, true]);
-    lease.scrub().unwrap();
+    older.batch_execute("COMMIT").unwrap();
+    // A standby or autovacuum can hold the horizon back for a moment.
+    eventually("the rewrite", || lease.scrub().ok());
+    assert_eq!(lease.scrub_failure(), None);
     assert_eq!(on_disk(), [false, true]);
     assert!(store.payload(&kept).unwrap().is_some());
 

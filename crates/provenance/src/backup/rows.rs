@@ -1,0 +1,80 @@
+//! The rows of a store in PostgreSQL as the files of a backup, and back.
+//!
+//! A file ends after a row that its key selects. An unchanged range of rows so gives the same file in every backup, and is kept once.
+
+use std::fs;
+use std::path::Path;
+
+use aws_lc_rs::digest::{SHA256, digest};
+
+use super::BackedUpFile;
+use super::files::{create_private, remove};
+use crate::db::Db;
+use crate::error::{Result, StoreError};
+use crate::postgres::Snapshot;
+use crate::schema::Cf;
+use crate::store::StoreOptions;
+
+/// The folder of these files in a manifest.
+pub(super) const FOLDER: &str = "rows";
+const FILE_BYTES_MEAN: usize = 2 << 20;
+/// A file ends with the row that exceeds this.
+const FILE_BYTES_MAX: usize = 16 << 20;
+
+/// Gives `keep` the name and content of each file.
+pub(super) fn export(snapshot: &Snapshot<'_>, mut keep: impl FnMut(String, &[u8]) -> Result<()>) -> Result<()> {
+    for cf in Cf::ALL {
+        let (mut rows, mut content, mut number) = (snapshot.rows(*cf).peekable(), Vec::new(), 0_u64);
+        while let Some((key, value)) = rows.next().transpose()? {
+            for part in [&key, &value] {
+                let length = u32::try_from(part.len()).map_err(|_| StoreError::Inconsistent { what: cf.name() })?;
+                content.extend(length.to_be_bytes());
+                content.extend(part);
+            }
+            if rows.peek().is_none() || content.len() >= FILE_BYTES_MAX || ends_file(&key, key.len() + value.len()) {
+                keep(format!("{FOLDER}/{}.{number}", cf.name()), &content)?;
+                content.clear();
+                number += 1;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn ends_file(key: &[u8], row_bytes: usize) -> bool {
+    let hash = digest(&SHA256, key).as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes);
+    hash as usize % FILE_BYTES_MEAN < row_bytes
+}
+
+/// Turns the verified files in `staging` into the embedded database `db/` there. Each is deleted when it is loaded, to save space.
+pub(super) fn load(staging: &Path, files: &[BackedUpFile]) -> Result<()> {
+    let damaged = || StoreError::Inconsistent { what: "rows of a backup" };
+    let database = staging.join("db");
+    create_private(&database)?;
+    let db = Db::open(&database, &StoreOptions::default())?;
+    for file in files {
+        let Some(name) = file.name.strip_prefix(FOLDER).and_then(|name| name.strip_prefix('/')) else { continue };
+        let family = name.rsplit_once('.').ok_or_else(damaged)?.0;
+        let cf = Cf::ALL.iter().find(|cf| cf.name() == family).ok_or_else(damaged)?;
+        let path = staging.join(&file.name);
+        let content = fs::read(&path).map_err(StoreError::io(&path))?;
+        db.load(*cf, &decode(&content).ok_or_else(damaged)?)?;
+        fs::remove_file(&path).map_err(StoreError::io(&path))?;
+    }
+    db.flush()?;
+    remove(&staging.join(FOLDER))
+}
+
+fn decode(mut content: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
+    fn part<'a>(content: &mut &'a [u8]) -> Option<&'a [u8]> {
+        let (length, rest) = content.split_first_chunk()?;
+        let (part, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+        *content = rest;
+        Some(part)
+    }
+    let mut rows = Vec::new();
+    while !content.is_empty() {
+        rows.push((part(&mut content)?, part(&mut content)?));
+    }
+    Some(rows)
+}
