@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
-use cresset_protocol::object::cti::PathStep;
+use cresset_protocol::object::cti::{PathStep, Unit};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::json;
 
+use super::labels::speaks_for_advisory;
 use super::repair::{fill, repair};
 use super::{Advisory, CsafVersion, Violation, is_csaf, units, validate, write_labels};
+use crate::fields;
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample};
 use crate::json::{self, JsonError, Value};
@@ -45,6 +47,11 @@ impl Format for CsafFormat {
 
     fn waits_for_embargo(&self) -> bool {
         true
+    }
+
+    fn speaks_for_document(&self, unit: &Unit) -> bool {
+        let member = |key: &str| unit.attributes.iter().find(|field| json::keys(field).eq(["document", "notes", key]));
+        speaks_for_advisory(|key| fields::text(member(key)?))
     }
 
     fn normalise(&self, text: Vec<u8>, _: &Context<'_>) -> Result<Normalised, IntakeError> {

@@ -1,5 +1,6 @@
 //! Labels of CSAF: `document.distribution`, which holds for the whole advisory, and labels in the text of its parts.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{GroupId, ObjectUuid};
@@ -11,6 +12,7 @@ use crate::labels::{
     Label, MarkedDocument, Part, Reading, Stated, Written, colour_loss, four_colours, losses, narrowest_tlp, printable,
 };
 use crate::misp::tags_beside_tlp;
+use crate::signs;
 
 /// Reads the labels of an advisory.
 ///
@@ -40,10 +42,6 @@ pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
     let mut reading = Reading::new("advisory", warnings);
     let Some(distribution) = head.get("distribution") else { return reading.finish() };
     let label = distribution.get("tlp").map(|tlp| tlp.get("label").and_then(Value::text));
-    let colour = match label.as_ref().and_then(|label| label.as_deref()).map(Label::of_colour) {
-        Some(Label::Tlp(tlp)) => Some(tlp),
-        _ => None,
-    };
     match label {
         Some(Some(label)) => reading.label(Label::of_colour(&label), &label),
         // The schema of 2.1 has CLEAR as a default. Nobody has said so here.
@@ -52,29 +50,17 @@ pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> Stated {
         None => {}
     }
     if let Some(text) = distribution.get("text").and_then(Value::text) {
-        // Many vendors explain their label: "Disclosure is not limited. (TLPv2: TLP:CLEAR)".
-        let repeats = |text: &str| {
-            let named = Label::colour_in_prose(text);
-            let is_label = matches!(Label::of_tag(text), Label::Tlp(_));
-            !is_label && named.is_some() && named <= colour
-        };
-        // Lines that are labels count as such, all others together as terms of use.
-        let (labels, terms): (Vec<&str>, Vec<&str>) = text
-            .lines()
-            .partition(|line| is_condition(line) || (Label::of_text(line) != Label::Other && !repeats(line)));
-        for label in labels {
-            if is_condition(label) { reading.tag(label.trim()) } else { reading.text(label) }
+        // Lines that are labels count as such, all others together as terms of use, in which a colour only restricts.
+        let is_label =
+            |line: &&str| is_condition(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
+        let (labels, terms): (Vec<&str>, Vec<&str>) = text.lines().partition(is_label);
+        labels.into_iter().for_each(|label| reading.tag(label.trim()));
+        let (terms, mut stated) = (terms.join("\n"), Stated::default());
+        if !terms.trim().is_empty() {
+            stated.add_term(terms.trim());
+            reading.add(&stated);
         }
-        match terms.join("\n").trim() {
-            "" => {}
-            terms if repeats(terms) => {
-                let mut stated = Stated::default();
-                stated.add_term(terms);
-                reading.add(&stated);
-                reading.mentions(terms);
-            }
-            terms => reading.text(terms),
-        }
+        signs::in_text(&terms).restrictions().into_iter().for_each(|label| reading.label(label, "distribution.text"));
     }
     if let Some(group) = distribution.get("sharing_group") {
         let id = group.get("id").and_then(Value::text).and_then(|id| ObjectUuid::parse_hyphenated(&id).ok());
@@ -99,30 +85,32 @@ fn is_condition(line: &str) -> bool {
 
 /// Takes in what the texts in a part of an advisory restrict beyond `around`, without the members that `is_apart` names.
 ///
-/// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They only ever restrict.
+/// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They only ever restrict. What is
+/// unclear, or is about the whole advisory, is left to the pass over the parsed object.
 pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: Tlp, reading: &mut Reading<'_>) {
-    let restrict = |text: &str, reading: &mut Reading<'_>| {
-        if let Some(tlp) = Label::colour_in_prose(text).filter(|tlp| *tlp > around) {
+    if let Some(text) = value.text() {
+        let signs = signs::in_text(&text);
+        if let Some(tlp) = signs.tlp.filter(|tlp| *tlp > around && !signs.is_about_document) {
             reading.label(Label::AtLeast(tlp), tlp.label());
         }
-    };
-    if let Some(text) = value.text() {
-        restrict(&text, reading);
         let is_tag =
             |line: &&str| is_condition(line) || line.len() < 16 && matches!(Label::of_tag(line), Label::Pap(_));
         text.lines().filter(is_tag).for_each(|line| reading.tag(line.trim()));
     } else if let Kind::Object(members) = &value.kind {
-        for (key, member) in members.iter().filter(|(key, _)| !is_apart(key)) {
-            // A member of the author's own making, such as `"x_tlp": { "label": "RED" }`.
-            if key.to_ascii_lowercase().contains("tlp") {
-                let label = member.get("label").unwrap_or(member).text().unwrap_or_default();
-                restrict(&format!("TLP {label}"), reading);
-            }
-            read_texts(member, is_apart, around, reading);
-        }
+        // No colour is stricter than TLP:RED, so only the tags of such a note are read here.
+        let around = if speaks_for_advisory(|key| value.get(key)?.text()) { Tlp::Red } else { around };
+        let own = members.iter().filter(|(key, _)| !is_apart(key));
+        own.for_each(|(_, member)| read_texts(member, is_apart, around, reading));
     } else {
         value.members().for_each(|member| read_texts(&member, is_apart, around, reading));
     }
+}
+
+/// Whether a note, given by its members, is a disclaimer or has nothing of its own to restrict.
+pub(super) fn speaks_for_advisory<'t>(member: impl Fn(&str) -> Option<Cow<'t, str>>) -> bool {
+    member("category").is_some_and(|category| {
+        category == "legal_disclaimer" || member("text").is_some_and(|text| signs::is_only_signs(&text))
+    })
 }
 
 /// Sharing group of 2.1 for what is public.
@@ -261,7 +249,7 @@ mod tests {
         let text = |text: &str| read(serde_json::json!({ "tlp": { "label": "CLEAR" }, "text": text })).0;
         assert_eq!(text("Distribute freely.").licences, ["Distribute freely.".to_owned()].into());
         assert_eq!(text("TLP:AMBER").tlp, Tlp::Amber);
-        assert_eq!(text("Members of the programme have it as TLP\nAMBER.").held, Some(HeldReason::UnknownLabel));
+        assert_eq!(text("Members of the programme have it as TLP\nAMBER.").tlp, Tlp::Amber);
         let marking = text("exercise:cyber-europe\nPAP:RED\n\nFor participants,\nnobody else.");
         assert_eq!((marking.pap, marking.exercise, marking.held), (Pap::Red, true, None));
         assert_eq!(marking.licences, ["For participants,\nnobody else.".to_owned()].into());
@@ -269,6 +257,6 @@ mod tests {
         assert_eq!(text("cresset:not-before=\"2027-01-15\"").not_before.map(|time| time.0), Some(1_799_971_200));
         assert_eq!(text("cresset:not-before=\"soon\"").held, Some(HeldReason::UnknownLabel));
         assert_eq!(text("Shared as TLP:CLEAR and PAP:RED.").pap, Pap::Red);
-        assert_eq!(text("Handle as TLP AMBER, please.").held, Some(HeldReason::UnknownLabel));
+        assert_eq!(text("TLP AMBER, please.").tlp, Tlp::Amber);
     }
 }

@@ -15,7 +15,8 @@ impl Schema for CsafFormat {
         let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE;
         let source = FieldRoles::ATTRIBUTION | FieldRoles::PUBLIC;
         match path.as_slice() {
-            _ if path.contains(&"x_extensions") => FieldRoles::NONE,
+            // They could hold anything, so every obligation drops them.
+            _ if path.contains(&"x_extensions") => FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME,
             ["document", "title"] => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
             ["document", "publisher", "name"] => source | FieldRoles::CREATOR_NAME,
             ["document", "publisher", "namespace"] => source | FieldRoles::CREATOR_ID,

@@ -38,6 +38,10 @@ impl Format for IntelMqFormat {
         &IntelMqSchema
     }
 
+    fn handles_unknown_fields(&self) -> bool {
+        true
+    }
+
     fn parse_all(&self, native: &[u8]) -> Result<Vec<Parsed>, ParseError> {
         json::parse_sequence(native)?.map(|batch| object_of(&batch?)).collect()
     }

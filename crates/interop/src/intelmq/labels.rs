@@ -10,6 +10,7 @@ use crate::labels::{
     Label, MarkedDocument, MarkedElement, Part, Reading, Stated, Written, colour_loss, four_colours, losses,
     narrowest_tlp, without_case_and_spaces,
 };
+use crate::signs;
 
 /// Reads the labels of one event, of a list of events, or of events in lines (ND-JSON).
 ///
@@ -111,12 +112,19 @@ pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> State
         Some(tags) if tags.raw.starts_with('[') => tags.members().for_each(|tag| read_tag(&mut reading, &tag)),
         Some(_) => reading.malformed(TAGS),
     }
-    if let Some(colour) = event.get("extra.tlp").and_then(Value::text) {
-        reading.mentions(&format!("tlp {colour}"));
+    let Kind::Object(fields) = &event.kind else { return reading.finish() };
+    let is_free =
+        |key: &str| key != TAGS && (key.starts_with("extra.") || matches!(key, "comment" | "event_description.text"));
+    for (key, field) in fields.iter().filter(|(key, _)| is_free(key)) {
+        let texts = field
+            .text()
+            .into_iter()
+            .chain(field.members().filter_map(|member| Some(member.text()?.into_owned().into())));
+        // What is unclear or speaks of the whole batch is left to the pass over the parsed object.
+        for signs in texts.map(|text| signs::in_field(key, &text)).filter(|signs| !signs.is_about_document) {
+            signs.restrictions().into_iter().for_each(|label| reading.label(label, key));
+        }
     }
-    let feed_tags = event.get("extra.tags").into_iter().flat_map(Value::members).filter_map(|tag| tag.text());
-    let texts = ["comment", "event_description.text", "extra.tags"].map(|key| event.get(key).and_then(Value::text));
-    texts.into_iter().flatten().chain(feed_tags).for_each(|text| reading.mentions(&text));
     reading.finish()
 }
 

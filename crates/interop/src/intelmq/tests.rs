@@ -104,12 +104,13 @@ fn the_feeds_own_record_and_unknown_fields_stay_national() {
     let event = json!({
         "tlp": "GREEN", "classification.type": "scanner", "source.ip": "203.0.113.1", "extra.rate": [1, { "a": {} }],
         "raw": "c2VjcmV0", "feed.url": "https://feed.example/?key=1", "source.local_ip": "10.0.0.1", "own.field": "x",
+        "extra.dst_ip": "198.51.100.1", "event_description.target": "Example Bank", "extra.tags": ["ssh"],
     });
     let whole = view(object(&event));
     assert_eq!(exported(&whole).0[0]["extra.own.field"], "x");
     let shared = rebuilt(&whole.only(|_, unit, _| is_released(unit)));
     let keys = BTreeSet::from_iter(shared[0].as_object().unwrap().keys().map(String::as_str));
-    assert_eq!(keys, BTreeSet::from(["classification.type", "extra.rate", "source.ip", "tlp"]));
+    assert_eq!(keys, BTreeSet::from(["classification.type", "extra.tags", "source.ip", "tlp"]));
 }
 
 #[test]
@@ -162,7 +163,23 @@ fn a_label_is_added_only_where_none_is_stated() {
     ]);
     let object = IntelMqFormat.parse(&document(&events.to_string(), Some(Tlp::Green)).unwrap()).unwrap();
     let labels = Vec::from_iter(object.units.iter().map(|unit| unit.marking.tlp));
-    assert_eq!(labels, [Tlp::Green, Tlp::Green, Tlp::Red, Tlp::Amber, Tlp::Red, Tlp::Red]);
+    assert_eq!(labels, [Tlp::Green, Tlp::Green, Tlp::Red, Tlp::Amber, Tlp::Amber, Tlp::Red, Tlp::Red]);
+}
+
+#[test]
+fn a_label_below_extra_restricts_its_event() {
+    for extra in [
+        json!({ "TLP": "RED" }),
+        json!({ "tlp_level": "red" }),
+        json!({ "marking": "TLP:RED" }),
+        json!({ "Weitergabe": "rot" }),
+        json!({ "tags": ["phishing", "tlp:red"] }),
+        json!(r#"{"tlp":"red"}"#),
+    ] {
+        let event = json!({ "source.port": 1, "extra": extra }).to_string();
+        let object = IntelMqFormat.parse(&document(&event, Some(Tlp::Green)).unwrap()).unwrap();
+        assert!(object.units.markings().all(|marking| marking.tlp == Tlp::Red), "{extra}");
+    }
 }
 
 #[test]

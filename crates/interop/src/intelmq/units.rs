@@ -27,6 +27,10 @@ const WARNINGS_MAX: usize = 20;
 /// Bytes of the keys of one event, counted for each value below them.
 const KEY_BYTES_MAX: usize = 4 << 20;
 
+/// Fields below `extra` whose meaning is known. Feeds put anything into the others, such as the target of an attack.
+const SHARED_EXTRAS: [&str; 6] =
+    [TAGS, "extra.tags", "extra.first_seen", "extra.last_seen", "extra.valid_until", "extra.confidence"];
+
 /// Gives each event of a batch its marking and its UUID.
 pub(super) struct Marker<'b> {
     batch: &'b Batch,
@@ -163,12 +167,15 @@ fn units_of_event(
 }
 
 /// Whether a field stays in the country even if its event does not: the target of an attack, the inside of a network, the feed's own
-/// record and a hash over it, the feed's URL, which may hold a key, and whatever IntelMQ does not define.
+/// record and a hash over it, the feed's URL, which may hold a key, and whatever IntelMQ does not define. Of an event about a victim
+/// only a notification leaves, which needs its details.
 fn is_national(key: &str, source: Source) -> bool {
+    let is_unknown_extra = key.starts_with("extra.") && !SHARED_EXTRAS.contains(&key);
+    let may_name_target = key.starts_with("destination.") || key == "event_description.target" || is_unknown_extra;
     matches!(key, "raw" | "output" | "event_hash" | "feed.url")
         || key.ends_with(".local_ip")
         || key.ends_with(".local_hostname")
-        || (key.starts_with("destination.") && source != Source::Victim)
+        || (may_name_target && source != Source::Victim)
         || FieldType::of(key).is_none()
 }
 

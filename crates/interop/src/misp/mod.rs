@@ -84,6 +84,10 @@ impl Format for MispFormat {
         Ok(document.finish().unwrap_or_else(|| b"{}".to_vec()))
     }
 
+    fn handles_unknown_fields(&self) -> bool {
+        true
+    }
+
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
         view.units().iter().flat_map(|unit| Generalised::of(&unit).losses(&unit).collect::<Vec<_>>()).collect()
     }

@@ -10,6 +10,7 @@ use super::{Amendment, EventSummary, IntakeError, StatedLabel};
 use crate::json::{Kind, Value};
 use crate::labels::Stated;
 use crate::misp::{WRAPPER, labels};
+use crate::signs;
 
 const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
 
@@ -111,27 +112,7 @@ fn level(element: &Value<'_>) -> Option<u8> {
 fn colour_in_texts(element: &Value<'_>) -> Option<Tlp> {
     let is_prose = element.get("type").and_then(Value::text).is_some_and(|name| name == "comment" || name == "text");
     let keys = ["info", "comment", "name", "content"].into_iter().chain(is_prose.then_some("value"));
-    let own = keys.filter_map(|key| colour_in(&element.get(key)?.text()?));
+    let own = keys.filter_map(|key| signs::in_text(&element.get(key)?.text()?).tlp);
     let lists = ELEMENT_LISTS.into_iter().filter_map(|list| element.get(list));
     own.chain(lists.flat_map(Value::members).filter_map(|member| colour_in_texts(&member))).max()
-}
-
-/// The strictest colour that follows the word `TLP` in a text.
-fn colour_in(text: &str) -> Option<Tlp> {
-    let text = text.to_ascii_lowercase();
-    let starts = text.match_indices("tlp").filter_map(|(at, _)| text.split_at_checked(at));
-    let labels = starts.filter(|(before, _)| !before.ends_with(|c: char| c.is_ascii_alphabetic()));
-    let colours = labels.filter_map(|(_, label)| {
-        let mut words =
-            label.strip_prefix("tlp")?.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
-        match (words.next()?, words.next()) {
-            ("red", _) => Some(Tlp::Red),
-            ("amber", Some("strict")) => Some(Tlp::AmberStrict),
-            ("amber", _) => Some(Tlp::Amber),
-            ("green", _) => Some(Tlp::Green),
-            ("clear" | "white", _) => Some(Tlp::Clear),
-            _ => None,
-        }
-    });
-    colours.max()
 }
