@@ -7,6 +7,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::Planned;
 use cresset_hub::publish::request::PublishQuery;
+use cresset_interop::Warning;
 use cresset_interop::alert::Invalid;
 use cresset_policy::Addressing;
 use cresset_policy::plan::{HeldUnit, HubPlan};
@@ -58,7 +59,14 @@ impl Alerts {
         order: PublishOrder,
     ) -> Result<Release, ServiceError> {
         let document = serde_json::to_vec(document).map_err(|error| ServiceError::internal(error.to_string()))?;
-        Ok(Release { planned: self.publisher.plan_above(&document, floor, &order)?, order })
+        let planned = self.publisher.plan_above(&document, floor, &order)?;
+        // There is no review here, so the author decides at once.
+        let mut warnings = planned.parsed.warnings.iter().filter(|_| planned.plan.releases_nothing());
+        if let Some(Warning::Sign { place, sign, .. }) = warnings.find(|it| matches!(it, Warning::Sign { .. })) {
+            return Err(ServiceError::usage(format!("nothing was sent: {place} {sign}"))
+                .hint("send it with the label that the text asks for, or reword the text"));
+        }
+        Ok(Release { planned, order })
     }
 
     /// Refuses a release that reaches nobody.

@@ -22,6 +22,9 @@ pub struct Overrides {
     /// Unix user who published, if the kernel tells.
     #[n(3)]
     pub user: Option<u32>,
+    /// The number of signs of restriction that a reviewer answered, with `label` or as a false alarm.
+    #[n(4)]
+    pub answered_signs: Option<u64>,
 }
 
 impl Overrides {
@@ -45,7 +48,8 @@ impl fmt::Display for Overrides {
         let label = self.label.map(|label| format!("labelled it {label}"));
         let distribution =
             self.distribution.map(|(from, to)| format!("raised its MISP distribution from {from} to {to}"));
-        let changes: Vec<String> = label.into_iter().chain(distribution).collect();
+        let signs = self.answered_signs.map(|signs| format!("answered {signs} sign(s) of restriction"));
+        let changes: Vec<String> = label.into_iter().chain(distribution).chain(signs).collect();
         match self.user {
             Some(user) => write!(f, "user {user} {}", changes.join(" and "))?,
             None => write!(f, "the operator {}", changes.join(" and "))?,

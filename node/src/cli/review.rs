@@ -22,7 +22,7 @@ pub(crate) enum ReviewCommand {
     Release(CaseOrderArguments),
     /// Erase another hub's object, or leave your own held content unsent.
     Drop(CaseOrderArguments),
-    /// Supply a missing label or role for your own object, and publish the new version.
+    /// Supply a missing label or role for your own object, or dismiss a false alarm, and publish the new version.
     Answer(ReviewAnswerArguments),
 }
 
@@ -42,11 +42,11 @@ pub(crate) struct CaseOrderArguments {
 }
 
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("answer").required(true).multiple(true).args(["label", "role", "distribution"]))]
+#[command(group = clap::ArgGroup::new("answer").required(true).multiple(true).args(["label", "role", "distribution", "false_alarm"]))]
 pub(crate) struct ReviewAnswerArguments {
     /// Its number in `cresset review list`.
     pub(crate) id: u64,
-    /// TLP for content with a missing or unreadable label: clear, green, amber, amber+strict, red.
+    /// TLP for content with a missing or unreadable label, or an unclear sign of restriction: clear, green, amber, amber+strict, red.
     #[arg(long, value_name = "TLP")]
     pub(crate) label: Option<String>,
     /// Replace the MISP distribution that holds back your own event: connected, all.
@@ -55,6 +55,9 @@ pub(crate) struct ReviewAnswerArguments {
     /// Whom the identifiers belong to: attacker, victim, bystander.
     #[arg(long, conflicts_with = "label")]
     pub(crate) role: Option<String>,
+    /// The words that were taken for a restriction are none: the content keeps its label.
+    #[arg(long, conflicts_with_all = ["label", "role"])]
+    pub(crate) false_alarm: bool,
     /// Numbers of the units that --role applies to [default: all that need a role].
     #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "role")]
     pub(crate) units: Vec<u32>,
@@ -110,6 +113,7 @@ fn answer(client: &Client, arguments: &ReviewAnswerArguments, output: Output) ->
         label: arguments.label.clone(),
         distribution: arguments.distribution.clone(),
         role: arguments.role.clone(),
+        false_alarm: arguments.false_alarm,
         units: arguments.units.clone(),
         document: arguments.out.is_some(),
     };

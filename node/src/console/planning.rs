@@ -118,7 +118,7 @@ impl Planner {
                 let (document, notes) = block_on(self.documents.publisher.import(content, &mut query))?;
                 Ok(Input { origin: Origin::Upload(user(reader)), document, query, may_widen: true, notes })
             }
-            Source::Review { id, role } => self.review_input(reader, id, role),
+            Source::Review { id, role, signs } => self.review_input(reader, id, role, signs),
             Source::Contribution(id) => {
                 self.queues.summary(reader, WaitingKind::Contribution, id)?.ok_or_else(absent)?;
                 let (summary, document) = self.queues.submissions.document(&self.documents.accounts, id)?;
@@ -130,16 +130,26 @@ impl Planner {
     }
 
     /// The document of a case with the answer in it, and the options that it was first published with.
-    fn review_input(&self, reader: &Reader<'_>, id: u64, role: Option<String>) -> Result<Input, ServiceError> {
+    fn review_input(
+        &self,
+        reader: &Reader<'_>,
+        id: u64,
+        role: Option<String>,
+        signs: Option<String>,
+    ) -> Result<Input, ServiceError> {
         self.queues.summary(reader, WaitingKind::Review, id)?.ok_or_else(absent)?;
         let reviews = &self.queues.reviews;
         let (number, Case::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
-        let (document, notes) = if role.is_some() {
-            let (reason, units) = (REASON.to_owned(), Vec::new());
-            let answer = AnswerRequest { id, reason, label: None, distribution: None, role, units, document: true };
+        let (document, notes) = if role.is_some() || signs.is_some() {
+            // One answer at a time: what a sign holds is asked about its identifiers afterwards.
+            let (role, false_alarm) = (role.filter(|_| signs.is_none()), signs.as_deref() == Some("false-alarm"));
+            let (reason, label, units) = (REASON.to_owned(), signs.filter(|_| !false_alarm), Vec::new());
+            let answer =
+                AnswerRequest { id, reason, label, distribution: None, role, false_alarm, units, document: true };
             let answered = block_on(reviews.answer_case(caller(reader), answer))?;
-            let note = format!("at the source, {}, so that later versions have the answer", answered.at_the_source);
-            (answered.document.unwrap_or_default().into_bytes(), vec![note])
+            let change = Some(answered.at_the_source).filter(|change| !change.is_empty());
+            let note = change.map(|change| format!("at the source, {change}, so that later versions have the answer"));
+            (answered.document.unwrap_or_default().into_bytes(), Vec::from_iter(note))
         } else {
             (reviews.document(number)?, Vec::new())
         };

@@ -6,7 +6,7 @@ use cresset_console::operations::{Case, Decision, Question, Queue, Terms, Waitin
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};
-use cresset_hub::publish::read_one;
+use cresset_hub::publish::read_with_warnings;
 use cresset_hub::review::{self, OwnCase, ReceivedCase};
 use cresset_misp::contributions::{ContributionSummary, RefuseContribution};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
@@ -224,10 +224,12 @@ impl Queues {
     fn questions(&self, id: u64, case: &OwnCase) -> Result<Vec<Question>, ServiceError> {
         let publisher = &self.documents.publisher;
         let format = publisher.format(case.order.media_type.as_deref());
-        let object = read_one(publisher, format, &self.reviews.document(QueueNumber(id))?)?;
+        let parsed = read_with_warnings(publisher, format, &self.reviews.document(QueueNumber(id))?)?;
+        let object = &parsed.object;
         let open = [
             (Question::Label, object.units.markings().any(|marking| marking.tlp_is_default)),
-            (Question::Role, !case.units_of_unknown_role(&object).is_empty()),
+            (Question::Role, !case.units_of_unknown_role(object).is_empty()),
+            (Question::Signs, !cresset_hub::review::open_signs(&parsed).is_empty()),
             (Question::Distribution, case.asks_distribution()),
         ];
         Ok(open.into_iter().filter_map(|(question, is_open)| is_open.then_some(question)).collect())

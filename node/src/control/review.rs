@@ -121,6 +121,9 @@ pub(crate) struct AnswerRequest {
     /// Whose identifiers the units hold: `attacker`, `victim`, `bystander`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) role: Option<String>,
+    /// The signs of restriction that hold it restrict nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) false_alarm: bool,
     /// Positions of the units that the role is about; all that ask, if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) units: Vec<u32>,
@@ -132,7 +135,7 @@ pub(crate) struct AnswerRequest {
 /// What became of the answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AnsweredCase {
-    /// What to change at the source, so that its next version has it too.
+    /// What to change at the source, so that its next version has it too. Empty if the hub remembers the answer.
     pub(crate) at_the_source: String,
     /// The corrected document, where it was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]

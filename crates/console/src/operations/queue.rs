@@ -124,6 +124,8 @@ pub enum Question {
     Label,
     /// Whose identifiers some units hold.
     Role,
+    /// What its signs of restriction mean.
+    Signs,
     /// Whether it may leave in spite of its MISP distribution.
     Distribution,
 }

@@ -47,6 +47,8 @@ pub enum Source {
         id: u64,
         /// `attacker`, `victim` or `bystander`, for the identifiers that it asks about.
         role: Option<String>,
+        /// `false-alarm` or a label, for the signs of restriction that hold it.
+        signs: Option<String>,
     },
     /// The contribution with this number.
     Contribution(u64),

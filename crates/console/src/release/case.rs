@@ -11,6 +11,14 @@ use crate::operations::{Case, Question, Waiting, WaitingKind};
 
 const ROLES: [(&str, &str); 4] =
     [("", "Leave it open"), ("attacker", "The attacker's"), ("victim", "A victim's"), ("bystander", "A bystander's")];
+const SIGNS: [(&str, &str); 6] = [
+    ("", "Leave it open"),
+    ("false-alarm", "Nothing: a false alarm"),
+    ("green", "TLP:GREEN"),
+    ("amber", "TLP:AMBER"),
+    ("amber+strict", "TLP:AMBER+STRICT"),
+    ("red", "TLP:RED"),
+];
 
 #[derive(Template)]
 #[template(path = "release/case.html")]
@@ -24,6 +32,8 @@ struct CasePage {
     choices: Choices,
     /// Empty unless the case asks whose identifiers it has.
     roles: &'static [(&'static str, &'static str)],
+    /// Empty unless signs of restriction hold it.
+    signs: &'static [(&'static str, &'static str)],
 }
 
 pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
@@ -46,6 +56,7 @@ pub(super) fn draw(viewer: &Viewer, case: Case, form: Fields) -> PageResult {
         pager,
         choices,
         roles: if questions.contains(&Question::Role) { &ROLES } else { &[] },
+        signs: if questions.contains(&Question::Signs) { &SIGNS } else { &[] },
     };
     render_with(page.form.status(), &page)
 }

@@ -113,7 +113,9 @@ impl Action {
             ("admit", WaitingKind::Received) => Self::Decide(Decision::Admit, form.reason()),
             ("reject", WaitingKind::Plan | WaitingKind::Hold) => Self::Decide(Decision::Reject, String::new()),
             ("reject", _) => Self::Decide(Decision::Reject, form.reason()),
-            ("plan", WaitingKind::Review) => draft(Source::Review { id, role: form.optional("role") }, form),
+            ("plan", WaitingKind::Review) => {
+                draft(Source::Review { id, role: form.optional("role"), signs: form.optional("signs") }, form)
+            }
             ("plan", WaitingKind::Contribution) => draft(Source::Contribution(id), form),
             ("plan", WaitingKind::Plan) => draft(Source::Plan(id), form),
             ("approve", WaitingKind::Plan) => Self::Approve(digest(form)),

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cresset_interop::Parsed;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use super::history::Published;
 use super::report::outcome_answer;
-use super::{Planned, Publisher, execute, plan_as_marked, read_one};
+use super::{Planned, Publisher, execute, plan_as_marked, read_with_warnings};
 use crate::error::ServiceError;
 use crate::order::PublishOrder;
 
@@ -20,12 +19,13 @@ impl Publisher {
         floor: Option<&Marking>,
         order: &PublishOrder,
     ) -> Result<Planned, ServiceError> {
-        let mut object = read_one(self, self.format(order.media_type.as_deref()), document)?;
+        let mut parsed = read_with_warnings(self, self.format(order.media_type.as_deref()), document)?;
         if let Some(floor) = floor {
+            let object = &mut parsed.object;
             object.marking = object.marking.merge(floor);
             object.units.change(|unit| unit.marking = unit.marking.merge(floor));
         }
-        let planned = plan_as_marked(self, Parsed { object, warnings: Vec::new() }, order)?.pop();
+        let planned = plan_as_marked(self, parsed, order)?.pop();
         planned.ok_or_else(|| ServiceError::internal("an object has no plan"))
     }
 

@@ -47,7 +47,7 @@ use crate::parallel;
 use crate::policy::Policy;
 use crate::review::quality::Checks;
 use crate::review::quality::report::Quality;
-use crate::review::{Decided, ReviewQueue};
+use crate::review::{Decided, Remembered, ReviewQueue};
 
 pub(crate) use again::write_down;
 pub use again::{ApprovedPlan, plan_again};
@@ -202,15 +202,22 @@ pub struct PublishedViewLeaf {
     pub bytes: u64,
 }
 
-/// Parses a document and marks its objects by their labels, their source's defaults and the detectors.
+/// Parses a document and marks its objects by their labels, their source's defaults, signs of restriction and the detectors.
 ///
 /// Detectors split units, so unit numbers always refer to the result of this function.
-fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]) -> Result<Vec<Parsed>, PublishError> {
+fn read(
+    service: &Publisher,
+    engine: &Engine,
+    format: &(dyn Format + Sync),
+    native: &[u8],
+) -> Result<Vec<Parsed>, PublishError> {
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
     let schema = format.schema();
-    let marked = parallel::PUBLISH.map(objects, |mut parsed| {
+    let marked = parallel::PUBLISH.map(Remembered::beside(&service.store, objects)?, |(mut parsed, answers)| {
         engine.label(&mut parsed.object);
+        answers.apply_signs(format, &mut parsed).map_err(PublishError::Parse)?;
         let repeats = service.detectors.examine_in(schema, &mut parsed.object)?;
+        answers.apply_roles(format, &mut parsed.object);
         parsed.warnings.extend(repeats.listed.into_iter().map(|Repeat { unit, type_name, source, restriction }| {
             Warning::Repeats { unit, type_name, source_unit: source, restriction }
         }));
@@ -226,10 +233,19 @@ fn read(service: &Publisher, engine: &Engine, format: &dyn Format, native: &[u8]
 }
 
 /// The object of a document that holds one, marked as it would be for a release now.
-pub fn read_one(service: &Publisher, format: &dyn Format, native: &[u8]) -> Result<CtiObject, PublishError> {
+pub fn read_one(service: &Publisher, format: &(dyn Format + Sync), native: &[u8]) -> Result<CtiObject, PublishError> {
+    Ok(read_with_warnings(service, format, native)?.object)
+}
+
+/// The same with its warnings.
+pub fn read_with_warnings(
+    service: &Publisher,
+    format: &(dyn Format + Sync),
+    native: &[u8],
+) -> Result<Parsed, PublishError> {
     let mut objects = read(service, &service.policy.current(), format, native)?;
     match (objects.pop(), objects.len()) {
-        (Some(one), 0) => Ok(one.object),
+        (Some(one), 0) => Ok(one),
         (one, others) => Err(PublishError::Parse(ParseError::Several(others + usize::from(one.is_some())))),
     }
 }
@@ -298,11 +314,17 @@ fn plan_under(
         let plan = plan_release_in(schema, engine, &parsed.object, &recipients, &order.addressing, &origin)?;
         let amended = order.amendments.get(&(plan.object, plan.version));
         parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
+        let mut overrides = amended.and_then(|amended| amended.overrides);
+        for warning in &parsed.warnings {
+            if let Warning::AnsweredSigns(signs) = warning {
+                overrides.get_or_insert_default().answered_signs = Some(*signs as u64);
+            }
+        }
         Ok(Planned {
             roster: snapshot.roster.digest(),
             parsed,
             plan,
-            overrides: amended.and_then(|amended| amended.overrides),
+            overrides,
             quality: Quality::default(),
             seed: None,
             obstacle: None,

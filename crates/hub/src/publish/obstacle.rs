@@ -7,6 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::Planned;
 use crate::order::{PublishOrder, distribution_words};
+use crate::review::open_signs;
 
 /// Baseline rules that follow from the event's own label, distribution and addressing.
 const HANDLING_RULES: [&str; 7] = [
@@ -49,6 +50,10 @@ pub(super) fn of(planned: &Planned, event: &Summary, order: &PublishOrder) -> Ob
     }
     if let Some(words) = policy_words(planned) {
         return plain(words, Some("cresset policy why-not FILE HUB".to_owned()));
+    }
+    if marking.held.is_some() && !open_signs(&planned.parsed).is_empty() {
+        let command = "cresset review answer ID --label COLOUR --reason TEXT".to_owned();
+        return plain("it has a sign of restriction that its label does not cover".to_owned(), Some(command));
     }
     let addressing = &order.addressing;
     let is_addressed = !addressing.to.is_empty() || (!addressing.groups.is_empty() && stated != Some(Tlp::Red));

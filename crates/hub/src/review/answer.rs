@@ -1,22 +1,32 @@
-//! An analyst's answer about an own object: it becomes a tag in the document, as if it had been set at the source.
+//! An analyst's answer about an own object. Where its format has a place for it, it becomes a tag in the document, as if it had been
+//! set at the source. The hub [remembers](super::remembered) any other.
 
 use std::collections::BTreeSet;
 
-use cresset_interop::{CorrectError, Corrected, Correction, Format};
+use cresset_interop::intake::Amendment;
+use cresset_interop::signs::{Fingerprint, fingerprint};
+use cresset_interop::{CorrectError, Corrected, Correction, Format, Parsed, Warning};
 use cresset_policy::detectors::answering_element;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use thiserror::Error;
 
-use super::OwnCase;
+use super::remembered::{Entry, Remembered};
+use super::{OwnCase, ReviewQueue};
+use crate::catalog::ownership::versions_taken;
 use crate::error::ServiceError;
+
+/// One number stays free for the notice to hubs that do not get the later version.
+const VERSION_STEP: u64 = 2;
 
 /// The analyst's answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// How the object is marked, where no label says so or one cannot be read.
+    /// How the object is marked, where no label says so, one cannot be read, or a sign of restriction is unclear.
     Label(Tlp),
+    /// The signs of restriction that hold it restrict nothing.
+    FalseAlarm,
     /// Whose identifiers these units hold; without positions, all that are asked about.
     Role {
         /// Positions in the document.
@@ -26,39 +36,118 @@ pub enum Answer {
     },
 }
 
-/// Applies an answer to the document of a case; `object` is the parsed document.
-pub fn correct(
+/// What an answer makes of a case.
+pub struct Answered {
+    /// The document to publish. There is nothing to change at the source if the hub remembers all of the answer.
+    pub corrected: Corrected,
+    /// The version that it will have.
+    pub version: ObjectVersion,
+    /// The remembered answers of the object without and with this one, if they differ. Save the latter before publishing.
+    pub remembered: Option<(Remembered, Remembered)>,
+}
+
+/// The signs of restriction in an object that wait for an answer.
+pub fn open_signs(parsed: &Parsed) -> &[Fingerprint] {
+    let open = parsed.warnings.iter().find_map(|warning| match warning {
+        Warning::OpenSigns(units) => Some(units.as_slice()),
+        _ => None,
+    });
+    open.unwrap_or_default()
+}
+
+/// Applies an answer to the document of a case; `parsed` is that document as it is marked for a release.
+pub fn answer(
+    queue: &ReviewQueue,
     format: &dyn Format,
     case: &OwnCase,
-    native: &[u8],
-    object: &CtiObject,
+    (native, parsed): (&[u8], &Parsed),
     answer: &Answer,
-) -> Result<Corrected, AnswerError> {
-    let correction = match answer {
-        Answer::Label(tlp) => Correction::Label(*tlp),
+) -> Result<Answered, ServiceError> {
+    let (object, mut entry) = (&parsed.object, Entry::default());
+    let corrected = match answer {
+        Answer::Label(tlp) => {
+            (entry.signs, entry.label) = (open_signs(parsed).to_vec(), Some(*tlp));
+            label(format, native, *tlp, !entry.signs.is_empty())?
+        }
+        Answer::FalseAlarm if open_signs(parsed).is_empty() => return Err(AnswerError::NoSign.into()),
+        Answer::FalseAlarm => {
+            entry.signs = open_signs(parsed).to_vec();
+            None
+        }
         Answer::Role { units, role } => {
             let asked = case.units_of_unknown_role(object);
             let units = if units.is_empty() { &asked } else { units };
-            if units.is_empty() {
-                return Err(AnswerError::NotAsked);
-            }
-            Correction::Role { elements: elements(object, units)?, role: *role }
+            roles(format, native, object, units, *role, &mut entry)?
         }
     };
-    Ok(format.correct(native, &correction)?)
+    let mut corrected =
+        corrected.unwrap_or_else(|| Corrected { native: native.to_vec(), at_the_source: String::new() });
+    let stored = versions_taken(&queue.store, &object.uuid)?.into_iter().filter(|record| record.origin == queue.me);
+    let is_stored = stored.map(|record| record.object.version).max() >= Some(object.version);
+    let least = object.version.0.saturating_add(if is_stored { VERSION_STEP } else { 0 });
+    entry.version = stated_version(format, &corrected.native).unwrap_or(object.version.0);
+    if entry.version <= object.version.0 && entry.version < least {
+        let amendment = Amendment { timestamp: Some(least), ..Amendment::default() };
+        match format.amend(corrected.native.clone(), &[amendment]) {
+            Ok(native) if stated_version(format, &native) == Some(least) => corrected.native = native,
+            _ => entry.stated_version = Some(entry.version),
+        }
+        entry.version = least;
+    }
+    let (version, mut remembered) = (ObjectVersion(entry.version), None);
+    if !entry.signs.is_empty() || !entry.roles.is_empty() || entry.stated_version.is_some() {
+        let before = Remembered::load(&queue.store, &object.uuid)?;
+        remembered = Some((before.clone(), Remembered([before.0, vec![entry]].concat())));
+    }
+    Ok(Answered { corrected, version, remembered })
 }
 
-/// The elements whose tags answer for these units.
-fn elements(object: &CtiObject, units: &BTreeSet<u32>) -> Result<BTreeSet<ObjectUuid>, AnswerError> {
-    if let Some(beyond) = units.iter().find(|position| **position as usize >= object.units.len()) {
-        return Err(AnswerError::NoUnit(*beyond));
+fn stated_version(format: &dyn Format, native: &[u8]) -> Option<u64> {
+    format.summarise(native).ok()?.first()?.timestamp
+}
+
+/// The document with the label in it; `None` if the label only answers signs.
+fn label(format: &dyn Format, native: &[u8], tlp: Tlp, has_signs: bool) -> Result<Option<Corrected>, AnswerError> {
+    let error = match format.correct(native, &Correction::Label(tlp)) {
+        Ok(corrected) => return Ok(Some(corrected)),
+        Err(error) => error,
+    };
+    let takes_label = || format.summarise(native).is_ok_and(|all| all.iter().all(|object| object.takes_label(tlp)));
+    if error == CorrectError::Unsupported
+        && takes_label()
+        && let Ok(native) = format.amend(native.to_vec(), &[Amendment { label: Some(tlp), ..Amendment::default() }])
+    {
+        return Ok(Some(Corrected { native, at_the_source: format!("label it {tlp}") }));
     }
-    let units = object.units.numbered(units);
-    units.map(|(at, unit)| element_of(object, &unit).ok_or(AnswerError::NoElement(at))).collect()
+    if has_signs { Ok(None) } else { Err(error.into()) }
+}
+
+/// The document with the role on the elements of these units. Units that can take no tag are noted in `entry` instead.
+fn roles(
+    format: &dyn Format,
+    native: &[u8],
+    object: &CtiObject,
+    units: &BTreeSet<u32>,
+    role: IdentifierRole,
+    entry: &mut Entry,
+) -> Result<Option<Corrected>, AnswerError> {
+    match units.last() {
+        None => return Err(AnswerError::NotAsked),
+        Some(last) if *last as usize >= object.units.len() => return Err(AnswerError::NoUnit(*last)),
+        Some(_) => {}
+    }
+    let elements: BTreeSet<_> =
+        object.units.numbered(units).filter_map(|(_, unit)| element_of(object, &unit)).collect();
+    let corrected = (!elements.is_empty()).then(|| format.correct(native, &Correction::Role { elements, role }));
+    let corrected = corrected.filter(|result| result.as_ref().err() != Some(&CorrectError::Unsupported)).transpose()?;
+    let untagged =
+        object.units.numbered(units).filter(|(_, unit)| corrected.is_none() || element_of(object, unit).is_none());
+    entry.roles.extend(untagged.map(|(_, unit)| (fingerprint(format.schema(), &unit), role)));
+    Ok(corrected)
 }
 
 /// The element that takes the identifier-role tag for a unit: the unit's own element, or the object itself.
-pub(super) fn element_of(object: &CtiObject, unit: &Unit) -> Option<ObjectUuid> {
+fn element_of(object: &CtiObject, unit: &Unit) -> Option<ObjectUuid> {
     match answering_element(unit).last() {
         None => Some(object.uuid),
         Some(PathStep::Uuid(uuid)) => Some(ObjectUuid(*uuid)),
@@ -72,12 +161,12 @@ pub enum AnswerError {
     /// No such unit.
     #[error("the object has no unit #{0}")]
     NoUnit(u32),
-    /// A unit that no tag can be set on.
-    #[error("unit #{0} takes no tag that says so; correct it at the source")]
-    NoElement(u32),
     /// No unit has an unknown identifier role.
     #[error("nothing of this object waits to hear whose it is")]
     NotAsked,
+    /// No sign of restriction holds it.
+    #[error("no sign of restriction holds this object; `cresset review show` says which answer it needs")]
+    NoSign,
     /// The correction.
     #[error(transparent)]
     Correct(#[from] CorrectError),

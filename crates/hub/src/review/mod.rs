@@ -5,6 +5,7 @@ mod answer;
 pub mod not_taken;
 mod own;
 pub mod quality;
+mod remembered;
 mod report;
 
 use std::collections::BTreeMap;
@@ -21,9 +22,10 @@ use minicbor::{Decode, Encode};
 use crate::log::LocalLog;
 use crate::review::not_taken::NotTaken;
 
-pub use answer::{Answer, AnswerError, correct};
+pub use answer::{Answer, AnswerError, Answered, answer, open_signs};
 pub(crate) use own::open_number;
 pub use own::{Decided, NoteError, OwnCase, note, settle};
+pub use remembered::Remembered;
 pub use report::{HeldByRule, HeldSource, by_source};
 
 /// The most cases in the queue.

@@ -13,7 +13,6 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 
-use super::answer::element_of;
 use super::{CASES_MAX, Case, ReviewQueue};
 use crate::catalog::ownership::versions_taken;
 use crate::catalog::{source_name, title};
@@ -80,12 +79,13 @@ impl OwnCase {
         self.questions.iter().flat_map(|question| &question.units).copied().collect()
     }
 
-    /// The units with an unknown identifier role that can take a tag. Nested units follow their attribute.
+    /// The units with an unknown identifier role.
     pub fn units_of_unknown_role(&self, object: &CtiObject) -> BTreeSet<u32> {
         let asked = self.units();
-        let open = object.units.numbered(&asked).filter(|(_, unit)| {
-            unit.marking.identifier_role == Some(IdentifierRole::Unknown) && element_of(object, unit).is_some()
-        });
+        let open = object
+            .units
+            .numbered(&asked)
+            .filter(|(_, unit)| unit.marking.identifier_role == Some(IdentifierRole::Unknown));
         open.map(|(position, _)| position).collect()
     }
 }

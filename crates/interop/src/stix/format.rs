@@ -42,6 +42,11 @@ impl Format for StixFormat {
         }
     }
 
+    /// Custom properties and extensions are part of STIX, and travel with their object.
+    fn handles_unknown_fields(&self) -> bool {
+        true
+    }
+
     fn takes_sequence(&self) -> bool {
         true
     }

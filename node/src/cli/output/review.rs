@@ -55,10 +55,12 @@ pub(crate) fn decided(case: &CaseSummary, words: &str) -> String {
 
 /// An answer that was put into its document.
 pub(crate) fn answered(answer: &AnsweredCase) -> String {
-    let reminder = format!(
-        "At the source, {}: its next version comes without it otherwise, and waits again.\n",
-        clean(&answer.at_the_source)
-    );
+    let reminder = match clean(&answer.at_the_source).to_string() {
+        change if change.is_empty() => {
+            "This hub remembers the answer for as long as that content does not change.\n".to_owned()
+        }
+        change => format!("At the source, {change}: its next version comes without it otherwise, and waits again.\n"),
+    };
     match &answer.published {
         Some(published) => format!("{}\n{reminder}", publish::text(published)),
         None => format!("The corrected document is written and not published.\n{reminder}"),

@@ -5,7 +5,7 @@ use cresset_hub::order::PublishOrder;
 use cresset_hub::publish::intake::Options;
 use cresset_hub::publish::submit::{Request, Terms, options};
 use cresset_hub::publish::{self, PublishError};
-use cresset_hub::review::{self, Answer, Case, OwnCase};
+use cresset_hub::review::{self, Answer, Answered, Case, OwnCase};
 use cresset_interop::{Corrected, Format};
 use cresset_policy::Overrides;
 use cresset_protocol::ids::ObjectVersion;
@@ -39,26 +39,36 @@ impl Reviews {
         }
         let native = self.document(number)?;
         let format = self.publisher.format(own.order.media_type.as_deref());
-        let Corrected { native, at_the_source } = match &answer {
+        let Answered { corrected: Corrected { native, at_the_source }, version, remembered } = match &answer {
             Some(answer) => {
-                review::correct(format, own, &native, &publish::read_one(&self.publisher, format, &native)?, answer)?
+                let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
+                review::answer(&self.review, format, own, (&native, &parsed), answer)?
             }
-            None => Corrected { native, at_the_source: String::new() },
+            None => {
+                let corrected = Corrected { native, at_the_source: String::new() };
+                Answered { corrected, version: own.version, remembered: None }
+            }
         };
         let widen = options.distribution.map(|level| format!("set the event's distribution to {level}"));
-        let changes: Vec<String> = answer.is_some().then_some(at_the_source).into_iter().chain(widen).collect();
+        let changes: Vec<String> =
+            Some(at_the_source).filter(|change| !change.is_empty()).into_iter().chain(widen).collect();
         let at_the_source = changes.join(" and ");
         let (native, order) =
             self.publisher.take_in(native, Options { label: None, ..options }, caller.uid, own.order.clone()).await?;
+        let (before, after) = remembered.unzip();
+        after.iter().try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
         if request.document {
             self.record_case(uid, reason, &said(&request), &case);
             let document = String::from_utf8(native).map_err(|error| ServiceError::internal(error.to_string()))?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
         }
-        let terms = Terms::Order(with_overrides(format, order, own, &native, options, uid)?);
+        let terms = Terms::Order(with_overrides(format, order, own, (&native, version), options, &request, uid)?);
         let publish =
             Request { native: native.into(), terms, publisher: caller.uid, hold_s: None, keep_at_home: false };
-        let published = self.publisher.release(publish).await?;
+        let published = self.publisher.release(publish).await;
+        // An answer that was refused must not take effect with the next publish.
+        before.iter().filter(|_| published.is_err()).try_for_each(|answers| answers.save(&self.store, &own.uuid))?;
+        let published = published?;
         self.record_case(uid, reason, &said(&request), &case);
         Ok(AnsweredCase { at_the_source, document: None, published: Some(published) })
     }
@@ -69,19 +79,20 @@ fn with_overrides(
     format: &dyn Format,
     mut order: PublishOrder,
     case: &OwnCase,
-    native: &[u8],
+    (native, least): (&[u8], ObjectVersion),
     options: Options,
+    request: &AnswerRequest,
     user: u32,
 ) -> Result<PublishOrder, ServiceError> {
     let events = format.summarise(native).map_err(PublishError::from)?;
-    let version = events.first().and_then(|event| event.timestamp).map_or(case.version, ObjectVersion);
+    let version = events.first().and_then(|event| event.timestamp).map_or(least, ObjectVersion).max(least);
     let amended = order.amendments.entry((case.uuid, version)).or_default();
     let (before, now) = (case.overrides.unwrap_or_default(), amended.overrides.unwrap_or_default());
     let (label, distribution) = (options.label.or(before.label), now.distribution.or(before.distribution));
-    if label.is_some() || distribution.is_some() {
+    if label.is_some() || distribution.is_some() || request.false_alarm {
         let stated_version = Some(before.stated_version.unwrap_or(case.version)).filter(|stated| *stated != version);
-        let user = if options == Options::default() { before.user } else { Some(user) };
-        amended.overrides = Some(Overrides { label, distribution, stated_version, user });
+        let user = if options == Options::default() && !request.false_alarm { before.user } else { Some(user) };
+        amended.overrides = Some(Overrides { label, distribution, stated_version, user, answered_signs: None });
     }
     Ok(order)
 }
@@ -89,6 +100,8 @@ fn with_overrides(
 /// `None` where only the distribution changes.
 fn answer_of(request: &AnswerRequest, options: Options) -> Result<Option<Answer>, ServiceError> {
     match (options.label, &request.role) {
+        (None, None) if request.false_alarm => Ok(Some(Answer::FalseAlarm)),
+        _ if request.false_alarm => Err(ServiceError::usage("a false alarm goes with neither a label nor a role")),
         (Some(label), None) => Ok(Some(Answer::Label(label))),
         (None, None) if options.distribution.is_some() => Ok(None),
         (None, Some(role)) => {
@@ -109,5 +122,6 @@ fn said(request: &AnswerRequest) -> String {
     let label = request.label.as_ref().map(|label| format!("label {label} for"));
     let role = request.role.as_ref().map(|role| format!("{role}'s identifiers in"));
     let distribution = request.distribution.as_ref().map(|name| format!("distribution {name} for"));
-    Vec::from_iter(label.or(role).into_iter().chain(distribution)).join(", and ")
+    let false_alarm = request.false_alarm.then(|| "false alarm in".to_owned());
+    Vec::from_iter(label.or(role).or(false_alarm).into_iter().chain(distribution)).join(", and ")
 }

@@ -5,8 +5,8 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{contradiction, format_error, refusal};
 use cresset_hub::review::{self, Case, OwnCase, ReceivedCase, by_source};
 use cresset_hub::{publish, sightings};
-use cresset_interop::Format;
 use cresset_interop::intake::StatedLabel;
+use cresset_interop::{Format, Parsed, Warning};
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::slot::{LeafRef, Outcome, Statement};
@@ -44,10 +44,10 @@ impl Reviews {
             Case::Own(own) => {
                 let native = self.document(number)?;
                 let format = self.publisher.format(own.order.media_type.as_deref());
-                let object = publish::read_one(&self.publisher, format, &native)?;
+                let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
                 Details {
-                    units: asked_units(format.schema(), own, &object),
-                    advice: own_advice(format, id, own, &object, &native),
+                    units: asked_units(format.schema(), own, &parsed.object),
+                    advice: own_advice(format, id, own, &parsed, &native),
                     native,
                 }
             }
@@ -263,7 +263,8 @@ fn asked_units(schema: &dyn Schema, own: &OwnCase, object: &CtiObject) -> Vec<Ca
     asked.collect()
 }
 
-fn own_advice(format: &dyn Format, id: u64, own: &OwnCase, object: &CtiObject, native: &[u8]) -> Vec<String> {
+fn own_advice(format: &dyn Format, id: u64, own: &OwnCase, parsed: &Parsed, native: &[u8]) -> Vec<String> {
+    let object = &parsed.object;
     let is_unlabelled = |unit: &Unit| unit.marking.tlp_is_default;
     let is_unread = |unit: &Unit| unit.marking.held.is_some();
     let asked = own.units();
@@ -274,6 +275,11 @@ fn own_advice(format: &dyn Format, id: u64, own: &OwnCase, object: &CtiObject, n
         let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
         let label = if has_label { "" } else { " --label green" };
         advice.push(format!("`cresset review answer {id}{label} --distribution connected --reason ...` lets it leave"));
+    } else if !review::open_signs(parsed).is_empty() {
+        let signs = parsed.warnings.iter().filter(|warning| matches!(warning, Warning::Sign { is_held: true, .. }));
+        advice.extend(signs.map(ToString::to_string));
+        advice.push(format!("`cresset review answer {id} --label COLOUR --reason ...` says which label is meant"));
+        advice.push(format!("`cresset review answer {id} --false-alarm --reason ...` says that nothing is restricted"));
     } else if any(&is_unlabelled) || any(&is_unread) {
         advice.push(format!("`cresset review answer {id} --label green --reason ...` says how it is marked"));
     }

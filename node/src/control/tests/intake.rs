@@ -135,7 +135,7 @@ async fn overrides_are_recorded_and_weaken_no_label() {
     let hub = &alone.node.control;
     let released = publish(hub, event(10, "osint", 0), "--label green --distribution all").await;
     let wanted =
-        Overrides { label: Some(Tlp::Green), distribution: Some((0, 3)), stated_version: None, user: ALICE.uid };
+        Overrides { label: Some(Tlp::Green), distribution: Some((0, 3)), user: ALICE.uid, ..Overrides::default() };
     assert_eq!((released.version, recorded(hub, &released)), (10, Some(wanted)));
     assert!(released.hubs.iter().all(|hub| hub.held.iter().any(|held| held.rule == "red-not-named")), "{released:?}");
     assert_eq!(state(&publish(hub, event(10, "osint", 0), "--label green --distribution all").await), "repeated");
@@ -198,8 +198,16 @@ async fn what_its_distribution_holds_waits_in_review() {
         case.reason == "misp-distribution" && hub.reviews.case(case.id).unwrap().advice[0].contains("--distribution")
     );
     let (reason, distribution) = ("our own report".to_owned(), Some("all".to_owned()));
-    let answer =
-        AnswerRequest { id: case.id, reason, label: None, distribution, role: None, units: vec![], document: false };
+    let answer = AnswerRequest {
+        id: case.id,
+        reason,
+        label: None,
+        distribution,
+        role: None,
+        false_alarm: false,
+        units: vec![],
+        document: false,
+    };
     let published = hub.reviews.answer_case(ALICE, answer).await.unwrap().published.unwrap().objects.remove(0);
     assert!(is_released(&published) && hub.reviews.review().unwrap().cases.is_empty());
     assert_eq!(recorded(hub, &published).unwrap().distribution, Some((0, 3)));

@@ -282,6 +282,7 @@ async fn an_unlabelled_object_waits_until_somebody_labels_it() {
         label: Some(label.into()),
         distribution: None,
         role: None,
+        false_alarm: false,
         units: vec![],
         document,
     };
@@ -314,6 +315,7 @@ async fn an_identifier_of_an_unknown_role_waits_until_somebody_says_whose_it_is(
         label: None,
         distribution: None,
         role: Some("attacker".into()),
+        false_alarm: false,
         units: vec![],
         document: false,
     };

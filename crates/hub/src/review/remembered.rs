@@ -1,0 +1,115 @@
+//! Answers that a document has no place for. The hub keeps them by object and by the content of each unit, so they work in every
+//! format, and hold for later versions as long as the unit does not change.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::signs::{self, Fingerprint, Verdict};
+use cresset_interop::{Format, ParseError, Parsed};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::{Handling, IdentifierRole, Marking, Tlp};
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+/// Objects whose answers are read at a time.
+const PREFETCHED: usize = 1_024;
+
+/// The answers about one object, oldest first.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+pub struct Remembered(#[n(0)] pub(super) Vec<Entry>);
+
+/// One answer.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Entry {
+    /// The first version that it applies to. A version has one content, so earlier ones stay as they were published.
+    #[n(0)]
+    pub(super) version: u64,
+    /// The version that the document states instead, if its format cannot be given a new one.
+    #[n(1)]
+    pub(super) stated_version: Option<u64>,
+    /// The signs that it answers.
+    #[n(2)]
+    pub(super) signs: Vec<Fingerprint>,
+    /// What the signs mean; `None` for a false alarm.
+    #[n(3)]
+    pub(super) label: Option<Tlp>,
+    /// Units whose identifiers had no role.
+    #[n(4)]
+    pub(super) roles: BTreeMap<Fingerprint, IdentifierRole>,
+}
+
+impl Remembered {
+    pub(super) fn load(store: &Store, uuid: &ObjectUuid) -> Result<Self, StoreError> {
+        let Some(row) = store.cursor(&key(uuid))? else { return Ok(Self::default()) };
+        minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "review answers" })
+    }
+
+    /// Stores them in place of the earlier ones.
+    pub fn save(&self, store: &Store, uuid: &ObjectUuid) -> Result<(), StoreError> {
+        store.set_cursor(&key(uuid), &cresset_protocol::codec::encode(self))
+    }
+
+    /// Each object with the answers that apply to it, and with the version that they gave it.
+    pub(crate) fn beside(store: &Store, mut objects: Vec<Parsed>) -> Result<Vec<(Parsed, Self)>, StoreError> {
+        let mut all = Vec::with_capacity(objects.len());
+        for chunk in objects.chunks_mut(PREFETCHED) {
+            let _prefetch = store.prefetch_cursors(chunk.iter().map(|parsed| key(&parsed.object.uuid)));
+            for Parsed { object, .. } in chunk {
+                let mut answers = Self::load(store, &object.uuid)?;
+                if let Some(entry) = answers.0.iter().rfind(|entry| entry.stated_version == Some(object.version.0)) {
+                    object.version = ObjectVersion(entry.version);
+                }
+                answers.0.retain(|entry| entry.version <= object.version.0);
+                all.push(answers);
+            }
+        }
+        Ok(objects.into_iter().zip(all).collect())
+    }
+
+    /// Applies the signs of restriction in an object, as far as no answer lifts them.
+    pub(crate) fn apply_signs(&self, format: &dyn Format, parsed: &mut Parsed) -> Result<(), ParseError> {
+        let verdict = |entry: &Entry| entry.label.map_or(Verdict::FalseAlarm, Verdict::Label);
+        let verdicts = self.0.iter().flat_map(|entry| entry.signs.iter().map(move |unit| (*unit, verdict(entry))));
+        signs::restrict(format, parsed, &verdicts.collect())
+    }
+
+    /// Gives the units whose role is unknown the one that was answered.
+    pub(crate) fn apply_roles(&self, format: &dyn Format, object: &mut CtiObject) {
+        let roles: BTreeMap<_, _> = self.0.iter().flat_map(|entry| &entry.roles).collect();
+        if roles.is_empty() {
+            return;
+        }
+        object.units.change(|unit| {
+            if unit.marking.identifier_role == Some(IdentifierRole::Unknown)
+                && let Some(&&role) = roles.get(&signs::fingerprint(format.schema(), unit))
+            {
+                unit.marking = with_role(&unit.marking, role);
+                unit.attributes.retain(|field| role != IdentifierRole::Attacker || field.coarser_of().is_none());
+            }
+        });
+    }
+}
+
+fn key(uuid: &ObjectUuid) -> String {
+    format!("review-answers/{}", uuid.hyphenated())
+}
+
+/// A merge can only tighten a role, so the owner states the marking anew.
+fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
+    let handling = Handling {
+        identifier_role: Some(role).filter(|role| *role != IdentifierRole::Attacker),
+        releasable_to: marking.releasable_to.clone(),
+        not_releasable_to: marking.not_releasable_to.clone(),
+        releasable_to_hubs: marking.releasable_to_hubs.clone(),
+        not_releasable_to_hubs: marking.not_releasable_to_hubs.clone(),
+        groups: marking.groups.clone(),
+        purposes: marking.purposes.clone(),
+        lawful_bases: marking.lawful_bases.clone(),
+        classifications: marking.classifications.clone(),
+        licences: marking.licences.clone(),
+        languages: marking.languages.clone(),
+        ..**marking
+    };
+    Marking::stated(handling).unwrap_or_else(|_| marking.clone())
+}
