@@ -1,6 +1,9 @@
 //! A format that the hub's code has never heard of goes all the way: from one hub's publisher to another hub's reader.
 
+mod answers;
 mod bulletin;
+mod canaries;
+mod documents;
 
 use std::sync::Arc;
 

@@ -6,5 +6,6 @@ mod labels_page;
 mod markings;
 mod misp;
 mod never_wider;
+mod signs;
 mod stays_home;
 mod traps;

@@ -1,0 +1,75 @@
+//! One answer settles a held document of every format.
+
+use std::sync::Arc;
+
+use cresset_interop::Formats;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+use cresset_provenance::desk::Desk;
+
+use super::canaries::{has, stored};
+use super::documents::{Document, format_names};
+use crate::publish::read_with_warnings;
+use crate::publish::response::PublishedObject;
+use crate::publish::submit::{Request, Terms};
+use crate::review::{self, Answer, Case};
+use crate::startup::fixture::{TestHub, replicate};
+
+/// Publishes a sample with another remark, and answers the one case that this opens.
+async fn publish_and_answer(
+    hub: &TestHub,
+    mut document: Document,
+    remark: &str,
+    answer: &Answer,
+) -> (ObjectUuid, PublishedObject) {
+    document.text = document.text.replace("Seen since May", remark);
+    let (uuid, format) = (document.publish(hub).await.unwrap()[0], document.format);
+    let (publisher, queue) = (&hub.services.publisher, &hub.services.publisher.review);
+    let Ok([(number, Case::Own(case))]) = <[_; 1]>::try_from(review::cases(queue).unwrap()) else {
+        panic!("{format}: no case")
+    };
+    let native = queue.store.desk_document(Desk::Review, number).unwrap().unwrap();
+    let of_case = publisher.format(case.order.media_type.as_deref());
+    let parsed = read_with_warnings(publisher, of_case, &native).unwrap();
+    let answered = review::answer(queue, of_case, &case, (&native, &parsed), answer).unwrap();
+    answered.remembered.iter().for_each(|(_, answers)| answers.save(&queue.store, &uuid).unwrap());
+    let (native, terms) = (Arc::new(answered.corrected.native), Terms::Order(case.order));
+    let request = Request { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
+    let published =
+        publisher.release(request).await.unwrap_or_else(|error| panic!("{format}: {error}")).objects.remove(0);
+    assert_eq!((published.version, review::cases(queue).unwrap()), (answered.version.0, vec![]), "{format}");
+    (uuid, published)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_answer_settles_a_question_in_every_format() {
+    let hub = TestHub::start_with(Formats::default()).await;
+    let role = Answer::Role { units: [].into(), role: IdentifierRole::Attacker };
+    let questions = [
+        ("Canary, do not share", Answer::FalseAlarm, true),
+        ("Canary, do not share", Answer::Label(Tlp::Green), true),
+        ("Canary, do not share", Answer::Label(Tlp::Red), false),
+        ("Canary. This document is TLP:RED.", Answer::Label(Tlp::Green), false),
+        ("Canary wrote from j.doe@mail.example", role, true),
+    ];
+    // A message is refused instead of held, and the text of a list is not in its event.
+    let formats = format_names().into_iter().filter(|name| !["message", "list"].contains(name));
+    let (mut expected, mut numbers) = (Vec::new(), 1..);
+    for format in formats {
+        for (number, (remark, answer, arrives)) in numbers.by_ref().zip(&questions) {
+            // Rules and files state their labels in text, so there a clear statement restricts without a question.
+            if remark.contains("TLP") && ["yara", "sigma", "file"].contains(&format) {
+                continue;
+            }
+            let (uuid, published) = publish_and_answer(&hub, Document::sample(format, number), remark, answer).await;
+            let is_recorded = published.overridden.is_some_and(|record| record.contains("sign(s) of restriction"));
+            assert_eq!(is_recorded, !matches!(answer, Answer::Role { .. }), "{format} {answer:?}");
+            expected.push((uuid, *arrives, format!("{format}: {remark}: {answer:?}")));
+        }
+    }
+    let peer = hub.start_peer("EE", Formats::default()).await;
+    replicate(&hub.services, &peer);
+    for (uuid, arrives, case) in expected {
+        assert_eq!(stored(&peer, &uuid).is_some_and(|view| has(&view, "Canary")), arrives, "{case}");
+    }
+}

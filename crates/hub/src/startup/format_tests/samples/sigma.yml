@@ -1,0 +1,16 @@
+title: Beacon NNNNNNNNNNNN
+description: Seen since May
+logsource:
+    category: dns
+detection:
+    selection:
+        query: first.example
+    condition: selection
+---
+title: Second stage
+logsource:
+    category: dns
+detection:
+    selection:
+        query: second.example
+    condition: selection

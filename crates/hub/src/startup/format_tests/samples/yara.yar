@@ -1,0 +1,15 @@
+import "pe"
+
+rule first_NNNNNNNNNNNN {
+    meta:
+        description = "Seen since May"
+    strings:
+        $a = "first.example"
+    condition:
+        $a
+}
+
+rule second {
+    condition:
+        pe.is_pe
+}

@@ -1,0 +1,162 @@
+//! The pass for signs of restriction, on documents as the intake leaves them.
+
+use std::collections::BTreeMap;
+
+use cresset_interop::intake::{Amendment, Context};
+use cresset_interop::signs::{self, Verdict};
+use cresset_interop::{About, Formats, Parsed, Warning};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
+use cresset_test_support::{data, files_under};
+use serde_json::{Value, json};
+
+/// The objects of a file that is published with `--label clear`; `None` if it is refused.
+fn read(file: &[u8], verdicts: &BTreeMap<signs::Fingerprint, Verdict>) -> Option<Vec<Parsed>> {
+    let formats = Formats::default();
+    let imported = formats.import(file.to_vec(), About::default(), 1 << 30).ok()?;
+    let format = imported.format;
+    let document = format.normalise(imported.document, &Context { secret: &[7; 32], groups: &[] }).ok()?.document;
+    let summaries = format.summarise(&document).ok()?;
+    let label = |it: &cresset_interop::intake::Summary| Some(Tlp::Clear).filter(|label| it.takes_label(*label));
+    let amendments = summaries.iter().map(|it| Amendment {
+        label: label(it),
+        timestamp: it.timestamp.or(Some(1)),
+        distribution: None,
+    });
+    let mut objects = format.parse_all(&format.amend(document, &Vec::from_iter(amendments)).ok()?).ok()?;
+    objects.iter_mut().for_each(|parsed| signs::restrict(format, parsed, verdicts).unwrap());
+    Some(objects)
+}
+
+fn one(document: &Value) -> Parsed {
+    read(document.to_string().as_bytes(), &BTreeMap::new()).unwrap().remove(0)
+}
+
+/// The widest marking of the units that have a text.
+fn marking_of(parsed: &Parsed, text: &str) -> Marking {
+    let units =
+        parsed.object.units.iter().filter(|unit| unit.attributes.iter().any(|field| field.value.contains(text)));
+    units.map(|unit| unit.marking.clone()).min_by_key(|marking| marking.tlp).unwrap()
+}
+
+fn event(attribute: Value) -> Value {
+    json!({ "Event": {
+        "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "Wave", "Tag": [{ "name": "tlp:green" }],
+        "Attribute": [attribute, { "type": "domain", "value": "open.example" }],
+    } })
+}
+
+fn bundle(properties: Value) -> Value {
+    let object = |number: u8, value: &str| json!({ "type": "domain-name", "spec_version": "2.1", "value": value, "id": format!("domain-name--0b1c2d3e-0000-4000-8000-00000000000{number}") });
+    let mut marked = object(1, "canary.example");
+    marked.as_object_mut().unwrap().extend(properties.as_object().unwrap().clone());
+    json!({ "type": "bundle", "id": "bundle--0b1c2d3e-0000-4000-8000-000000000009", "objects": [marked, object(2, "open.example")] })
+}
+
+fn advisory(pointer: &str, value: Value) -> Value {
+    let mut advisory: Value = serde_json::from_str(include_str!("../../../../testnet/samples/advisory.json")).unwrap();
+    *advisory.pointer_mut(pointer).unwrap() = value;
+    advisory
+}
+
+#[test]
+fn a_label_in_a_custom_field_restricts_its_element_alone() {
+    for document in [
+        bundle(json!({ "x_opencti_labels": ["TLP:RED"] })),
+        bundle(json!({ "x_acme_tlp": { "label": "rouge" } })),
+        bundle(json!({ "x_tlp_red": true })),
+        event(json!({ "type": "domain", "value": "canary.example", "sharing": "RED" })),
+        event(json!({ "type": "domain", "value": "canary.example", "comment": "TLP:RED" })),
+    ] {
+        let parsed = one(&document);
+        assert_eq!(marking_of(&parsed, "canary.example"), Marking::new(Tlp::Red), "{document}");
+        assert!(marking_of(&parsed, "open.example").tlp <= Tlp::Green, "{document}");
+    }
+}
+
+#[test]
+fn an_unclear_sign_holds_its_element_alone() {
+    for document in [
+        bundle(json!({ "x_remark": "TLP:RED - seen at a bank" })),
+        bundle(json!({ "x_confidential": true })),
+        event(json!({ "type": "domain", "value": "canary.example", "Tag": [{ "name": "internal only" }] })),
+        event(json!({ "type": "domain", "value": "canary.example", "comment": "Victim: Example Clinic" })),
+        event(json!({ "type": "attachment", "value": "canary.example", "data": "Q09ORklERU5USUFMCg==" })),
+    ] {
+        let parsed = one(&document);
+        assert!(marking_of(&parsed, "canary.example").held.is_some(), "{document}");
+        assert!(marking_of(&parsed, "open.example").tlp <= Tlp::Green, "{document}");
+    }
+}
+
+#[test]
+fn a_sign_about_the_document_holds_all_of_it() {
+    let note = |category: &str, text: &str| {
+        advisory("/document/notes/0", json!({ "category": category, "title": "TLP", "text": text }))
+    };
+    for document in [
+        note("legal_disclaimer", "This document is TLP:RED. Do not forward."),
+        note("legal_disclaimer", "TLP:AMBER: for customers with a contract"),
+        note("summary", "This advisory is TLP:RED."),
+        note("other", "RED"),
+        advisory(
+            "/document/distribution",
+            json!({ "tlp": { "label": "WHITE" }, "text": "Handle as TLP AMBER, please." }),
+        ),
+        event(json!({ "type": "comment", "value": "TLP:RED" })),
+        event(json!({ "type": "domain", "value": "a.example", "comment": "Do not share this event" })),
+    ] {
+        let object = one(&document).object;
+        assert!(object.marking.held.is_some() && object.units.markings().all(|it| it.held.is_some()), "{document}");
+    }
+}
+
+#[test]
+fn a_sign_that_its_own_label_covers_changes_nothing() {
+    let comment = "This event is TLP:RED, do not share";
+    let parsed = one(&event(
+        json!({ "type": "domain", "value": "a.example", "comment": comment, "Tag": [{ "name": "tlp:red" }] }),
+    ));
+    assert_eq!((parsed.object.marking.tlp, parsed.warnings), (Tlp::Green, vec![]));
+    assert_eq!(one(&event(json!({ "type": "email-subject", "value": "Confidential" }))).warnings, []);
+}
+
+#[test]
+fn victims_and_unknown_fields_stay_without_their_element() {
+    let parsed = one(&bundle(json!({ "x_victim": { "name": "Example Clinic" } })));
+    assert_eq!(marking_of(&parsed, "Example Clinic").identifier_role, Some(IdentifierRole::Victim));
+    assert_eq!(marking_of(&parsed, "canary.example").identifier_role, None);
+    let parsed =
+        one(&advisory("/document/notes/0", json!({ "category": "summary", "text": "A flaw.", "x_site": "Plant 7" })));
+    assert_eq!(
+        (&marking_of(&parsed, "Plant 7").groups, &marking_of(&parsed, "A flaw.").groups),
+        (&Some([].into()), &None)
+    );
+}
+
+#[test]
+fn an_answer_holds_until_the_text_changes() {
+    let with = |comment: &str| event(json!({ "type": "domain", "value": "canary.example", "comment": comment }));
+    let Some(Warning::OpenSigns(open)) = one(&with("do not share")).warnings.pop() else { panic!("no question") };
+    let verdicts = BTreeMap::from([(open[0], Verdict::FalseAlarm)]);
+    let tlp = |mut document: Value| {
+        document["Event"]["timestamp"] = json!("1790000500");
+        marking_of(&read(document.to_string().as_bytes(), &verdicts).unwrap()[0], "canary.example").tlp
+    };
+    assert_eq!([tlp(with("do not share")), tlp(with("do not forward"))], [Tlp::Green, Tlp::Red]);
+}
+
+#[test]
+fn public_files_have_no_sign() {
+    let Some(corpus) = data("corpus") else { return };
+    let (mut count, mut found) = (0, Vec::new());
+    for folder in ["misp", "csaf", "intelmq", "sigma", "yara", "stix", "stix21"] {
+        for file in files_under(&corpus.join(folder)) {
+            let Some(objects) = read(&std::fs::read(&file).unwrap(), &BTreeMap::new()) else { continue };
+            let warnings = objects.into_iter().flat_map(|parsed| parsed.warnings);
+            let signs = warnings.filter(|it| matches!(it, Warning::Sign { .. } | Warning::FieldStaysHome { .. }));
+            found.extend(signs.map(|warning| format!("{}: {warning}", file.display())));
+            count += 1;
+        }
+    }
+    assert!(found.is_empty() && count > 600, "of {count} files:\n{}", found.join("\n"));
+}

@@ -1,0 +1,27 @@
+#![no_main]
+
+use std::collections::BTreeMap;
+
+use cresset_interop::Formats;
+use cresset_interop::signs::{self, Signs};
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|data: &[u8]| {
+    let text = String::from_utf8_lossy(data);
+    let whole = signs::in_text(&text);
+    assert!(whole.label <= whole.tlp);
+    assert_eq!(signs::by_line(&text).into_values().fold(Signs::default(), Signs::and), whole);
+    let (name, value) = text.split_once('=').unwrap_or((&text, ""));
+    let _ = (signs::in_cell(&text), signs::in_field(name, value), signs::in_bytes(data));
+
+    // The pass loses no field and widens no marking.
+    let formats = Formats::default();
+    let Some(format) = formats.recognise(data) else { return };
+    for mut parsed in format.parse_all(data).unwrap_or_default() {
+        let (fields, marking) = (parsed.object.units.values(), parsed.object.marking.clone());
+        if signs::restrict(format, &mut parsed, &BTreeMap::new()).is_ok() {
+            assert_eq!(parsed.object.units.values(), fields);
+            assert!(parsed.object.marking.at_least_as_strict_as(&marking));
+        }
+    }
+});
