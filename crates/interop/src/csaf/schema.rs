@@ -17,6 +17,7 @@ impl Schema for CsafFormat {
         match path.as_slice() {
             // They could hold anything, so every obligation drops them.
             _ if path.contains(&"x_extensions") => FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME,
+            _ if path.iter().any(|key| key.starts_with("x_") && *key != "x_generic_uris") => FieldRoles::NONE,
             ["document", "title"] => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
             ["document", "publisher", "name"] => source | FieldRoles::CREATOR_NAME,
             ["document", "publisher", "namespace"] => source | FieldRoles::CREATOR_ID,

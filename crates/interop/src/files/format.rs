@@ -17,7 +17,6 @@ use super::{needs, sigma, yara};
 use crate::correction::{CorrectError, Corrected, Correction};
 use crate::format::{Format, Loss, ParseError, Parsed, RebuildError};
 use crate::intake::{Amendment, Context, IntakeError, Normalised, Sample, StatedLabel, Summary};
-use crate::{fields, signs};
 
 /// The format of Sigma files, of YARA files or of any file.
 #[derive(Clone, Copy, Debug)]
@@ -73,18 +72,6 @@ impl Format for FileFormat {
 
     fn takes_sequence(&self) -> bool {
         true
-    }
-
-    /// A comment at the margin stands between rules, and may be about any of them.
-    fn speaks_for_document(&self, unit: &Unit) -> bool {
-        let is_comment = |line: &str| ["//", "#", "/*", "*", " *"].iter().any(|start| line.starts_with(start));
-        let has_sign_in_comment = |text: &str| {
-            let signs = signs::by_line(text);
-            text.lines().enumerate().any(|(number, line)| signs.contains_key(&number) && is_comment(line))
-        };
-        unit.type_name != self.0.name()
-            || self.0 == FileKind::File
-            || fields::texts(self, unit, FieldRoles::BODY).any(|text| has_sign_in_comment(&text))
     }
 
     fn wrap(&self, file: Vec<u8>, title: &str) -> Result<(Vec<u8>, bool), IntakeError> {

@@ -90,7 +90,9 @@ impl<'f> Reader<'f> {
             if is_under_victim && is_custom && !roles.has(FieldRoles::PUBLIC) && !value.is_empty() && text.is_some() {
                 victims.push(at);
             }
-            let by_key = if roles.has(FieldRoles::STRUCTURE) { Signs::default() } else { by_key };
+            // The document's own label fields are the format's to read: one may be only a default for its elements.
+            let by_key =
+                if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 { Signs::default() } else { by_key };
             let by_text = self.of_content(unit, roles, value, by_text.and(by_sibling));
             let signs = by_key.and(by_text);
             if signs.is_empty() {
@@ -137,7 +139,9 @@ impl<'f> Reader<'f> {
     fn is_about_others(&self, unit: &Unit, roles: FieldRoles) -> bool {
         let is_of_group = unit.kind == UnitKind::Other && unit.marking.groups.as_ref().is_some_and(|it| !it.is_empty());
         let is_public = roles.has(FieldRoles::PUBLIC) && !roles.has(FieldRoles::ATTRIBUTION);
-        self.schema.unit_role(unit) == UnitRole::Derived && (is_public || is_of_group && unit.uuid.is_none())
+        unit.kind != UnitKind::Container
+            && self.schema.unit_role(unit) == UnitRole::Derived
+            && (is_public || is_of_group && unit.uuid.is_none())
     }
 
     /// The signs in what a field holds, beyond those that the marking of its unit has already.
@@ -152,8 +156,12 @@ impl<'f> Reader<'f> {
         if roles.has(FieldRoles::VALUE) && (unit.type_name.ends_with("subject") || is_file()) {
             signs = Signs { suspected: None, victim: false, ..signs };
         }
-        // A custom field may have a strict marking only as a precaution.
-        if signs.is_about_document && roles.is_empty() { signs } else { beyond(signs, &unit.marking) }
+        // In a report or an attachment with its own label, "this document" is that report. A custom field may be marked
+        // strictly only as a precaution.
+        let is_document =
+            roles.has(FieldRoles::ATTACHMENT) || roles.has(FieldRoles::BODY) && roles.has(FieldRoles::PROSE);
+        let reaches_further = signs.is_about_document && (roles.is_empty() || signs.tlp.is_some() && !is_document);
+        if reaches_further { signs } else { beyond(signs, &unit.marking) }
     }
 }
 

@@ -68,7 +68,8 @@ fn a_label_in_a_custom_field_restricts_its_element_alone() {
         event(json!({ "type": "domain", "value": "canary.example", "comment": "TLP:RED" })),
     ] {
         let parsed = one(&document);
-        assert_eq!(marking_of(&parsed, "canary.example"), Marking::new(Tlp::Red), "{document}");
+        let marking = marking_of(&parsed, "canary.example");
+        assert_eq!((marking.tlp, marking.held), (Tlp::Red, None), "{document}");
         assert!(marking_of(&parsed, "open.example").tlp <= Tlp::Green, "{document}");
     }
 }
@@ -112,7 +113,7 @@ fn a_sign_about_the_document_holds_all_of_it() {
 
 #[test]
 fn a_sign_that_its_own_label_covers_changes_nothing() {
-    let comment = "This event is TLP:RED, do not share";
+    let comment = "TLP:RED. Seen at a bank, do not share";
     let parsed = one(&event(
         json!({ "type": "domain", "value": "a.example", "comment": comment, "Tag": [{ "name": "tlp:red" }] }),
     ));
